@@ -272,7 +272,7 @@ class Exclusion:
                 if before is None:
                     self._events += [ConditionChanged(), ClockRefused(address, self._ahead)]
             case Denied(denial, about) if denial == Denial.NAME:
-                self._rivalry.refused(about or address, now)
+                self._rivalry.refused(about or address, now, is_member=self._joining.exchanged)
             case _:
                 pass
 

@@ -10,9 +10,9 @@ If members already believe the rival, the winner takes an epoch above the rival'
 The loser stands aside: it stops publishing, and reports the conflict to its operator.
 
 Most conflicts end earlier, because the peer through which a newcomer joins refuses it (_claims.py).
-A peer never gives up its name because of rumors alone.
-It first opens a stream to the rival's address, since that process may have ended without the others
-knowing.
+Such a refusal does not decide about a peer that is a member already, and neither do rumors.
+The peer first opens a stream to the rival's address, since that process may be the later one, or
+may have ended without the others knowing.
 """
 
 from collections import deque
@@ -36,7 +36,7 @@ from gossamer.gossip.state import (
     format_address,
 )
 
-Finding = Literal["namesake", "absent", "unknown"]
+Finding = MemberUpdate | Literal["absent", "unknown"]
 """Who is at an address: a process with this peer's name, certainly none, or no clear answer."""
 
 
@@ -63,7 +63,7 @@ class Inquiry(Exchange):
             return
         me, other = self._endpoint.me, decode_member_update(frame.me)
         lives = other.status.living and other.nonce != me.nonce
-        self._report("namesake" if lives and other.name == me.name else "absent", now)
+        self._report(other if lives and other.name == me.name else "absent", now)
         self._finish(now)
 
     def _closed(self, reason: str | None, now: float) -> None:
@@ -206,7 +206,7 @@ class Rivalry:
             if self._raise_epoch(other.epoch, other.address, now):
                 self._announced_at = now
 
-    def refused(self, other: Address, now: float) -> None:
+    def refused(self, other: Address, now: float, *, is_member: bool) -> None:
         """React to a member that refused to let this peer in because another process has its name.
 
         That process answered the member a few seconds ago.
@@ -214,6 +214,10 @@ class Rivalry:
         """
         if self._me.aside and self.rival is not None:
             self._note_rival(other, now)
+            return
+        if is_member:
+            # After a cut, the member that refuses may know only the later of the two processes.
+            self._inquire(other, now, self._yield_if_later)
             return
         self._fall_silent(now)
 
@@ -244,11 +248,18 @@ class Rivalry:
         began_together = abs(other.born - self._me.born) < _TOGETHER_MS
         self.stand_aside(other.address, now, at_start=began_together)
 
+    def _yield_if_later(self, found: Finding, now: float) -> None:
+        """Give up the name to an earlier process; `on_update` outbids a later one."""
+        if self._me.aside or self._me.left:
+            return
+        if isinstance(found, MemberUpdate) and self._comes_after(found, now):
+            self._yield_to(found, now)
+
     def _judge(self, other: MemberUpdate, found: Finding, now: float) -> None:
         """Give up the name if the rival really runs at the address that others have for it."""
         if self._me.aside or self._me.left:
             return
-        if found == "namesake":
+        if isinstance(found, MemberUpdate):
             self._yield_to(other, now)
         else:
             self._outbid.keep(other.nonce, None)

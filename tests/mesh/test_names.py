@@ -185,6 +185,39 @@ def test_a_cut_that_hid_the_namesake(seed: int, skew: float) -> None:
     assert not original.gossip.aside
 
 
+def _hidden_twin(seed: int) -> tuple[Mesh, list[SimulatedPeer], SimulatedPeer]:
+    """Return three peers, and a twin of p1 that p2 has just accepted behind a cut."""
+    mesh, peers = _mesh(3, seed)
+    twin = mesh.add("twin", start=False, address=host_address(300))
+    twin.config = peers[1].config
+    mesh.cut(peers[:2], [peers[2], twin])
+    twin.start([peers[2].address])
+    mesh.run_until(lambda: twin.gossip.joined, 2.0)
+    return mesh, peers, twin
+
+
+@pytest.mark.parametrize("streams", ["pass", "are blocked between the two"])
+@pytest.mark.parametrize("seed", trial_seeds(3))
+def test_the_earlier_one_stays_if_a_refusal_is_its_first_news(seed: int, streams: str) -> None:
+    """A member that knows only the later process refuses the earlier one, as if it were new."""
+    mesh, peers, twin = _hidden_twin(seed)
+    original = peers[1]
+    mesh.heal()
+    if streams != "pass":
+        mesh.cut_one_way([original], [twin], kind=Kind.STREAM)
+    deaf = mesh.cut_one_way([peers[0], peers[2]], [original], kind=Kind.UDP)
+    for _ in range(2):  # at the first attempt, the member asks the twin
+        original.gossip.inside.exchanges.begin("repair", peers[2].address, mesh.now)
+        original.drain()
+        mesh.run_for(0.1)
+    assert original.gossip.statistics()["refused_by_others"]
+    deaf.remove()
+    mesh.run_for(20.0)
+    assert (original.gossip.aside, twin.gossip.aside) == (False, True)
+    assert _holds(mesh, "p1", original)
+    assert not _told(original, NameTaken)
+
+
 @pytest.mark.parametrize("seed", [5, 7, 15])
 def test_a_firewall_between_the_two_does_not_take_the_name_from_the_earlier(seed: int) -> None:
     """The later process cannot ask the earlier one, and may take a higher epoch than it once."""

@@ -421,7 +421,7 @@ class Gossip:
             self._lag_noticed = now
             self._context.counters.add("lags")
             self._context.health.note(1)
-            self.inside.own_life.rivalry.absences.add(now - lag, now)
+            self.inside.own_life.rivalry.absences.suspended(lag, now)
             self.inside.claims.abandon()
             self.inside.relays.abandon()
             self.inside.prober.abandon(now)

@@ -80,28 +80,35 @@ _MARGIN = 5.0
 class Absences:
     """The times when this peer was suspended or isolated, so that others may have replaced it."""
 
-    def __init__(self) -> None:
+    def __init__(self, probe_timeout: float) -> None:
+        self._probe_timeout = probe_timeout
+        # With their margins.
         self._past: deque[tuple[float, float]] = deque(maxlen=_LIMIT)
         self._since: float | None = None
 
-    def add(self, began: float, ended: float) -> None:
-        """Add an absence that has ended."""
-        self._past.append((began, ended))
+    def suspended(self, seconds: float, now: float) -> None:
+        """Add a suspension that has just ended, if it was long enough for a replacement.
+
+        Short stalls are common on a busy host; with the whole margin, each would put the name at
+        risk for ten seconds.
+        """
+        if seconds >= self._probe_timeout:
+            margin = min(seconds, _MARGIN)
+            self._past.append((now - seconds - margin, now + margin))
 
     def watch(self, absent: bool, now: float) -> None:
         """Update whether this peer is absent."""
         if absent and self._since is None:
             self._since = now
         elif not absent and self._since is not None:
-            self.add(self._since, now)
+            self._past.append((self._since - _MARGIN, now + _MARGIN))
             self._since = None
 
     def cover(self, moment: float, now: float) -> bool:
         """Whether this peer was absent at a moment, allowing for clock differences."""
-        absences = [*self._past]
-        if self._since is not None:
-            absences.append((self._since, now))
-        return any(began - _MARGIN <= moment <= ended + _MARGIN for began, ended in absences)
+        if self._since is not None and self._since - _MARGIN <= moment <= now + _MARGIN:
+            return True
+        return any(began <= moment <= ended for began, ended in self._past)
 
 
 # In seconds: how long members show a rival after its last attempt.
@@ -146,7 +153,7 @@ class Rivalry:
         self._raise_epoch = raise_epoch
         self._refute = refute
         self._inquires = False
-        self.absences = Absences()
+        self.absences = Absences(context.config.probe_timeout)
         self.rival: Address | None = None
         """The address of another process with this peer's name, if there was one lately."""
         self.served = False

@@ -218,6 +218,26 @@ def test_the_earlier_one_stays_if_a_refusal_is_its_first_news(seed: int, streams
     assert not _told(original, NameTaken)
 
 
+@pytest.mark.parametrize(("after", "seconds"), [(0.0, 0.45), (2.0, 1.2)])
+@pytest.mark.parametrize("seed", trial_seeds(3))
+def test_a_short_stall_does_not_cost_the_earlier_one_its_name(
+    seed: int, after: float, seconds: float
+) -> None:
+    """The twin was not accepted because of this stall, which was too short or came too late."""
+    mesh, peers, twin = _hidden_twin(seed)
+    original = peers[1]
+    mesh.run_for(after)
+    mesh.run_until(lambda: original.gossip.deadline < mesh.now + 0.02, 1.0)
+    original.pause()
+    mesh.run_for(seconds)
+    original.resume()
+    mesh.heal()
+    mesh.run_for(20.0)
+    assert original.gossip.statistics()["lags"]
+    assert (original.gossip.aside, twin.gossip.aside) == (False, True)
+    assert _holds(mesh, "p1", original)
+
+
 @pytest.mark.parametrize("seed", [5, 7, 15])
 def test_a_firewall_between_the_two_does_not_take_the_name_from_the_earlier(seed: int) -> None:
     """The later process cannot ask the earlier one, and may take a higher epoch than it once."""

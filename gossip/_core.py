@@ -373,12 +373,12 @@ class Gossip:
         """Set the reason why keys would be lost if this peer stopped; None if they are safe."""
         self.inside.own_part.doubt(reason)
 
-    def warn_newcomers(self, lost: int) -> None:
-        """Set how many members this peer has lost, in case it is cut off.
+    def warn_newcomers(self, lost: int, names: Collection[str]) -> None:
+        """Set how many members this peer has lost, in case it is cut off, and their names.
 
-        Peers that join through it get the number with `Joined`.
+        Peers that join through it get with `Joined` how many are still lost after they have come.
         """
-        self.inside.border.lost = lost
+        self.inside.border.lost, self.inside.border.lost_names = lost, names
 
     def withdraw(self, key: str, now: float) -> bool:
         """Remove a record; return whether it existed."""

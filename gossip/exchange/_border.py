@@ -12,7 +12,7 @@ A peer that stands aside, because its name is taken, never merges two meshes.
 Two meshes that an operator separated stay apart, whatever the peers of the other one intend.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Protocol
 
@@ -195,13 +195,18 @@ class Border:
         self._seeds = seeds
         self.lost = 0
         """From how many lost members this peer may be cut off; newcomers receive this number."""
+        self.lost_names: Collection[str] = ()
+        """If one of these members returns, this peer is not cut off."""
         # The current exchanges, and some that have ended.
         self._meetings: list[Encounter] = []
         self._strangers = BoundedMap[Address, float](_STRANGERS_LIMIT)
         context.signals.refused.listen(self._refused)
 
-    def greet(self, exchange: Encounter, now: float) -> Greeting:
-        """Return this peer's greeting: its clock, its mesh, and whether the meeting is intended."""
+    def greet(self, exchange: Encounter, name: str, now: float) -> Greeting:
+        """Return this peer's greeting: its clock, its mesh, and whether the meeting is intended.
+
+        `name` is that of the other peer; empty if only its address is known.
+        """
         meeting = Meeting.FRESH if self._mesh_ids.fresh else Meeting(0)
         if self._mesh_ids.merged:
             meeting |= Meeting.MERGED
@@ -212,9 +217,21 @@ class Border:
         is_newcomer = exchange.purpose == "join" and not self._me.aside
         if exchange.expected or is_newcomer or self._may_meet(exchange):
             meeting |= Meeting.INTENDED | Meeting.CAREFUL
+        lost = self.lost and self._still_lost(exchange, name)
         return replace(
-            self._gate.greet(now), mesh_ids=self._mesh_ids.all, meeting=meeting, lost=self.lost
+            self._gate.greet(now), mesh_ids=self._mesh_ids.all, meeting=meeting, lost=lost
         )
+
+    def _still_lost(self, exchange: Encounter, name: str) -> int:
+        """Return from how many members this peer may be cut off once the other one has joined."""
+        rows = self._table.rows
+        there = (row.name for row in self._table if row.address == exchange.address)
+        name = name or next(there, "")
+        is_seed = exchange.purpose == "heal" and exchange.address in self._seeds
+        if is_seed or name in self.lost_names:
+            return 0
+        is_member = name in rows and rows[name].status.living
+        return self.lost if is_member else self.lost - 1
 
     def compare_memory(self, exchange: Encounter, update: MemberUpdate) -> Busy | None:
         """Return how long to wait before this peer enters a seed's mesh; None if not at all.

@@ -186,7 +186,8 @@ class SyncExchange(Exchange):
             self._newcomer = context.table.living < 2
             self._parts.rumors = 0 if self._newcomer else _RUMORS[purpose]
             self.state = ExchangeState.OPENED
-            self._put(Open(self._me.update().encode(), self._border.greet(self, now)))
+            greeting = self._border.greet(self, self.expected, now)
+            self._put(Open(self._me.update().encode(), greeting))
 
     def receive(self, frame: bytes, now: float) -> None:
         """Handle one frame, and pass its updates on at once."""
@@ -238,7 +239,7 @@ class SyncExchange(Exchange):
         # HELLO and ASK take a round trip, as the opening did.
         self.deadline = max(self.deadline, now + min(_OPENING, self._config.stream_timeout))
         # This answers a peer of any name: an initiator that reached itself notices it in HELLO.
-        self._put(Hello(self._me.update().encode(), self._border.greet(self, now)))
+        self._put(Hello(self._me.update().encode(), self._border.greet(self, update.name, now)))
 
     def _reject(self, refusal: Refusal | Busy, now: float) -> None:
         """Send the reason why the other side is not admitted, and end the exchange."""

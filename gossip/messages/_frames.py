@@ -132,7 +132,7 @@ class Greeting:
     mesh_ids: tuple[int, ...] = ()
     meeting: Meeting = _BY_CHANCE
     lost: int = 0
-    """The number of lost members from which the sender may be cut off."""
+    """From how many lost members the sender may be cut off, once the receiver has joined."""
 
     def items(self) -> list[object]:
         """Return the items on the wire."""

@@ -4,7 +4,7 @@
 instances.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from math import inf
 
 from gossamer.gossip import (
@@ -42,7 +42,8 @@ from ._view import View
 # One lost member is enough if no other one is left.
 #
 # A peer that starts during a partition has lost no member itself. The peer through which it joins
-# reports from how many members both may be cut off.
+# reports from how many members both may be cut off. It counts the arrival of the newcomer, which
+# may itself be one of the signs above.
 
 # In seconds: losses this close together count as one. An isolated peer declares a large mesh dead
 # within some minutes.
@@ -79,6 +80,11 @@ class SuspectedCut:
     def lost(self) -> int:
         """The number of members from which this peer may be cut off."""
         return len(self._lost) - len(self._newcomers) if self._is_likely else 0
+
+    @property
+    def names(self) -> Collection[str]:
+        """The lost members."""
+        return self._lost.keys()
 
     @property
     def remembered(self) -> int:

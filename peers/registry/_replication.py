@@ -1,6 +1,6 @@
 """The layer below the registry: the core, the mesh's time with stamps, and deadlines."""
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Collection, Hashable, Mapping
 from heapq import heapify, heappop, heappush
 from math import inf
 from typing import Generic, Protocol, TypeVar
@@ -72,10 +72,10 @@ class Replication(Protocol):
         """Remove a record; return whether there was one."""
         ...
 
-    def warn_newcomers(self, lost: int) -> None:
-        """Set the number of members from which this peer may be cut off.
+    def warn_newcomers(self, lost: int, names: Collection[str]) -> None:
+        """Set the number of members from which this peer may be cut off, and their names.
 
-        Peers that join through this one receive it.
+        Peers that join through this one receive the number.
         """
         ...
 

@@ -169,7 +169,7 @@ def update_reasons(inside: RegistryObjects, now: float, *, of_core: bool = True)
     if inside.view.services.set_reasons(reasons if is_loss or cut is None else (*reasons, cut)):
         inside.subscriptions.notify_unknown()
     inside.preservation.set_mesh_doubt(is_loss, now)
-    inside.mesh.warn_newcomers(inside.cut.lost)
+    inside.mesh.warn_newcomers(inside.cut.lost, inside.cut.names)
 
 
 def run_due(inside: RegistryObjects, now: float) -> None:

@@ -8,7 +8,7 @@ Records from disk end when this peer has joined and the mesh has their owner. Th
 some seconds more, because their owners may be starting too, for instance after a loss of power.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from math import inf
 from typing import TypeVar
 
@@ -177,9 +177,9 @@ class RestoredMesh:
         """Set the reason why keys would be lost if this peer stops."""
         self._gossip.doubt_keys(reason)
 
-    def warn_newcomers(self, lost: int) -> None:
-        """Set the number of lost members that this peer reports to newcomers."""
-        self._gossip.warn_newcomers(lost)
+    def warn_newcomers(self, lost: int, names: Collection[str]) -> None:
+        """Set the lost members that this peer reports to newcomers."""
+        self._gossip.warn_newcomers(lost, names)
 
     def renew(self, owner: str, mark: bytes, within: float, now: float) -> None:
         """Notify another owner that a lease was renewed here."""

@@ -35,9 +35,9 @@ def _as_earlier_version(peer: SimulatedPeer) -> None:
     border, seeds = peer.gossip.inside.border, peer.gossip.inside.seeds
     greet = border.greet
 
-    def greet_all(exchange: Any, now: float) -> Greeting:
+    def greet_all(exchange: Any, name: str, now: float) -> Greeting:
         meeting = Meeting.INTENDED if exchange.address in seeds else Meeting(0)
-        return replace(greet(exchange, now), meeting=meeting)
+        return replace(greet(exchange, name, now), meeting=meeting)
 
     border.greet = greet_all  # type: ignore[method-assign]
     for seed in seeds._seeds.values():

@@ -202,8 +202,8 @@ class _Replication:
     def withdraw(self, key: str, now: float) -> bool:
         return self._gossip.withdraw(key, now)
 
-    def warn_newcomers(self, lost: int) -> None:
-        self._gossip.warn_newcomers(lost)
+    def warn_newcomers(self, lost: int, names: Collection[str]) -> None:
+        self._gossip.warn_newcomers(lost, names)
 
     def renew(self, owner: str, mark: bytes, within: float, now: float) -> None:
         self._gossip.renew(owner, mark, within, now)

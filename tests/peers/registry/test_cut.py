@@ -138,10 +138,10 @@ def test_hosts_that_are_replaced_under_new_names_end_the_doubt() -> None:
     mesh.run(LONG)
     mesh.start("d", seeds="a")
     mesh.run(10.0)
-    assert codes(mesh, "a") == ["loss"]
+    assert [codes(mesh, name) for name in "ad"] == [["loss"]] * 2
     mesh.start("e", seeds="a")
     mesh.run(10.0)
-    assert codes(mesh, "a") == []
+    assert [codes(mesh, name) for name in "ade"] == [[]] * 3
 
 
 def test_a_seed_that_answers_again_ends_the_doubt() -> None:
@@ -237,3 +237,17 @@ def test_a_restarted_host_is_none_that_was_lost() -> None:
         assert codes(mesh, "a") == []
         mesh.start(name)
     assert codes(mesh, "a") == []
+
+
+@pytest.mark.parametrize("seeds", ["a", ""], ids=["joins", "is found at its address"])
+@pytest.mark.parametrize("names", ["ab", "abcd"])
+def test_a_lost_member_that_restarts_does_not_miss_itself(names: str, seeds: str) -> None:
+    """Its return ends the doubt of the peer that lost it, so it inherits none."""
+    mesh = InstantMesh(*names, config=CONFIG)
+    mesh.kill(*names[1:])
+    mesh.run(LONG)
+    assert codes(mesh, "a") == ["loss"]
+    mesh.start("b", seeds=seeds)
+    mesh.run(30.0)
+    assert mesh["b"].gossip.members["a"].status.living
+    assert [codes(mesh, name) for name in "ab"] == [[], []]

@@ -247,6 +247,14 @@ async def _serve(peer: Peer, front: Front, text: str, nursery: trio.Nursery) -> 
         bound: Address = await nursery.start(peer.supervisor.serve, front.name, serve)
     except OSError as error:
         raise bind_error(front.name, *at, error) from None
+    except ExceptionGroup as group:
+        # A front may bind in a task of its own.
+        cause: Exception = group
+        while isinstance(cause, ExceptionGroup):
+            cause = cause.exceptions[0]
+        if not isinstance(cause, OSError):
+            raise
+        raise bind_error(front.name, *at, cause) from None
     if at[1] == 0:
         at = bound  # a restart uses the same port
     return bound

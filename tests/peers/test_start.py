@@ -40,6 +40,17 @@ async def test_a_taken_port_is_a_bare_error_with_its_remedy(autojump_clock: Mock
         )
 
 
+@pytest.mark.parametrize("front", list(FRONTS))
+async def test_each_front_names_its_taken_port(front: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        config = PeerConfig(name="a", bind="127.0.0.1:0", **{front: f"127.0.0.1:{port}"})
+        with pytest.raises(ConfigError, match=f"port {port} is taken on 127.0.0.1") as caught:
+            async with open_peer(config):
+                raise AssertionError("it must not start")
+    assert caught.value.field == front
+
+
 async def test_a_port_that_nobody_asked_for_is_any_port(autojump_clock: MockClock) -> None:
     """Several programs on one host can embed peers, so without `bind` a peer takes any free port.
 

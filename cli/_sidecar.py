@@ -58,11 +58,14 @@ def sidecar(
     from .exec._proxy import ProxySpec, find_envoy, find_port
 
     host, port = read_address(outbound)
+    inbound_at = None if inbound is None else read_address(inbound)
+    if inbound_at is not None:
+        find_port(*inbound_at, "--inbound")
     proxy = ProxySpec(
         program=find_envoy(envoy),
-        inbound=None if inbound is None else read_address(inbound),
+        inbound=inbound_at,
         # Two Envoys could share a port, and each would get calls of the other's command.
-        outbound=(host, find_port(host, port)),
+        outbound=(host, find_port(host, port, "--outbound")),
         port=given["port"],
     )
     code: int = ctx.invoke(exec_command, **given, http=None, proxy=proxy)

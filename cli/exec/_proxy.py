@@ -71,7 +71,7 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
     It finds the services of the namespace.
     """
     host, port = spec.inbound or (parse_address(peer.config.bind, "bind")[0], 0)
-    inbound = host, port or find_port(host)
+    inbound = host, port or find_port(host, 0, "--inbound")
     node = describe_node(peer.name, peer.config.zone, namespace)
     document = configure_envoy(
         node, peer.addresses["xds"], spec.outbound, None, inbound=(inbound, spec.port)
@@ -124,7 +124,7 @@ async def _wait_for(address: Address, peer: Peer) -> None:
     raise CommandNotFound(f"Envoy does not listen at {where}; see its lines above.")
 
 
-def find_port(host: str, port: int = 0) -> int:
+def find_port(host: str, port: int, flag: str) -> int:
     """Return the port, or a free one for 0; raises `UserError` if it is in use."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
@@ -133,7 +133,6 @@ def find_port(host: str, port: int = 0) -> int:
             return free
     except OSError as error:
         where, why = format_address((host, port)), os.strerror(error.errno or 0)
-        flag = "--outbound" if port else "--inbound"
         raise UserError(
             f"Envoy cannot listen at {where} ({why}); choose another address with {flag}."
         ) from None

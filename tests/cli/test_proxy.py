@@ -1,8 +1,10 @@
 """The Envoy that `gossamer sidecar` runs beside a command."""
 
+import socket
 import sys
 
 import pytest
+from command_line import gossamer
 from trio._core import _thread_cache
 
 from gossamer.cli.exec._proxy import run_envoy
@@ -14,3 +16,14 @@ async def test_envoy_stays_when_threads_end(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(_thread_cache, "IDLE_TIMEOUT", 0.5)
     program = "import ctypes, time; ctypes.CDLL(None).prctl(1, 15); time.sleep(1)"
     assert await run_envoy([sys.executable, "-c", program]) == 0
+
+
+@pytest.mark.parametrize("flag", ["--inbound", "--outbound"])
+def test_a_taken_port_is_refused_before_envoy_starts(flag: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        at = f"127.0.0.1:{taken.getsockname()[1]}"
+        given = ("--port", "1", "--bind", "127.0.0.1:0", "--envoy", sys.executable, flag, at)
+        refused = gossamer("sidecar", "orders", *given, "--", "true")
+    assert refused.code == 2
+    assert f"Envoy cannot listen at {at}" in refused.err
+    assert f"with {flag}." in refused.err

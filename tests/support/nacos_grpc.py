@@ -26,9 +26,11 @@ def encode(type_: str, body: bytes, headers: dict[str, str]) -> bytes:
     """Return a message as the library of protobuf writes it."""
 
     def field(number: int, value: bytes) -> bytes:
-        length = len(value)
-        size = [length] if length < 128 else [length & 127 | 128, length >> 7]
-        return bytes([number << 3 | 2, *size]) + value
+        length, size = len(value), []
+        while length >= 128:
+            size.append(length & 127 | 128)
+            length >>= 7
+        return bytes([number << 3 | 2, *size, length]) + value
 
     found = field(3, type_.encode())
     for name, value in headers.items():

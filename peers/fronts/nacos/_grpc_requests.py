@@ -7,7 +7,7 @@ from typing import Any
 from gossamer.peers.catalog import Catalog
 from gossamer.peers.grpc import GrpcCall
 from gossamer.peers.http import HttpError, current_caller, encode_json
-from gossamer.peers.model import BadInput, GossamerError
+from gossamer.peers.model import BadInput, GossamerError, TooLarge
 from gossamer.peers.nacos import DEFAULT_GROUP, PUBLIC, refused
 
 from ._configurations import check_kept
@@ -73,7 +73,7 @@ class Requests:
             return write_payload(kind, _error(301, str(error)))
         except HttpError as error:
             return write_payload(kind, _error(403, str(error)))
-        except BadInput as error:
+        except (BadInput, TooLarge) as error:
             sentence = str(error)
             is_check = sentence.startswith("Param '")
             return write_payload(

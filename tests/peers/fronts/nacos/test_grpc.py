@@ -269,6 +269,12 @@ async def test_a_configuration_is_fetched_after_each_change(
         ("ConfigPublishRequest", b'{"dataId":"a b","content":"x"}', 400),
         ("ConfigPublishRequest", b'{"dataId":"a","content":"x","additionMap":[1]}', 400),
         ("ConfigPublishRequest", b'{"dataId":"a","content":"x","casMd5":"00"}', 400),
+        pytest.param(
+            "ConfigPublishRequest",
+            b'{"dataId":"a","content":"%s"}' % (b"x" * 530_000),
+            400,
+            id="large",
+        ),
         ("ConfigBatchListenRequest", b'{"configListenContexts":["a"]}', 400),
     ],
 )

@@ -114,7 +114,7 @@ def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: b
     say(f"{name}: {_describe(str(rules))}")
     if rules:
         note(_OTHERS)
-        _note_missing(client, service, rules.canary)
+    _note_missing(client, service, rules.canary)
 
 
 def _note_missing(client: PeerClient, service: str, canary: Canary | None) -> None:

@@ -31,6 +31,10 @@ def test_a_canary_comes_and_goes(peer: RunningPeer) -> None:
     assert ended.out == 'orders: timeout = "2s"\n'
 
 
+def test_a_slip_in_the_name_shows_when_rules_are_undone(peer: RunningPeer) -> None:
+    assert "did you mean orders?" in gossamer("canary", "ordrs", "none", http=peer.http).err
+
+
 def test_one_command_undoes_all_rules(peer: RunningPeer) -> None:
     """It writes `none`, since a deletion is forgotten after two days."""
     gossamer("canary", "orders", "v2", "5%", http=peer.http)

@@ -51,8 +51,8 @@ class Canary:
         if not version.strip() or not 0 <= percent <= 100 or is_unclear:
             raise BadInput(
                 "canary",
-                "canary must be a version and its share of the requests, as in 'v2 5%', not"
-                f" {show_value(value)}",
+                "canary must be a version and its share of the requests, from 0% to 100%, as in"
+                f" 'v2 5%', not {show_value(value)}",
             )
         return cls(check_text("canary", version.strip(), TAG_LENGTH), round(percent, 2))
 

@@ -60,7 +60,7 @@ def test_rules_are_read_and_written(text: bytes, rules: Traffic) -> None:
     ("text", "why"),
     [
         ("canary = v2 5%", "is not TOML"),
-        ('canary = "5%"', "a version and its share of the requests, as in 'v2 5%'"),
+        ('canary = "5%"', "its share of the requests, from 0% to 100%, as in 'v2 5%'"),
         ('canary = "v2 101%"', "not 'v2 101%'"),
         ('canary = "v2 0.05"', "as in 'v2 5%', not 'v2 0.05'"),
         ('timeout = "2sec"', "a time such as 2s or 500ms, not '2sec'"),

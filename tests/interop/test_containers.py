@@ -45,14 +45,16 @@ class Podman:
 
     def run(self, *words: str) -> str:
         """Run a Podman command, and return its output."""
-        return subprocess.run(
+        done = subprocess.run(
             [*self._command(), *words],
-            check=True,
+            check=False,
             capture_output=True,
             text=True,
             timeout=120,
             env=self._environment,
-        ).stdout
+        )
+        assert done.returncode == 0, done.stderr
+        return done.stdout
 
     def begin(self, name: str, port: int, *options: str, place: str = "--network=host") -> None:
         """Start a container that serves HTTP on a port, by default in the host's network."""

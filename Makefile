@@ -125,7 +125,7 @@ interop-tools:
 	@missing=; for tool in javac mvn node npm prometheus dig dnsmasq unbound haproxy podman runc busybox chromium; do \
 		command -v $$tool >/dev/null 2>&1 || missing="$$missing $$tool"; done; \
 	test -z "$$missing" || { \
-		echo "make: interop needs what is missing here:$$missing; on Debian: apt-get install default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsmasq-base unbound haproxy podman runc netavark catatonit busybox-static chromium" >&2; exit 1; }
+		echo "make: interop needs what is missing here:$$missing; on Debian: apt-get install default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsmasq-base unbound haproxy podman runc netavark iptables catatonit busybox-static chromium" >&2; exit 1; }
 
 $(INTEROP)/.java: $(shell find tests/interop/java -type f) | interop-tools
 	@echo "Building a Eureka server, and services with Spring and Nacos ..."

@@ -148,8 +148,9 @@ def pods() -> Iterator[Podman]:
 
 @pytest.mark.skipif(
     not Path("/usr/libexec/podman/catatonit").exists()
-    or not Path("/usr/lib/podman/netavark").exists(),
-    reason="needs catatonit and netavark (on Debian: apt-get install catatonit netavark)",
+    or not Path("/usr/lib/podman/netavark").exists()
+    or not shutil.which("iptables"),
+    reason="needs catatonit, netavark and iptables, which are packages of Debian",
 )
 def test_a_port_of_a_pod_belongs_to_one_container(pods: Podman, tmp_path: Path) -> None:
     """Podman reports each port for all containers of a pod, its own infra container included."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -114,7 +115,8 @@ def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: b
     say(f"{name}: {_describe(str(rules))}")
     if rules:
         note(_OTHERS)
-    _note_missing(client, service, rules.canary)
+    with suppress(UserError):  # the token may allow no lookups
+        _note_missing(client, service, rules.canary)
 
 
 def _note_missing(client: PeerClient, service: str, canary: Canary | None) -> None:

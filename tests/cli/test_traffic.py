@@ -35,6 +35,17 @@ def test_a_slip_in_the_name_shows_when_rules_are_undone(peer: RunningPeer) -> No
     assert "did you mean orders?" in gossamer("canary", "ordrs", "none", http=peer.http).err
 
 
+def test_rules_are_undone_without_the_right_to_read(tmp_path) -> None:
+    token = "0f1e2d3c4b5a69788796a5b4c3d2e1f0"
+    file = tmp_path / "tokens.toml"
+    file.write_text(f'[deploy]\ntoken = "{token}"\nscopes = ["traffic:orders"]\n')
+    file.chmod(0o600)
+    with peers_in(tmp_path) as peers:
+        peer = peers.start("guarded", "--http-token-file", str(file))
+        undone = gossamer("traffic", "orders", "none", http=peer.http, GOSSAMER_TOKEN=token)
+    assert (undone.code, undone.out, undone.err) == (0, "orders: no traffic rules\n", "")
+
+
 def test_one_command_undoes_all_rules(peer: RunningPeer) -> None:
     """It writes `none`, since a deletion is forgotten after two days."""
     gossamer("canary", "orders", "v2", "5%", http=peer.http)

@@ -182,13 +182,15 @@ async def test_four_threads_see_one_history() -> None:
                 peer.register("orders", port=1 + number % 10, weight=number)
                 if number % 50 == 0:  # each turn of the loop waits for the threads
                     await trio.lowlevel.checkpoint()
+            last = peer.lookup("orders")
             stop.set()
 
-        last = peer.lookup("orders")
         everything = {index: shown for history in histories for index, shown in history.items()}
         for history in histories:
             assert history.items() <= everything.items()
-            assert history[last.index] == [(each.port, each.weight) for each in last]
+            # The index also grows if the threads have held up the loop, which is a reason.
+            assert max(history) >= last.index
+            assert history[max(history)] == [(each.port, each.weight) for each in last]
 
 
 def test_a_watch_in_a_thread_has_no_backlog() -> None:

@@ -8,7 +8,7 @@ from promises import APART, ENDED, LIVES, NAME, REPORTED
 from world import SERVICE, World
 from written_keys import KEYS
 
-from gossamer.gossip import Address, Event as Notice, MemberFailed
+from gossamer.gossip import Address, Event as Notice, Joined, MemberFailed, MeshLeft, PreviousLife
 from gossamer.simulations import (
     Carrier,
     Duplication,
@@ -49,6 +49,17 @@ class NextDatagram(Rule):
         return self.fault.judge(packet, fabric)
 
 
+def _awaits_seeds(peer: SimulatedPeer) -> bool:
+    """Return whether a peer joins only a mesh in which one of its seeds is a member."""
+    return not peer.gossip.knows_mesh and peer.gossip.inside.seeds.lead_elsewhere
+
+
+def _awaits_new_seeds(peer: SimulatedPeer) -> bool:
+    """Return whether a peer lets no other one in, until its new seeds say which mesh is its own."""
+    inside = peer.gossip.inside
+    return peer.running and inside.mesh_ids.remembered and not inside.seeds.lead_back
+
+
 class SmallWorld(World):
     """Peers with disks; the last `apart` of them form a mesh of their own."""
 
@@ -60,6 +71,11 @@ class SmallWorld(World):
         self.backups: dict[str, tuple[MemoryDirectory, list[str], int]] = {}
         """The copy of each peer's disk, with the instances and the mesh of that time."""
         self.faults: list[NextDatagram] = []
+        # Processes that began with new seeds alone, which say where they belong.
+        self._moving: list[object] = []
+        self._strayed: set[str] = set()
+        # Peers whose disks still belong to the mesh that they are to leave.
+        self._unmoved: set[str] = set()
         super().__init__(SEED, peers - apart, disks=self.disks)
         self.home = dict.fromkeys((peer.name for peer in self.peers), 0)
         """The mesh of each peer, by name."""
@@ -90,26 +106,45 @@ class SmallWorld(World):
 
     def rejoin(self, peers: Sequence[SimulatedPeer]) -> None:
         # Otherwise, peers have to find each other by themselves.
-        if self.done["addresses changed"]:
+        # A mesh that was joined may know only the address of a namesake.
+        if self.done["addresses changed"] or (self.done["joins"] and self.done["namesakes"]):
             super().rejoin(peers)
 
     def stray(self, who: int) -> None:
         """Restart a process with its disk, and with seeds of the other mesh alone."""
         peer = self.peers[who]
-        # A process that has not reached its seed yet would follow the seed to the other mesh.
-        is_awaited = any(each.running and not each.gossip.knows_mesh for each in self._mates(peer))
-        if not is_awaited and (strangers := self._strangers(peer)):
+        strangers = self._strangers(peer)
+        if strangers and self._is_clear_move(peer, strangers):
             self.home[peer.name] = self.home[strangers[0].name]
+            # A disk without a mesh moves along, and the first mesh returns what it has.
+            if not self.disks.of[peer].mesh or peer.name in self._strayed:
+                self._overlook(peer)
+            self._strayed.add(peer.name)
+            self._unmoved.add(peer.name)
             self._begin(peer, self.disks.of[peer])
+
+    def _is_clear_move(self, peer: SimulatedPeer, seeds: Sequence[SimulatedPeer]) -> bool:
+        """Return whether a start with these seeds can only mean that the peer moves to them."""
+        # A process that has not reached its seed yet would follow the seed to the other mesh.
+        is_awaited = any(
+            not each.gossip.knows_mesh or each.gossip.inside.seeds.invites(peer.address)
+            for each in self._mates(peer)
+            if each.running
+        )
+        if is_awaited or peer.name in self._unmoved or any(map(_awaits_new_seeds, seeds)):
+            return False
+        # A seed that was a member stands for the old mesh, unless it answers for another one.
+        was_member = any(each.name in peer.gossip.members for each in seeds)
+        return not was_member or all(self._reaches(peer, e) and e.gossip.knows_mesh for e in seeds)
 
     def unite(self, who: int) -> None:
         """Join a peer to the other mesh, as an operator does, so that the two merge."""
         peer = self._running(who)
-        if peer is None:
-            return
+        if peer is None or peer.gossip.inside.mesh_ids.remembered or _awaits_seeds(peer):
+            return  # a peer that is not in its mesh yet would move, as in `stray`
         # Without an answer, the two stay apart until the operator repeats it.
         strangers = self._strangers(peer)
-        if any(self._reaches(peer, each) for each in strangers):
+        if any(self._reaches(peer, each) and not _awaits_seeds(each) for each in strangers):
             peer.join([each.address for each in strangers])
             # Who moved from one mesh to the other may restore its earlier instances now.
             lives = [each.gossip for each in self.peers if each.running]
@@ -136,13 +171,17 @@ class SmallWorld(World):
     def replace(self, who: int) -> None:
         """Restart a process with an empty disk; the others may still have its instances."""
         peer = self.peers[who]
-        for name, fact in list(self.facts.items()):
-            if fact.owner == peer.name and not fact.removed:
-                del self.facts[name]
+        self._overlook(peer)
         if not self._mates(peer):  # a newcomer without seeds follows whoever misses it
             missing = [e for e in self._strangers(peer) if peer.name in e.gossip.members]
             self.home[peer.name] = self.home[(missing or [peer])[0].name]
         self._begin(peer, MemoryDirectory())
+
+    def _overlook(self, peer: SimulatedPeer) -> None:
+        """Expect nothing of a peer's instances any more: they may stay or end."""
+        for name, fact in list(self.facts.items()):
+            if fact.owner == peer.name and not fact.removed:
+                del self.facts[name]
 
     def relocate(self, who: int) -> None:
         """Restart a process with its disk on another host."""
@@ -210,6 +249,8 @@ class SmallWorld(World):
         self.disks.of[peer] = disk
         peer.start(self.seeds(peer), epoch=disk.begin(int(peer.wall() * 1000)))
         self.done["restarts"] += 1
+        if _awaits_new_seeds(peer):
+            self._moving.append(peer.gossip)
         for name in kept:
             if (fact := self.facts.get(name)) is not None and before is not None:
                 fact.succeed(before, peer.gossip)
@@ -299,6 +340,8 @@ class SmallWorld(World):
         heard = [each for each in mates if each.state is State.RUNNING and self.passes(each, peer)]
         known = [each for each in mates if each in heard or each.name in peer.gossip.members]
         for other in reached:
+            if self.done["addresses changed"] and (_awaits_seeds(peer) or _awaits_seeds(other)):
+                continue  # the seeds may lead nowhere
             row = peer.gossip.members.get(other.name)
             held = "unknown" if row is None else row.status.label
             assert held == "alive", f"{LIVES}: {peer.name} holds {other.name} {held}"
@@ -308,9 +351,16 @@ class SmallWorld(World):
         # A peer whose name is contested may be reached too.
         are_enough = named_twice or 2 * len(heard) >= len(known)
         assert are_enough, f"{REPORTED}: {peer.name} hears {len(heard)} of {len(known)}"
+        if named_twice and self.mesh.fabric._cuts:
+            return  # the new host is on both sides, and passes news on
         near = {peer.name, *(each.name for each in heard), *named_twice}
         wrong = [each.id for each in found if each.verified and each.owner not in near]
         assert not wrong, f"{ENDED}: {peer.name} shows {wrong} as verified"
+
+    def _check_left(self, peer: SimulatedPeer, peers: Sequence[SimulatedPeer]) -> None:
+        # Until a seed answers, a peer keeps what it has from the mesh that it is to leave.
+        if not _awaits_new_seeds(peer):
+            super()._check_left(peer, peers)
 
     def _reaches(self, peer: SimulatedPeer, other: SimulatedPeer) -> bool:
         is_open = self.passes(peer, other) and self.passes(other, peer)
@@ -323,7 +373,16 @@ class SmallWorld(World):
         return all(guard.rule.judge(packet, fabric) is None for guard in fabric._cuts)
 
     def _hear(self, now: float, peer: SimulatedPeer, event: Notice) -> None:
-        if isinstance(event, MemberFailed) and now >= self._faulty_at + WAIT:
+        if isinstance(event, MeshLeft | Joined):
+            self._unmoved.discard(peer.name)
+        has_moved = isinstance(event, MeshLeft) and peer.gossip in self._moving
+        # Another process had the name for a while, and the mesh's later copy wins over the disk.
+        is_outdated = isinstance(event, PreviousLife) and event.address is None
+        if has_moved or (is_outdated and peer.name in self._contested and peer in self.peers):
+            self._overlook(peer)
+        # Nobody answers the loser of a name, so it has to believe what others say.
+        is_heard = not peer.gossip.aside
+        if isinstance(event, MemberFailed) and now >= self._faulty_at + WAIT and is_heard:
             for other in self._mates(peer):
                 about = other.name, other.gossip.epoch
                 if about == (event.member.name, event.member.epoch) and self._reaches(peer, other):

@@ -90,6 +90,8 @@ _VERDICTS_LIMIT = 64
 # Peers of a mesh that was separated from this one are admitted only if their operators ask for it.
 # One that merely remembers its mesh may have been started to join this one.
 _MAY_COME = Meeting.REMEMBERED | Meeting.JOINING
+# With both, the other peer has restarted, and this one is a seed that it did not have before.
+_MOVING = Meeting.REMEMBERED | Meeting.JOINING
 
 _Question = Callable[[Mapping[Address, int], Address, float], bool]
 
@@ -125,10 +127,12 @@ class Invitations:
         if not seeds.lead_elsewhere:
             return None
         is_seed = update.address in seeds
-        if not greeting.mesh_ids or Meeting.FRESH in greeting.meeting:
+        is_old = ids.remembered and not ids.strange(greeting.mesh_ids)
+        # It needs this peer's answer to drop the mesh that it remembers, and allows no visit.
+        is_moving = _MOVING in greeting.meeting and not (is_old or is_seed)
+        if not greeting.mesh_ids or Meeting.FRESH in greeting.meeting or is_moving:
             # The other peer is alone as well, and must not enter a mesh that this one may drop.
             return Busy(_SOON) if ids.remembered and not seeds.lead_back else None
-        is_old = ids.remembered and not ids.strange(greeting.mesh_ids)
         if is_old and seeds.lead_back:
             left = 0.0 if seeds.were_tried else self._seeds_first_until - now
             return Busy(int(left * 1000) + 1) if left > 0 else None

@@ -92,3 +92,9 @@ def test_two_seeds_that_remember_other_meshes_begin_a_new_one() -> None:
 def test_two_peers_meet_although_each_knows_a_later_process_with_the_name_of_the_other() -> None:
     """During a cut, both names were used on the other side, as when containers are replaced."""
     assert broken_rule("cut 1, namesake 0, clone 1", peers=2) is None
+
+
+@pytest.mark.parametrize("start", ["restart 0", "replace 0"])
+def test_a_peer_moves_to_the_mesh_of_a_seed_whose_own_seeds_are_down(start: str) -> None:
+    """The seed asked who is in the other mesh, and the peer which mesh the seed is in."""
+    assert broken_rule(f"crash 1, {start}, stray 2", peers=3, apart=1) is None

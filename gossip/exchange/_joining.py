@@ -14,7 +14,7 @@ The second half of this file handles a refusal by the mesh.
 
 from collections.abc import Collection
 
-from gossamer.gossip.basis import describe_time
+from gossamer.gossip.basis import Timer, describe_time
 from gossamer.gossip.kernel import Context
 from gossamer.gossip.membership import OwnLife
 from gossamer.gossip.messages import Denial, Denied, EpochRefused
@@ -243,6 +243,7 @@ class Exclusion:
         self._seeds = seeds
         self._ahead: float | None = None
         self._calm_from = 0.0
+        self._asking: Timer | None = None
         context.signals.refused.listen(self._refused)
         context.signals.stood_aside.listen(self._stood_aside)
         context.signals.joined.listen(self._joined)
@@ -283,13 +284,16 @@ class Exclusion:
         self._joining.exchanged = False
         # Before that, some members may not know yet which of the two processes has the name.
         self._calm_from = now + _ASK_AGAIN * self._config.probe_interval
-        self._timers.at(self._calm_from, self._ask_again)
+        if self._asking is not None:
+            self._asking.cancel()  # this peer had its name back for only a moment
+        self._asking = self._timers.at(self._calm_from, self._ask_again)
 
     def _ask_again(self, now: float) -> None:
         """Ask some members and seeds for admission, even those that seem dead from here."""
         if not self._me.aside or self._me.left:
             return
-        self._timers.at(now + _ASK_AGAIN * self._config.probe_interval, self._ask_again)
+        due = now + _ASK_AGAIN * self._config.probe_interval
+        self._asking = self._timers.at(due, self._ask_again)
         known = [row.address for row in self._table if row.status is not Status.LEFT]
         addresses = list(dict.fromkeys([*known, *self._seeds.addresses]))
         for address in self._rng.sample(addresses, min(_ASKED_AT_ONCE, len(addresses))):

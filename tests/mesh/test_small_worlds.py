@@ -98,3 +98,13 @@ def test_two_peers_meet_although_each_knows_a_later_process_with_the_name_of_the
 def test_a_peer_moves_to_the_mesh_of_a_seed_whose_own_seeds_are_down(start: str) -> None:
     """The seed asked who is in the other mesh, and the peer which mesh the seed is in."""
     assert broken_rule(f"crash 1, {start}, stray 2", peers=3, apart=1) is None
+
+
+def test_the_loser_of_a_name_does_not_ask_ever_more_often() -> None:
+    """One side of a cut admits it again and again, and the other side then takes the name away."""
+    world = SmallWorld(3)
+    world.happen("namesake", 2)
+    world.happen("cut", 0)
+    world.mesh.run_for(120.0)
+    # It asks two peers every five seconds, and each of them may have it come again.
+    assert world.namesakes[0].gossip.statistics()["exchanges_join"] <= 4 * 120 / 5

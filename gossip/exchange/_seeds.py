@@ -279,10 +279,12 @@ class Seeds:
     def failed(self, address: Address, why: str, after: float | None, now: float) -> None:
         """Delay the next attempt with a seed after a failure, by `after` seconds if it is given."""
         seed = self._seeds.get(address) or self._remembered.get(address)
-        if seed is None or seed.waits:
+        if seed is None:
             return
-        seed.was_tried = True
         seed.failure = why
+        if seed.waits:
+            return  # as after `met_apart`
+        seed.was_tried = True
         wait = after if after is not None else seed.retry * (0.5 + self._rng.random() / 2)
         seed.retry = min(2 * seed.retry, _RETRY_LAST)
         self._wait(seed, wait, now)

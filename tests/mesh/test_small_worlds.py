@@ -108,3 +108,15 @@ def test_the_loser_of_a_name_does_not_ask_ever_more_often() -> None:
     world.mesh.run_for(120.0)
     # It asks two peers every five seconds, and each of them may have it come again.
     assert world.namesakes[0].gossip.statistics()["exchanges_join"] <= 4 * 120 / 5
+
+
+def test_a_seed_that_refuses_a_peer_is_reported_as_such() -> None:
+    """The seed has lost its disk, and waits for a seed of its own that is in no mesh of the two."""
+    world = SmallWorld(3, apart=1)
+    for event in read_trace("leave 2, stray 1, replace 1"):
+        world.happen(*event)
+    world.home["p0"] = 1
+    world.happen("restart", 0)
+    world.mesh.run_for(10.0)
+    [reason] = world.peers[0].gossip.reasons
+    assert "seed 10.0.0.2:7940 belongs to another mesh" in reason.text

@@ -38,7 +38,7 @@ from ._own_records import DefaultAddress, OwnRecords
 from ._preservation import Preservation
 from ._reading import Arrivals
 from ._records import ACCEPTANCES, Family, intervention_key, report_key
-from ._replication import Replication, Stamps
+from ._replication import Remembered, Replication, Stamps
 from ._showing import Maintenances
 from ._statistics import Counting
 from ._upkeep import Notify, Upkeep
@@ -64,7 +64,9 @@ class RegistryObjects:
         self.reasons = mesh.reasons
         stamps = Stamps(mesh.clock)
         self.memory = memory = Memory(mesh, config)
-        living = [member.name for member in mesh.members.values() if member.status.living]
+        # Members from the disk may be gone, and then no event would ever say so.
+        members = (each for each in mesh.members.values() if not isinstance(each, Remembered))
+        living = [member.name for member in members if member.status.living]
         self.preservation = Preservation(config, living)
         self.cut = SuspectedCut(living)
         self.acceptances = Acceptances(mesh, self.preservation, self.cut)

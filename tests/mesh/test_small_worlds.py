@@ -120,3 +120,15 @@ def test_a_seed_that_refuses_a_peer_is_reported_as_such() -> None:
     world.mesh.run_for(10.0)
     [reason] = world.peers[0].gossip.reasons
     assert "seed 10.0.0.2:7940 belongs to another mesh" in reason.text
+
+
+@pytest.mark.parametrize(
+    ("trace", "apart"),
+    [
+        ("put 0, wait, stray 1, cut 2, wait", 1),
+        ("put 0, wait, crash 1, leave 0, wait, restart 1, cut 2, wait", 0),
+    ],
+)
+def test_a_member_that_only_the_disk_has_does_not_hide_a_cut(trace: str, apart: int) -> None:
+    """The peer counted it as living, so the loss of the only other member was not reported."""
+    assert broken_rule(trace, peers=3, apart=apart) is None

@@ -8,7 +8,15 @@ from promises import APART, ENDED, LIVES, NAME, REPORTED
 from world import SERVICE, World
 from written_keys import KEYS
 
-from gossamer.gossip import Address, Event as Notice, Joined, MemberFailed, MeshLeft, PreviousLife
+from gossamer.gossip import (
+    Address,
+    Event as Notice,
+    Joined,
+    MemberFailed,
+    MeshLeft,
+    PreviousLife,
+    Status,
+)
 from gossamer.simulations import (
     Carrier,
     Duplication,
@@ -336,9 +344,11 @@ class SmallWorld(World):
         ]
         reached = [each for each in mates if self._reaches(peer, each)]
         # A peer that still receives datagrams from another one doubts it for longer, and one that
-        # has never met another one does not miss it.
+        # has never met another one, or knows that it ended, does not miss it.
         heard = [each for each in mates if each.state is State.RUNNING and self.passes(each, peer)]
-        known = [each for each in mates if each in heard or each.name in peer.gossip.members]
+        rows = peer.gossip.members.values()
+        missed = {row.name for row in rows if not row.definite and row.status is not Status.LEFT}
+        known = [each for each in mates if each in heard or each.name in missed]
         for other in reached:
             if self.done["addresses changed"] and (_awaits_seeds(peer) or _awaits_seeds(other)):
                 continue  # the seeds may lead nowhere

@@ -78,10 +78,10 @@ fuzz: $(VENV)/.installed-test
 soak: $(VENV)/.installed-test
 	@$(BIN)/python tests/soak.py --minutes $${MINUTES:-30} --jobs $${JOBS:-2} $${SEED:+--seed $$SEED}
 
-# PEERS=3, KINDS=crash,restart,register and DEPTH=4 choose a part; TRACE repeats a trace.
+# CONTRIBUTING.md explains the variables.
 explore: $(VENV)/.installed-test
 	@$(BIN)/python tests/explore.py --minutes $${MINUTES:-10} --jobs $${JOBS:-2} --seed $${SEED:-1} \
-		$${STATES:+--states $$STATES} \
+		$${STATES:+--states $$STATES} $${SAMPLE:+--sample $$SAMPLE} \
 		$${PEERS:+--peers $$PEERS} $${APART:+--apart $$APART} $${KINDS:+--kinds $$KINDS} \
 		$${ALL:+--all} $${PAIRS:+--pairs} $${TRACE:+--trace "$$TRACE"} $${SAVE:+--save "$$SAVE"}
 

@@ -4,6 +4,9 @@ Each mesh has two to four peers and a few events, which happen in all orders, th
 (`support/exploring.py`). First each event is followed by any other one; then come meshes with six
 events. If a promise of `docs/failure-model.md` is broken, the events are printed as a story, with
 the command that repeats them; the exit code is then 1.
+
+With `--sample`, each mesh has more events in one random order. That proves less, and finds rare
+combinations sooner.
 """
 
 import logging
@@ -17,8 +20,18 @@ import click
 
 sys.path.insert(0, str(Path(__file__).parent / "support"))
 
-from exploring import Breach, Found, Plan, broken_rule, read_trace, search, shrink, tell
-from plans import all_plans, pairs
+from exploring import (
+    Breach,
+    Found,
+    Plan,
+    broken_rule,
+    read_trace,
+    search,
+    shrink,
+    tell,
+    try_in_order,
+)
+from plans import all_plans, pairs, samples
 from small_world import KINDS
 
 _TEST = '''"""Found by `make explore`."""
@@ -40,7 +53,8 @@ def test_no_promise_is_broken() -> None:
 @click.option("--apart", type=int, default=0, help="With --trace: peers in a mesh of their own.")
 @click.option("--kinds", help="Only these kinds of events, such as crash,restart,register.")
 @click.option("--pairs", "only_pairs", is_flag=True, help="Search only pairs of kinds.")
-@click.option("--seed", type=int, default=1, show_default=True, help="Selects the six events.")
+@click.option("--sample", type=click.IntRange(1), help="Try random traces of so many events.")
+@click.option("--seed", type=int, default=1, show_default=True, help="Selects the random events.")
 @click.option("--longest", type=float, default=2.0, help="Processor time for one mesh, in minutes.")
 @click.option("--all", "to_the_end", is_flag=True, help="Go on after a broken promise.")
 @click.option("--trace", help="Repeat this trace, such as 'register 0, crash 1'; needs --peers.")
@@ -53,6 +67,7 @@ def main(
     apart: int,
     kinds: str | None,
     only_pairs: bool,
+    sample: int | None,
     seed: int,
     longest: float,
     to_the_end: bool,
@@ -69,6 +84,9 @@ def main(
     chosen = tuple(KINDS) if kinds is None else tuple(kinds.split(","))
     if unknown := set(chosen) - KINDS.keys():
         raise click.UsageError(f"there is no kind {unknown.pop()!r}: there are {', '.join(KINDS)}")
+    if sample is not None:
+        _sample(samples(chosen, peers, seed, sample), 60 * minutes, to_the_end=to_the_end)
+        return
     plans = pairs(chosen, peers) if only_pairs else all_plans(chosen, peers, seed)
     began = time.monotonic()
     found_states = meshes = whole = breaches = 0
@@ -87,10 +105,9 @@ def main(
         if states is not None and found_states >= states:
             break
     took = time.monotonic() - began
-    result = f"{breaches} broke a promise" if breaches else "no promise is broken"
     click.echo(
         f"explored {found_states:,} states in {took:.0f} s ({processor:.0f} s of processor time):"
-        f" {meshes} meshes, {whole} of them in all orders; {result}"
+        f" {meshes} meshes, {whole} of them in all orders; {_verdict(breaches)}"
     )
     sys.exit(1 if breaches else 0)
 
@@ -114,6 +131,23 @@ def _search_all(
                 yield from (each.get() for each in done)
             else:
                 time.sleep(0.02)
+
+
+def _sample(plans: Iterator[Plan], seconds: float, *, to_the_end: bool) -> None:
+    ends_at = time.monotonic() + seconds
+    traces = breaches = 0
+    while time.monotonic() < ends_at and (to_the_end or not breaches):
+        plan = next(plans)
+        traces += 1
+        if (breach := try_in_order(plan)) is not None:
+            breaches += 1
+            _report(plan, breach)
+    click.echo(f"explored {traces:,} random traces; {_verdict(breaches)}")
+    sys.exit(1 if breaches else 0)
+
+
+def _verdict(breaches: int) -> str:
+    return f"{breaches} broke a promise" if breaches else "no promise is broken"
 
 
 def _repeat(plan: Plan, save: Path | None) -> None:

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from disks import MemoryFile
-from exploring import Breach, Plan, broken_rule, fingerprint, read_trace, search
+from exploring import Breach, Plan, broken_rule, fingerprint, read_trace, search, try_in_order
 from promises import ALL
 from small_world import SmallWorld
 
@@ -37,6 +37,16 @@ def test_a_broken_rule_is_found_with_its_shortest_trace(monkeypatch: pytest.Monk
     assert isinstance(breach, Breach)
     assert ", ".join(map(str, breach.trace)) == "freeze 0, wait"
     assert breach.rule.endswith("holds p0 dead")
+
+
+def test_a_random_trace_loses_the_events_that_do_not_matter(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The same broken rule, among other events."""
+    monkeypatch.setattr(OwnLife, "on_update", lambda *_: None)
+    breach = try_in_order(Plan(read_trace("register 1, freeze 0, put 2, wait, lease 1"), peers=3))
+    assert isinstance(breach, Breach)
+    assert ", ".join(map(str, breach.trace)) == "freeze 0, wait"
 
 
 def test_events_that_do_not_affect_each_other_lead_to_one_state() -> None:

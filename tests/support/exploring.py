@@ -237,6 +237,21 @@ def _search(plan: Plan, is_over: Callable[[], bool]) -> Found:
     return Found(plan, len(known), plan.depth)
 
 
+def try_in_order(plan: Plan) -> Breach | None:
+    """Return the rule that a plan's events break in their order, with only the events it needs."""
+
+    def broken(trace: Trace) -> Breach | None:
+        rule = broken_rule(", ".join(map(str, trace)), plan.peers, plan.apart)
+        return None if rule is None else Breach(trace, rule)
+
+    breach, shorter = None, broken(plan.events)
+    while shorter is not None:
+        breach, trace = shorter, shorter.trace
+        without_one = (broken(trace[:at] + trace[at + 1 :]) for at in range(len(trace)))
+        shorter = next(filter(None, without_one), None)
+    return breach
+
+
 def shrink(plan: Plan, breach: Breach) -> tuple[Plan, Breach]:
     """Return the same breach in the smallest mesh; its trace is the shortest already."""
     trace = ", ".join(map(str, breach.trace))

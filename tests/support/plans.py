@@ -65,6 +65,16 @@ def sixes(kinds: Collection[str], peers: int | None, seed: int) -> Iterator[Plan
         yield plan
 
 
+def samples(kinds: Collection[str], peers: int | None, seed: int, length: int) -> Iterator[Plan]:
+    """Return plans of random events, for one order each; an event may come several times."""
+    rng, count = Random(seed), peers or 3
+    while True:
+        chosen = rng.choices([*kinds], k=length)
+        apart = int(not _BETWEEN_MESHES.isdisjoint(chosen))
+        size = max(count, 2 + apart)
+        yield Plan(tuple(Event(kind, rng.randrange(size)) for kind in chosen), size, apart)
+
+
 def _triples(plan: Plan) -> Iterator[frozenset[str]]:
     return map(frozenset, combinations(sorted({each.kind for each in plan.events}), 3))
 

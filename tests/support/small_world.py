@@ -180,6 +180,14 @@ class SmallWorld(World):
         """Restart a process with an empty disk; the others may still have its instances."""
         peer = self.peers[who]
         self._overlook(peer)
+        # A removal that has not reached the others is lost with the disk.
+        parts = [each.gossip.parts.get(peer.name) for each in self._mates(peer)]
+        heads = [part.head for part in parts if part is not None]
+        self.removals = [
+            each
+            for each in self.removals
+            if each.owner != peer.name or all(head >= each.head for head in heads)
+        ]
         if not self._mates(peer):  # a newcomer without seeds follows whoever misses it
             missing = [e for e in self._strangers(peer) if peer.name in e.gossip.members]
             self.home[peer.name] = self.home[(missing or [peer])[0].name]

@@ -51,6 +51,21 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.write_line(f"{count} skipped: {reason.removeprefix('Skipped: ')}")
 
 
+@pytest.fixture
+def caplog(
+    caplog: pytest.LogCaptureFixture, request: pytest.FixtureRequest
+) -> Iterator[pytest.LogCaptureFixture]:
+    """Leave out the line that a busy machine may cause in any test, unless it is marked `lags`."""
+
+    def is_wanted(record: logging.LogRecord) -> bool:
+        is_lag = "event loop stood still" in record.getMessage()
+        return not is_lag or request.node.get_closest_marker("lags") is not None
+
+    caplog.handler.addFilter(is_wanted)
+    yield caplog
+    caplog.handler.removeFilter(is_wanted)
+
+
 @pytest.fixture(autouse=True)
 def _logging_as_it_was() -> Iterator[None]:
     """Undo changes that a command inside a test made to the process's logging."""

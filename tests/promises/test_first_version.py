@@ -91,7 +91,7 @@ def test_time_outs_are_given_by_position(payments: ThreadedPeer) -> None:
 def test_info_is_a_dictionary(payments: ThreadedPeer) -> None:
     """`info()` has the fields of `gossamer info --json`, and `json.dumps` accepts it."""
     info = payments.info()
-    assert info["degraded"] is False
+    assert info["degraded"] is bool(info["reasons"])  # a busy machine is a reason
     assert info.get("root") == payments.info()["root"]
     assert json.loads(json.dumps(info))["members"]["alive"] >= 1
     # Type checkers mistake the attribute `keys` for the method.

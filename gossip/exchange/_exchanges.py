@@ -149,7 +149,7 @@ _BY_REASON = {
     "key": "uses another key",
     "key refused": "does not accept the key that this peer seals with",
     UNWELCOME: "is not admitted by this peer",
-    "busy": "is busy",
+    "busy": "is busy, or waits for its own seeds",
     "the peer there has our name": "has the name of this peer",
     "version": "uses another version of the protocol",
     "garbage": "is not a Gossamer peer",

@@ -78,6 +78,8 @@ class EarlierMesh:
     seeds: Collection[str] | None = None
     """The seeds as the operator gave them at that time; None if they are unknown."""
     parted: Parted = NEVER_PARTED
+    departed: Collection[str] = ()
+    """The addresses of members that had died or left, as text."""
 
 
 @slotted
@@ -238,8 +240,17 @@ class Seeds:
         earlier = self._earlier
         if earlier.seeds is None or not self._given or self.are_self:
             return True
+        if all(found.addresses for found in self._given.values()) and all(
+            self._had_departed(each) for each in self.others
+        ):
+            return True  # beside a strange seed, they may have moved to that one's mesh
         known = {*earlier.members.values()}
         return not self._given.keys().isdisjoint(earlier.seeds) or not known.isdisjoint(self._seeds)
+
+    def _had_departed(self, address: Address) -> bool:
+        """Whether the earlier mesh had a member there, which no operator moved to another one."""
+        earlier = self._earlier
+        return not earlier.parted.ids and format_address(address) in earlier.departed
 
     @property
     def were_tried(self) -> bool:
@@ -320,7 +331,7 @@ class Seeds:
         """Treat the addresses of all members, past ones included, as part of this peer's mesh."""
         known = {row.address for row in self._table}
         for address, seed in self._seeds.items():
-            seed.invites = seed.invites and address not in known
+            seed.invites = seed.invites and not (address in known or self._had_departed(address))
 
     def united(self, address: Address) -> None:
         """Note that the peer at an address is in this peer's mesh."""

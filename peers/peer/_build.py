@@ -308,7 +308,8 @@ def _begin_life(
         members = {} if earlier is None else earlier.others(config.name)
         ids = storage.mesh or (() if earlier is None else earlier.mesh)
         if storage.was_here or ids:
-            earlier_mesh = EarlierMesh(ids, members, storage.seeds, storage.parted)
+            departed = () if earlier is None else earlier.departed
+            earlier_mesh = EarlierMesh(ids, members, storage.seeds, storage.parted, departed)
         epoch = storage.begin(epoch)
     nonce = rng.getrandbits(_NONCE_BITS)
     gossip = Gossip(

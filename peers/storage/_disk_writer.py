@@ -34,7 +34,7 @@ from gossamer.peers.model import Unavailable
 from gossamer.peers.process import Supervisor, when_forked
 
 from ._data_directory import DataDirectory
-from ._extra_parts import CHECKS, MESH, Definitions, MeshMark
+from ._extra_parts import CHECKS, DEPARTED, MESH, Definitions, MeshMark, departed
 from ._file import PartChange, RegistryFile, WriteBatch
 from ._opening import EarlierLife, open_file, set_mesh_aside, set_unread_aside
 from ._restored_mesh import Layers
@@ -141,7 +141,7 @@ class DiskWriter:
         self._synced = 0
         self._waiting = 0
         self._is_over = False
-        self._written_members: dict[str, Address] = {}
+        self._written_members: tuple[dict[str, Address], set[str]] | None = None
         self._wanted = trio.Event()
         self._parted = trio.Event()
         self._hurried = trio.Event()
@@ -176,7 +176,7 @@ class DiskWriter:
                     self._head = (0, 0)
                     self._gossip.recall(*self._head)
                     self._storage.leave_mesh()
-                    self._written_members = {}
+                    self._written_members = None
                     self._mark.change(())
                     self._unwritten.note_all(self._own)
                     self._note_own(self._gossip.name, ())
@@ -304,7 +304,7 @@ class DiskWriter:
             with trio.move_on_after(min(wait, _VIEW_EVERY)):
                 await self._parted.wait()
                 self._parted = trio.Event()
-                self._written_members = {}
+                self._written_members = None
                 continue
             if trio.current_time() >= view_at:
                 await self._write_view()
@@ -348,7 +348,7 @@ class DiskWriter:
         if not self._gossip.joined:
             return  # the file still has records that this peer lacks
         for owner in self._unwritten:
-            if owner in self._own or owner not in self._unwritten:
+            if owner in (*self._own, DEPARTED) or owner not in self._unwritten:
                 continue
             change = self._unwritten.take(owner)
             batch = WriteBatch(dropped=(owner,)) if change is None else WriteBatch((change,))
@@ -363,9 +363,13 @@ class DiskWriter:
             if member.status.living
         }
         living[self._gossip.name] = self._gossip.address
-        if living != self._written_members:
-            members = [(name, *at) for name, at in living.items()]
-            self._written_members = living if await self._write(WriteBatch(members=members)) else {}
+        gone = departed(self._gossip.members.values())
+        if (living, gone) == self._written_members:
+            return
+        part = PartChange(DEPARTED, 1, 1, [(each, b"") for each in sorted(gone)])
+        members = [(name, *at) for name, at in living.items()]
+        batch = WriteBatch([part] if gone else [], dropped=(DEPARTED,), members=members)
+        self._written_members = (living, gone) if await self._write(batch) else None
 
     async def _write(self, batch: WriteBatch) -> bool:
         """Write a batch in the thread; return whether that succeeded."""

@@ -1,16 +1,18 @@
-"""Two parts of the registry's file that belong to no member of the mesh.
+"""Three parts of the registry's file that belong to no member of the mesh.
 
     checks    the definitions of health checks for this peer's own instances; each is a document
               that only the code for checks reads, and ends with its instance
     mesh      the ids of the mesh whose records the file has; so the file leads back to its mesh
               even without the right `peer.json` beside it, as after a restore
+    departed  the addresses of members that have died or left; a seed there belongs to that mesh
 
-They are written like the parts of members, in the same batches as the peer's own records.
+They are written like the parts of members: the first two in the same batches as the peer's own
+records, and the last with the living members.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from gossamer.gossip import Gossip, Operation, Part
+from gossamer.gossip import Gossip, Member, Operation, Part, format_address
 from gossamer.peers.model import format_mesh_id, one_name
 from gossamer.peers.registry import instance_key, parse_key
 
@@ -20,6 +22,8 @@ from ._file import StoredState
 # No name of a peer has a line feed.
 CHECKS = "\nchecks"
 MESH = "\nmesh"
+DEPARTED = "\ndeparted"
+_DEPARTED_LIMIT = 256
 
 
 class MeshMark:
@@ -43,6 +47,12 @@ class MeshMark:
 def mesh_of(kept: StoredState) -> tuple[int, ...]:
     """Return the ids of the mesh whose records a file has; none if the file lacks them."""
     return read_mesh_ids(list(kept.parts[MESH].records)) if MESH in kept.parts else ()
+
+
+def departed(members: Iterable[Member]) -> set[str]:
+    """Return the addresses of the members that have died or left most recently."""
+    gone = sorted((each for each in members if not each.status.living), key=lambda each: each.since)
+    return {format_address(each.address) for each in gone[-_DEPARTED_LIMIT:]}
 
 
 class Definitions:

@@ -9,7 +9,7 @@ its own part from there when it is in that mesh again.
 
 import shutil
 import sqlite3
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -25,7 +25,7 @@ from gossamer.peers.model import ConfigError
 from gossamer.peers.registry import KEY_VALUES, family_of
 
 from ._data_directory import DataDirectory, kept_mesh, kept_sign
-from ._extra_parts import mesh_of
+from ._extra_parts import DEPARTED, mesh_of
 from ._file import (
     NAME,
     RegistryFile,
@@ -285,6 +285,12 @@ class EarlierLife(NamedTuple):
     def mesh(self) -> tuple[int, ...]:
         """The ids of the mesh that the records are from; none if unknown."""
         return mesh_of(self.kept)
+
+    @property
+    def departed(self) -> Collection[str]:
+        """The addresses of members that had died or left."""
+        part = self.kept.parts.get(DEPARTED)
+        return () if part is None else part.records.keys()
 
     def others(self, name: str) -> dict[str, Address]:
         """Return the addresses of the other members, without the peer with this name."""

@@ -142,3 +142,13 @@ def test_a_seed_that_refuses_a_peer_is_reported_as_such() -> None:
 def test_a_member_that_only_the_disk_has_does_not_hide_a_cut(trace: str, apart: int) -> None:
     """The peer counted it as living, so the loss of the only other member was not reported."""
     assert broken_rule(trace, peers=3, apart=apart) is None
+
+
+@pytest.mark.parametrize("end", ["leave 1", "crash 1, wait"])
+def test_a_seed_that_was_a_member_leads_back_although_it_is_gone(end: str) -> None:
+    """The first peer of a mesh had no seeds; after its restart it let no other peer in."""
+    world = SmallWorld(3, apart=1)
+    for event in read_trace(f"{end}, restart 0, stray 2"):
+        assert world.happen(*event)
+    world.settle()
+    assert world.peers[0].gossip.members["p2"].status.living

@@ -132,7 +132,8 @@ class Disks:
         ids = disk.mesh or earlier.mesh
         if not disk.epoch and not ids:
             return None
-        return EarlierMesh(ids, earlier.others(peer.name), disk.seeds, disk.parted)
+        members = earlier.others(peer.name)
+        return EarlierMesh(ids, members, disk.seeds, disk.parted, earlier.departed)
 
     def _read(self, peer: SimulatedPeer) -> EarlierLife:
         disk = self.of.setdefault(peer, MemoryDirectory())

@@ -14,6 +14,7 @@ import logging
 import sys
 import time
 from collections.abc import Iterator
+from itertools import islice
 from multiprocessing.pool import AsyncResult, Pool
 from pathlib import Path
 
@@ -81,15 +82,14 @@ def main(
     gc.freeze()
     gc.set_threshold(200_000)
     if trace is not None:
-        if peers is None:
-            raise click.UsageError("--trace needs --peers")
-        _repeat(Plan(read_trace(trace), peers, apart), save)
+        _repeat(_read_plan(trace, peers, apart), save)
         return
     chosen = tuple(KINDS) if kinds is None else tuple(kinds.split(","))
     if unknown := set(chosen) - KINDS.keys():
         raise click.UsageError(f"there is no kind {unknown.pop()!r}: there are {', '.join(KINDS)}")
     if sample is not None:
-        _sample(samples(chosen, peers, seed, sample), 60 * minutes, to_the_end=to_the_end)
+        drawn = islice(samples(chosen, peers, seed, sample), states)
+        _sample(drawn, 60 * minutes, to_the_end=to_the_end)
         return
     plans = pairs(chosen, peers) if only_pairs else all_plans(chosen, peers, seed)
     began = time.monotonic()
@@ -140,8 +140,9 @@ def _search_all(
 def _sample(plans: Iterator[Plan], seconds: float, *, to_the_end: bool) -> None:
     ends_at = time.monotonic() + seconds
     traces = breaches = 0
-    while time.monotonic() < ends_at and (to_the_end or not breaches):
-        plan = next(plans)
+    for plan in plans:
+        if time.monotonic() > ends_at or (breaches and not to_the_end):
+            break
         traces += 1
         if (breach := try_in_order(plan)) is not None:
             breaches += 1
@@ -154,9 +155,23 @@ def _verdict(breaches: int) -> str:
     return f"{breaches} broke a promise" if breaches else "no promise is broken"
 
 
+def _read_plan(trace: str, peers: int | None, apart: int) -> Plan:
+    if peers is None:
+        raise click.UsageError("a trace needs the number of peers: PEERS=3 or --peers 3")
+    try:
+        events = read_trace(trace)
+    except ValueError as error:
+        raise click.UsageError(str(error)) from None
+    if strange := [each.who for each in events if each.who >= peers]:
+        raise click.UsageError(f"there is no peer {strange[0]}: they count from 0 to {peers - 1}")
+    return Plan(events, peers, apart)
+
+
 def _repeat(plan: Plan, save: Path | None) -> None:
     rule = broken_rule(", ".join(map(str, plan.events)), plan.peers, plan.apart)
     if save is not None:
+        if save.exists():
+            raise click.UsageError(f"{save} exists: choose another name")
         story = tell(plan.events, numbered=False)
         save.write_text(
             _TEST.format(
@@ -166,6 +181,7 @@ def _repeat(plan: Plan, save: Path | None) -> None:
                 apart=plan.apart,
             )
         )
+        click.echo(f"wrote {save}")
     if rule is None:
         click.echo("explored 1 trace; no promise is broken")
         return
@@ -179,7 +195,7 @@ def _report(plan: Plan, breach: Breach) -> None:
     apart = f" APART={plan.apart}" if plan.apart else ""
     click.echo(
         f"\nA mesh of {plan.peers} peers breaks a promise:"
-        f"\n\n{tell(breach.trace)}\n\n{breach.rule}\n"
+        f"\n\n{tell(breach.trace)}\n\nThen, or once the mesh is at rest:\n{breach.rule}\n"
         f"\nRepeat it: make explore PEERS={plan.peers}{apart} TRACE='{trace}'"
         "\nKeep it as a test: the same with SAVE=tests/mesh/test_….py\n"
     )

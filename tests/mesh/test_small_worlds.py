@@ -49,6 +49,13 @@ def test_a_random_trace_loses_the_events_that_do_not_matter(
     assert ", ".join(map(str, breach.trace)) == "freeze 0, wait"
 
 
+@pytest.mark.parametrize("text", ["register 0 crash 1", "regster 0", "crash one"])
+def test_a_mistyped_trace_is_refused(text: str) -> None:
+    """Without the event, the trace would seem to break no promise."""
+    with pytest.raises(ValueError, match=r"is not one event|there is no kind"):
+        read_trace(text)
+
+
 def test_events_that_do_not_affect_each_other_lead_to_one_state() -> None:
     """The order in which two peers do something is no difference afterwards."""
     worlds = [SmallWorld(2), SmallWorld(2)]

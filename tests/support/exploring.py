@@ -59,9 +59,17 @@ class Plan(NamedTuple):
 
 
 def read_trace(text: str) -> Trace:
-    """Return the trace for a text such as `register 0, crash 1, heal`."""
-    words = [each.split() for each in text.split(",") if each.strip()]
-    return tuple(Event(kind, int(who[0]) if who else 0) for kind, *who in words)
+    """Return the trace for a text such as `register 0, crash 1, heal`, or raise `ValueError`."""
+    return tuple(_read_event(each.strip()) for each in text.split(",") if each.strip())
+
+
+def _read_event(text: str) -> Event:
+    kind, *who = text.split()
+    if kind not in KINDS:
+        raise ValueError(f"there is no kind {kind!r}: there are {', '.join(KINDS)}")
+    if len(who) > 1 or not all(map(str.isdecimal, who)):
+        raise ValueError(f"{text!r} is not one event: write 'register 0, crash 1'")
+    return Event(kind, int(who[0]) if who else 0)
 
 
 def tell(trace: Trace, *, numbered: bool = True) -> str:

@@ -7,7 +7,7 @@ import pytest
 import trio
 from http_wire import open_peer_lab
 from trio.testing import MockClock
-from whole_peers import alive, ids, open_town, schedule_by_seed, until
+from whole_peers import alive, ids, open_town, schedule_by_seed, status, until
 
 from gossamer.peers import BadInput, ConfigError, Peer, Unavailable
 from gossamer.peers.model import Registration
@@ -153,3 +153,23 @@ async def test_a_peer_that_has_ended_secures_nothing(
         await peer.left()
         with pytest.raises(Unavailable, match="has ended"):
             await peer.secure(durable=True)
+
+
+async def test_a_peer_whose_new_seed_was_a_member_lets_newcomers_in(
+    autojump_clock: MockClock, tmp_path: Path
+) -> None:
+    """The disk has the addresses of members that are gone, also after the view was written."""
+    async with open_town() as town:
+        first = await town.start(1, data_dir=tmp_path, join=())
+        second = await town.start(2, join=("10.0.0.1:7940",))
+        await until(lambda: alive(first) == 2, 5)
+        second.abort()
+        await trio.sleep(150)
+        first.abort()
+        await first.left()
+
+        again = await town.start(1, data_dir=tmp_path, join=("10.0.0.2:7940",))
+        newcomer = await town.start(3, join=("10.0.0.1:7940",))
+
+        await until(lambda: alive(again) == alive(newcomer) == 2, 10)
+        assert status(again, newcomer.name) == "alive"

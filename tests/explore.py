@@ -9,7 +9,6 @@ With `--sample`, each mesh has more events in one random order. That proves less
 combinations sooner.
 """
 
-import gc
 import logging
 import sys
 import time
@@ -78,9 +77,6 @@ def main(
 ) -> None:
     """Search small meshes for a broken promise."""
     logging.disable()
-    # Each state leaves a whole mesh as garbage; rare collections save a quarter of the time.
-    gc.freeze()
-    gc.set_threshold(200_000)
     if trace is not None:
         _repeat(_read_plan(trace, peers, apart), save)
         return

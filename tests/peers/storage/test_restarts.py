@@ -2,6 +2,7 @@
 
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -9,9 +10,11 @@ from http_wire import open_peer_lab
 from trio.testing import MockClock
 from whole_peers import alive, ids, open_town, schedule_by_seed, status, until
 
+from gossamer.gossip import Status
 from gossamer.peers import BadInput, ConfigError, Peer, Unavailable
 from gossamer.peers.model import Registration
 from gossamer.peers.storage import open_file
+from gossamer.peers.storage._extra_parts import departed
 
 _ORDERS = "/v1/services/orders/instances"
 
@@ -173,3 +176,29 @@ async def test_a_peer_whose_new_seed_was_a_member_lets_newcomers_in(
 
         await until(lambda: alive(again) == alive(newcomer) == 2, 10)
         assert status(again, newcomer.name) == "alive"
+
+
+async def test_a_departed_seed_beside_a_strange_one_does_not_lead_back(
+    autojump_clock: MockClock, tmp_path: Path
+) -> None:
+    """Both peers may be meant for the mesh of the strange seed, so the peer waits for it."""
+    async with open_town() as town:
+        first = await town.start(1, data_dir=tmp_path)
+        second = await town.start(2)
+        await until(lambda: alive(first) == 2, 5)
+        second.abort()
+        await trio.sleep(150)
+        first.abort()
+        await first.left()
+
+        await town.start(1, data_dir=tmp_path, join=("10.0.0.2:7940", "10.0.0.9:7940"))
+        newcomer = await town.start(3)
+        await trio.sleep(60)
+
+        assert "waits for its own seeds" in newcomer.lookup("orders").reasons[0].text
+
+
+def test_the_disk_keeps_the_256_members_that_departed_last() -> None:
+    """Hosts that come and go do not fill it."""
+    gone = [SimpleNamespace(status=Status.LEFT, since=-n, address=("h", n)) for n in range(1, 301)]
+    assert departed(gone) == {f"h:{n}" for n in range(1, 257)}

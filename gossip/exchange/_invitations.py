@@ -128,7 +128,7 @@ class Invitations:
             return None
         is_seed = update.address in seeds
         is_old = ids.remembered and not ids.strange(greeting.mesh_ids)
-        # It needs this peer's answer to drop the mesh that it remembers, and allows no visit.
+        # A moving peer refuses visits, and drops its old mesh only after this peer has answered.
         is_moving = _MOVING in greeting.meeting and not (is_old or is_seed)
         if not greeting.mesh_ids or Meeting.FRESH in greeting.meeting or is_moving:
             # The other peer is alone as well, and must not enter a mesh that this one may drop.

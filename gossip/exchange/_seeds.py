@@ -240,15 +240,14 @@ class Seeds:
         earlier = self._earlier
         if earlier.seeds is None or not self._given or self.are_self:
             return True
-        if all(found.addresses for found in self._given.values()) and all(
-            self._had_departed(each) for each in self.others
-        ):
-            return True  # beside a strange seed, they may have moved to that one's mesh
+        # One departed member is not enough: it may have moved to the mesh of another seed.
+        if not self.any_unresolved and all(map(self._had_departed, self.others)):
+            return True
         known = {*earlier.members.values()}
         return not self._given.keys().isdisjoint(earlier.seeds) or not known.isdisjoint(self._seeds)
 
     def _had_departed(self, address: Address) -> bool:
-        """Whether the earlier mesh had a member there, which no operator moved to another one."""
+        """Whether a member at an address had died or left; after a parting, that is unknown."""
         earlier = self._earlier
         return not earlier.parted.ids and format_address(address) in earlier.departed
 
@@ -294,7 +293,7 @@ class Seeds:
             return
         seed.failure = why
         if seed.waits:
-            return  # as after `met_apart`
+            return  # a timer delays the next attempt already
         seed.was_tried = True
         wait = after if after is not None else seed.retry * (0.5 + self._rng.random() / 2)
         seed.retry = min(2 * seed.retry, _RETRY_LAST)

@@ -5,10 +5,11 @@ from pathlib import Path
 import pytest
 from disks import MemoryFile
 from exploring import Breach, Plan, broken_rule, fingerprint, read_trace, search, try_in_order
-from promises import ALL
+from promises import ALL, LIVES
 from small_world import SmallWorld
 
 from gossamer.gossip.membership import OwnLife
+from gossamer.gossip.membership._suspicions import Suspicions
 from gossamer.peers.storage import PartChange, RegistryFile, StoredState, WriteBatch
 
 _DOCS = Path(__file__).parents[2] / "docs"
@@ -37,6 +38,14 @@ def test_a_broken_rule_is_found_with_its_shortest_trace(monkeypatch: pytest.Monk
     assert isinstance(breach, Breach)
     assert ", ".join(map(str, breach.trace)) == "freeze 0, wait"
     assert breach.rule.endswith("holds p0 dead")
+
+
+def test_a_death_just_after_a_refutation_breaks_a_promise(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A cut that has just healed is no excuse, once the member has answered."""
+    monkeypatch.setattr(Suspicions, "end", lambda *_: None)
+    rule = broken_rule("cut 1, register 1", peers=2)
+    assert rule is not None
+    assert rule.startswith(LIVES)
 
 
 def test_a_random_trace_loses_the_events_that_do_not_matter(

@@ -13,6 +13,7 @@ from gossamer.gossip import (
     Event as Notice,
     Joined,
     MemberFailed,
+    MemberReturned,
     MeshLeft,
     PreviousLife,
     Status,
@@ -98,6 +99,8 @@ class SmallWorld(World):
         self._named: SimulatedPeer | None = None
         self._takes = PAUSE
         self._falsely_dead: list[str] = []
+        # By process and member: when the member last refuted a suspicion, or came back.
+        self._returned_at: dict[tuple[object, str], float] = {}
         self.mesh.watchers.append(self._hear)
         self.disks.write(view=True)
 
@@ -398,13 +401,20 @@ class SmallWorld(World):
         is_outdated = isinstance(event, PreviousLife) and event.address is None
         if has_moved or (is_outdated and peer.name in self._contested and peer in self.peers):
             self._overlook(peer)
-        # Nobody answers the loser of a name, so it has to believe what others say.
-        is_heard = not peer.gossip.aside
-        if isinstance(event, MemberFailed) and now >= self._faulty_at + WAIT and is_heard:
+        if isinstance(event, MemberReturned):
+            self._returned_at[peer.gossip, event.member.name] = now
+        if isinstance(event, MemberFailed) and self._knows_better(peer, event, now):
             for other in self._mates(peer):
                 about = other.name, other.gossip.epoch
                 if about == (event.member.name, event.member.epoch) and self._reaches(peer, other):
                     self._falsely_dead.append(f"{peer.name} declared {other.name} dead")
+
+    def _knows_better(self, peer: SimulatedPeer, death: MemberFailed, now: float) -> bool:
+        """Return whether the last fault is no excuse for declaring a living member dead."""
+        if peer.gossip.aside:
+            return False  # nobody answers the loser of a name, so it has to believe what others say
+        has_returned = self._returned_at.get((peer.gossip, death.member.name), 0) > self._faulty_at
+        return now >= self._faulty_at + WAIT or (has_returned and not self.mesh.fabric._cuts)
 
 
 class Kind(NamedTuple):

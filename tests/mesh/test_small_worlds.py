@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 from disks import MemoryFile
 from exploring import Breach, Plan, broken_rule, fingerprint, read_trace, search, try_in_order
+from plans import sixes
 from promises import ALL, LIVES
 from small_world import SmallWorld
 
@@ -56,6 +57,12 @@ def test_a_random_trace_loses_the_events_that_do_not_matter(
     breach = try_in_order(Plan(read_trace("register 1, freeze 0, put 2, wait, lease 1"), peers=3))
     assert isinstance(breach, Breach)
     assert ", ".join(map(str, breach.trace)) == "freeze 0, wait"
+
+
+def test_few_kinds_give_each_of_their_plans_once() -> None:
+    """Three peers cannot crash in six ways."""
+    [plan] = sixes(["crash"], peers=3, seed=1)
+    assert sorted(plan.events) == [*read_trace("crash 0, crash 1, crash 2")]
 
 
 @pytest.mark.parametrize("text", ["register 0 crash 1", "regster 0", "crash one"])

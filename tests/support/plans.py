@@ -11,6 +11,8 @@ from small_world import KINDS
 _SIX = 6
 # Of as many random choices, the one with the most new combinations is searched next.
 _CHOICES = 20
+# Few kinds have fewer than six events, so drawing them needs an end.
+_DRAWS = 100
 # These need another mesh.
 _BETWEEN_MESHES = {"stray", "join"}
 
@@ -52,15 +54,23 @@ def pairs(kinds: Collection[str], peers: int | None = None) -> Iterator[Plan]:
 
 
 def sixes(kinds: Collection[str], peers: int | None, seed: int) -> Iterator[Plan]:
-    """Return plans with six events each, which soon have all combinations of three kinds."""
+    """Return plans with six events each, which soon have all combinations of three kinds.
+
+    Few kinds give shorter plans, and they end when no new one is drawn.
+    """
     rng = Random(seed)
     seen: Counter[frozenset[str]] = Counter()
+    done: set[Plan] = set()
 
     def is_new(plan: Plan) -> int:
         return sum(not seen[each] for each in _triples(plan))
 
     while True:
-        plan = max((_draw(kinds, peers, rng) for _ in range(_CHOICES)), key=is_new)
+        drawn = [_draw(kinds, peers, rng) for _ in range(_CHOICES)]
+        plan = max((each for each in drawn if _sort(each) not in done), key=is_new, default=None)
+        if plan is None:
+            return
+        done.add(_sort(plan))
         seen.update(_triples(plan))
         yield plan
 
@@ -79,12 +89,18 @@ def _triples(plan: Plan) -> Iterator[frozenset[str]]:
     return map(frozenset, combinations(sorted({each.kind for each in plan.events}), 3))
 
 
+def _sort(plan: Plan) -> Plan:
+    return plan._replace(events=tuple(sorted(plan.events)))
+
+
 def _draw(kinds: Collection[str], peers: int | None, rng: Random) -> Plan:
     count = peers or rng.choice((2, 3, 3, 3, 4))
     chosen: Trace = ()
-    while len(chosen) < _SIX:
+    for _ in range(_DRAWS):
         event = Event(rng.choice([*kinds]), rng.randrange(count))
         chosen = _complete([*chosen, event])
+        if len(chosen) >= _SIX:
+            break
     events = chosen[:_SIX]
     apart = int(any(each.kind in _BETWEEN_MESHES for each in events))
     return Plan(events, max(count, 2 + apart), apart)

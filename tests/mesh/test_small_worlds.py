@@ -35,7 +35,9 @@ def test_no_order_of_events_breaks_a_promise(plan: Plan) -> None:
 def test_a_broken_rule_is_found_with_its_shortest_trace(monkeypatch: pytest.MonkeyPatch) -> None:
     """A peer that does not refute its death stays dead for the others."""
     monkeypatch.setattr(OwnLife, "on_update", lambda *_: None)
-    breach = search(Plan(read_trace("register 0, freeze 0, wait"), peers=3)).breach
+    found = search(Plan(read_trace("register 0, freeze 0, wait"), peers=3))
+    breach = found.breach
+    assert found.depth == 1
     assert isinstance(breach, Breach)
     assert ", ".join(map(str, breach.trace)) == "freeze 0, wait"
     assert breach.rule.endswith("holds p0 dead")

@@ -237,7 +237,7 @@ def _search(plan: Plan, is_over: Callable[[], bool]) -> Found:
                     continue
                 state, rule = _look(plan, (*trace, event), known, left - Counter([event]))
                 if rule is not None:
-                    return Found(plan, len(known), depth, Breach((*trace, event), rule))
+                    return Found(plan, len(known), depth - 1, Breach((*trace, event), rule))
                 if state is not None:
                     known.add(state)
                     further.append((*trace, event))

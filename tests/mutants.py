@@ -131,7 +131,8 @@ def _find(mutant: Mutant, minutes: float) -> str | None:
             text=True,
             check=False,
         )
-    if told.returncode not in (0, 1):
+    # An exception also ends with 1.
+    if told.returncode not in (0, 1) or "\nexplored " not in f"\n{told.stdout}":
         raise click.ClickException(told.stderr)
     found = [line for line in told.stdout.splitlines() if line.startswith("Repeat it: ")]
     return found[0].removeprefix("Repeat it: ") if found else None

@@ -26,6 +26,8 @@ from gossamer.peers.registry import (
     VALUES,
     Contested,
     Lapsed,
+    Outdated,
+    OwnChange,
     Withdrawn,
     family_of,
 )
@@ -116,13 +118,13 @@ class WithdrawalLog:
     def __init__(self, peer: str) -> None:
         self._peer = peer
 
-    def __call__(self, change: Withdrawn | Contested | Lapsed, _now: float) -> None:
+    def __call__(self, change: OwnChange, _now: float) -> None:
         """Log what happened to an instance."""
         level, sentence = _withdrawal(change)
         extra = {
             "peer": self._peer,
             "event": type(change).__name__,
-            "member": None if isinstance(change, Lapsed) else change.by,
+            "member": None if isinstance(change, Lapsed | Outdated) else change.by,
             "about": (change.service, change.id),
         }
         logger.log(level, "%s", sentence, extra=extra)
@@ -148,11 +150,16 @@ def nearly_full(peer: str) -> Callable[[str], object]:
     return lambda sentence: logger.warning("%s", sentence, extra={"peer": peer})
 
 
-def _withdrawal(change: Withdrawn | Contested | Lapsed) -> tuple[int, str]:
+def _withdrawal(change: OwnChange) -> tuple[int, str]:
     what = f"instance {change.id} of {change.service}"
     match change:
         case Lapsed(ttl=ttl):
             return logging.INFO, f"{what} has ended: its service sent no heartbeat for {ttl:g} s"
+        case Outdated():
+            return logging.WARNING, (
+                f"this peer withdraws {what} from its disk, because a later process with its name"
+                " did not have it; register it again if it still runs"
+            )
         case Withdrawn(replaced=True):
             return logging.INFO, f"{what} was registered at {change.by} later than at this peer"
         case Withdrawn():

@@ -62,4 +62,10 @@ from ._room import (
     used_room as used_room,
 )
 from ._services import DegradedAnswers as DegradedAnswers, bare as bare
-from ._upkeep import Contested as Contested, Lapsed as Lapsed, Withdrawn as Withdrawn
+from ._upkeep import (
+    Contested as Contested,
+    Lapsed as Lapsed,
+    Outdated as Outdated,
+    OwnChange as OwnChange,
+    Withdrawn as Withdrawn,
+)

@@ -21,7 +21,7 @@ from ._intervention import InterventionKind
 from ._records import Subject
 from ._replication import Replication
 from ._services import Services
-from ._upkeep import Contested, Lapsed, Notify, Withdrawn
+from ._upkeep import Contested, Notify, OwnChange
 from ._view import View
 
 # If more instances of one service and owner come or go in one turn, they are reported together.
@@ -71,7 +71,7 @@ class Changes:
     def wrap(self, notify: Notify) -> Notify:
         """Return a wrapper of `notify` that also reports conflicts of ids to the follower."""
 
-        def notify_both(found: Withdrawn | Contested | Lapsed, now: float) -> None:
+        def notify_both(found: OwnChange, now: float) -> None:
             notify(found, now)
             if self._handler is not None and isinstance(found, Contested):
                 self._contests.append(found)

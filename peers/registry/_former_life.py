@@ -33,7 +33,7 @@ from ._records import (
     parse_key,
 )
 from ._replication import SharedClock, written_at
-from ._upkeep import Upkeep
+from ._upkeep import Notify, Outdated, Upkeep
 
 # Records that are published together. The view reads them again, and the cache of `decode_record`
 # has room for that many.
@@ -54,7 +54,9 @@ class FormerLife:
         interventions: Interventions,
         reports: Interventions,
         poison: Poison,
+        notify: Notify,
     ) -> None:
+        self._notify = notify
         self._poison = poison
         self._own = own
         self._upkeep = upkeep
@@ -124,6 +126,7 @@ class FormerLife:
                 continue
             if written_at(stamp) <= last_seen_ms:
                 self._own.withdraw(subject, now)
+                self._notify(Outdated(*subject), now)
 
     def _resume(self, subject: Subject, value: bytes, now: float) -> None:
         record = decode_record(value)

@@ -53,6 +53,14 @@ class Withdrawn:
 
 
 @frozen
+class Outdated:
+    """An instance from this peer's disk ended, because the mesh's later copy does not have it."""
+
+    service: str
+    id: str
+
+
+@frozen
 class Contested:
     """Another service, registered at the peer `by`, uses the id of an instance of this peer.
 
@@ -67,8 +75,10 @@ class Contested:
     shown: bool
 
 
-Notify = Callable[[Withdrawn | Contested | Lapsed, float], object]
-"""Reports the end of an own instance, or a conflict of ids, with the time."""
+OwnChange = Withdrawn | Contested | Lapsed | Outdated
+"""The end of an own instance, or a conflict of ids."""
+Notify = Callable[[OwnChange, float], object]
+"""Reports a change that no call at this peer has made, with the time."""
 
 # Rivals: records of other owners with the id of an own instance.
 #

@@ -104,7 +104,7 @@ class RegistryObjects:
         self.finding = InstanceFinder(mesh.name, view, self.upkeep.rivals)
         self.former = FormerLife(
             self.own, self.upkeep, mesh.clock, memory, config,
-            interventions=interventions, reports=reports, poison=poison,
+            interventions=interventions, reports=reports, poison=poison, notify=notify,
         )  # fmt: skip
         self.home = DefaultAddress(default_address, self.own)
         self.subscriptions = Subscriptions(view.services, poison)

@@ -12,7 +12,7 @@ from functools import partial
 from gossamer.gossip import STRICT, Exchange, Follower, Gossip, GossipConfig, Poison, Runner
 from gossamer.peers.kv import FAMILIES as KEY_VALUES, KeyValueStore
 from gossamer.peers.model import Registration, RegistryConfig
-from gossamer.peers.registry import Contested, Family, Lapsed, Registry, Withdrawn
+from gossamer.peers.registry import Family, OwnChange, Registry
 
 UNIX = 1_700_000_000.0
 
@@ -29,7 +29,7 @@ class InstantPeer:
         self.address = (host, 7940)
         self.alive = True
         self.stopped = False
-        self.told: list[Withdrawn | Contested | Lapsed] = []
+        self.told: list[OwnChange] = []
         self.warned: list[str] = []
         self.gossip = Gossip(
             GossipConfig.profile("lan", name=name, **mesh.protocol),

@@ -148,6 +148,27 @@ async def test_a_backup_of_a_running_peer_can_be_restored(
         assert ids(again, "orders") == ["a"]
 
 
+async def test_an_instance_that_a_later_process_did_not_have_is_named_in_the_log(
+    autojump_clock: MockClock, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The mesh's later copy wins over the disk, so the operator must learn what is lost."""
+    async with open_town() as town:
+        first, kept = await town.start(1), await town.start(2, data_dir=tmp_path)
+        kept.register_or_replace(Registration(service="orders", id="a", port=1, source="http"))
+        await until(lambda: ids(first, "orders") == ["a"], 10)
+        await kept.leave()
+        later = await town.start(2)
+        later.register_or_replace(Registration(service="orders", id="b", port=1, source="http"))
+        await until(lambda: ids(first, "orders") == ["b"], 30)
+        await trio.sleep(5)
+        await later.leave()
+
+        again = await town.start(2, data_dir=tmp_path)
+
+        await until(lambda: "a" not in ids(again, "orders"), 30)
+        assert caplog.text.count("withdraws instance a of orders from its disk") == 1
+
+
 @pytest.mark.parametrize("is_crash", [False, True])
 async def test_instances_move_with_their_host(
     autojump_clock: MockClock, tmp_path: Path, is_crash: bool

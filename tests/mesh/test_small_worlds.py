@@ -129,6 +129,11 @@ def test_two_peers_meet_although_each_knows_a_later_process_with_the_name_of_the
     assert broken_rule("cut 1, namesake 0, clone 1", peers=2) is None
 
 
+def test_a_peer_says_which_instances_it_loses_to_a_later_process() -> None:
+    """The mesh accepted the other process during a cut, and its copy is later than the disk."""
+    assert broken_rule("cut 0, register 1, namesake 1, restart 1", peers=2) is None
+
+
 @pytest.mark.parametrize("start", ["restart 0", "replace 0"])
 def test_a_peer_moves_to_the_mesh_of_a_seed_whose_own_seeds_are_down(start: str) -> None:
     """The seed asked who is in the other mesh, and the peer which mesh the seed is in."""

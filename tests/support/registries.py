@@ -7,7 +7,7 @@ from disks import Disks
 
 from gossamer.peers import Registration
 from gossamer.peers.kv import FAMILIES as KEY_VALUES, KeyValueStore
-from gossamer.peers.registry import Registry, Replication
+from gossamer.peers.registry import OwnChange, Registry, Replication
 from gossamer.simulations import Mesh, SimulatedPeer
 
 T = TypeVar("T")
@@ -31,6 +31,8 @@ class Registries:
         self._beneath = beneath
         self._of: dict[SimulatedPeer, Registry] = {}
         self._stores: dict[SimulatedPeer, KeyValueStore] = {}
+        self.notify: Callable[[SimulatedPeer, OwnChange], object] = lambda *_: None
+        """Receives what a real peer logs about its own instances."""
         self._disks = disks or Disks()
         mesh.earlier_mesh = self._disks.earlier_mesh
         mesh.on_start = self._attend
@@ -79,6 +81,7 @@ class Registries:
             wall=peer.wall,
             default_address=peer.address[0],
             families=dict.fromkeys(KEY_VALUES, store),
+            notify=lambda change, _: self.notify(peer, change),
         )
         store.follow(registry)
         self._of[peer], self._stores[peer] = registry, store

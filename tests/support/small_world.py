@@ -15,9 +15,9 @@ from gossamer.gossip import (
     MemberFailed,
     MemberReturned,
     MeshLeft,
-    PreviousLife,
     Status,
 )
+from gossamer.peers.registry import Outdated, OwnChange
 from gossamer.simulations import (
     Carrier,
     Duplication,
@@ -102,6 +102,7 @@ class SmallWorld(World):
         # By process and member: when the member last refuted a suspicion, or came back.
         self._returned_at: dict[tuple[object, str], float] = {}
         self.mesh.watchers.append(self._hear)
+        self.registries.notify = self._read_log
         self.disks.write(view=True)
 
     # The meshes
@@ -393,13 +394,15 @@ class SmallWorld(World):
         fabric = self.mesh.fabric
         return all(guard.rule.judge(packet, fabric) is None for guard in fabric._cuts)
 
+    def _read_log(self, peer: SimulatedPeer, change: OwnChange) -> None:
+        # Another process had the name for a while, and the mesh's later copy wins over the disk.
+        if isinstance(change, Outdated) and peer.name in self._contested and peer in self.peers:
+            self.facts.pop(change.id, None)
+
     def _hear(self, now: float, peer: SimulatedPeer, event: Notice) -> None:
         if isinstance(event, MeshLeft | Joined):
             self._unmoved.discard(peer.name)
-        has_moved = isinstance(event, MeshLeft) and peer.gossip in self._moving
-        # Another process had the name for a while, and the mesh's later copy wins over the disk.
-        is_outdated = isinstance(event, PreviousLife) and event.address is None
-        if has_moved or (is_outdated and peer.name in self._contested and peer in self.peers):
+        if isinstance(event, MeshLeft) and peer.gossip in self._moving:
             self._overlook(peer)
         if isinstance(event, MemberReturned):
             self._returned_at[peer.gossip, event.member.name] = now

@@ -157,8 +157,8 @@ def _withdrawal(change: OwnChange) -> tuple[int, str]:
             return logging.INFO, f"{what} has ended: its service sent no heartbeat for {ttl:g} s"
         case Outdated():
             return logging.WARNING, (
-                f"this peer withdraws {what} from its disk, because a later process with its name"
-                " did not have it; register it again if it still runs"
+                f"this peer withdraws {what} from its disk, because the mesh has a later copy of"
+                " this peer's instances without it; register it again if it still runs"
             )
         case Withdrawn(replaced=True):
             return logging.INFO, f"{what} was registered at {change.by} later than at this peer"

@@ -26,6 +26,7 @@ from exploring import (
     Found,
     Plan,
     broken_rule,
+    find_skipped,
     read_trace,
     search,
     shrink,
@@ -80,6 +81,8 @@ def main(
     if trace is not None:
         _repeat(_read_plan(trace, peers, apart), save)
         return
+    if save is not None:
+        raise click.UsageError("only a trace can be saved: add TRACE='…' or --trace")
     chosen = tuple(KINDS) if kinds is None else tuple(kinds.split(","))
     if unknown := set(chosen) - KINDS.keys():
         raise click.UsageError(f"there is no kind {unknown.pop()!r}: there are {', '.join(KINDS)}")
@@ -165,6 +168,9 @@ def _read_plan(trace: str, peers: int | None, apart: int) -> Plan:
 
 def _repeat(plan: Plan, save: Path | None) -> None:
     rule = broken_rule(", ".join(map(str, plan.events)), plan.peers, plan.apart)
+    if rule is None:
+        for number, event in find_skipped(plan):
+            click.echo(f"event {number}, '{event}', was skipped: it is not possible at that point")
     if save is not None:
         if save.exists():
             raise click.UsageError(f"{save} exists: choose another name")

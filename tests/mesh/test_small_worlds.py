@@ -4,7 +4,17 @@ from pathlib import Path
 
 import pytest
 from disks import MemoryFile
-from exploring import Breach, Plan, broken_rule, fingerprint, read_trace, search, try_in_order
+from exploring import (
+    Breach,
+    Event,
+    Plan,
+    broken_rule,
+    find_skipped,
+    fingerprint,
+    read_trace,
+    search,
+    try_in_order,
+)
 from plans import sixes
 from promises import ALL, LIVES
 from small_world import SmallWorld
@@ -72,6 +82,12 @@ def test_a_mistyped_trace_is_refused(text: str) -> None:
     """Without the event, the trace would seem to break no promise."""
     with pytest.raises(ValueError, match=r"is not one event|there is no kind"):
         read_trace(text)
+
+
+def test_an_impossible_event_is_named() -> None:
+    """Otherwise a trace would seem to have tried it."""
+    plan = Plan(read_trace("crash 1, register 1, register 0"), peers=2)
+    assert find_skipped(plan) == [(2, Event("register", 1))]
 
 
 def test_events_that_do_not_affect_each_other_lead_to_one_state() -> None:

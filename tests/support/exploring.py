@@ -85,6 +85,12 @@ def broken_rule(text: str, peers: int, apart: int = 0) -> str | None:
     return _broken_rule(lambda: _live_through(SmallWorld(peers, apart), read_trace(text)))
 
 
+def find_skipped(plan: Plan) -> list[tuple[int, Event]]:
+    """Return the events that are impossible in the plan's order, each with its number."""
+    world = SmallWorld(plan.peers, plan.apart)
+    return [(at, event) for at, event in enumerate(plan.events, 1) if not world.happen(*event)]
+
+
 def _live_through(world: SmallWorld, trace: Trace) -> None:
     for event in trace:
         world.happen(*event)

@@ -49,7 +49,9 @@ def test_no_promise_is_broken() -> None:
 
 @click.command()
 @click.option("--minutes", type=float, default=10.0, show_default=True)
-@click.option("--states", type=click.IntRange(1), help="Stop after this many states.")
+@click.option(
+    "--states", type=click.IntRange(1), help="Stop at the mesh that reaches this many states."
+)
 @click.option("--jobs", type=click.IntRange(1), default=2, show_default=True)
 @click.option("--peers", type=click.IntRange(2, 8), help="Search only meshes of this size.")
 @click.option("--apart", type=int, default=0, help="With --trace: peers in a mesh of their own.")
@@ -108,6 +110,8 @@ def main(
         if states is not None and found_states >= states:
             break
     took = time.monotonic() - began
+    if (to_the_end or not breaches) and next(plans, None) is not None:
+        click.echo("the budget is used up, and there are more meshes")
     click.echo(
         f"explored {found_states:,} states in {took:.0f} s ({processor:.0f} s of processor time):"
         f" {meshes} meshes, {whole} of them in all orders; {_verdict(breaches)}"

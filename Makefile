@@ -9,7 +9,7 @@ BIN := $(VENV)/bin
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help demo test long lowest lab fuzz soak explore bench reality embed-leaks docs pyright lint format clean \
-	interop interop-all interop-tools
+	long-real long-virtual interop interop-all interop-tools
 
 help:
 	@echo "make demo    set up .venv and show a small mesh at work"
@@ -49,9 +49,19 @@ test: $(VENV)/.installed-test
 	$(BIN)/mypy
 	$(BIN)/pytest -n auto --dist loadfile --no-loadscope-reorder -m "not long"
 
+# Tests on a virtual clock use the processor time that real peers leave while they wait.
 long: $(VENV)/.installed-test
-	$(BIN)/pytest -n auto --dist loadfile --no-loadscope-reorder -m long --ignore tests/lab --ignore tests/real
+	$(LONG) $(addprefix --ignore ,tests/lab tests/real $(VIRTUAL))
+	@$(MAKE) --no-print-directory -j 2 long-real long-virtual
+
+long-real: $(VENV)/.installed-test
 	$(BIN)/pytest $(WAITING) -m long
+
+long-virtual: $(VENV)/.installed-test
+	nice -n 19 $(LONG) $(VIRTUAL)
+
+LONG := $(BIN)/pytest -n auto --dist loadfile --no-loadscope-reorder -m long
+VIRTUAL := tests/mesh tests/gossip tests/simulations/experiments tests/simulations/fast
 
 # These wait for real peers most of the time, so more of them run at once than there are processors.
 WAITING := -n 4 --dist load tests/lab tests/real

@@ -11,7 +11,7 @@ from small_world import KINDS
 _SIX = 6
 # Of as many random choices, the one with the most new combinations is searched next.
 _CHOICES = 20
-# Few kinds have fewer than six events, so drawing them needs an end.
+# One or two kinds may not have six different events, so the attempts are limited.
 _DRAWS = 100
 # These need another mesh.
 _BETWEEN_MESHES = {"stray", "join"}
@@ -56,7 +56,7 @@ def pairs(kinds: Collection[str], peers: int | None = None) -> Iterator[Plan]:
 def sixes(kinds: Collection[str], peers: int | None, seed: int) -> Iterator[Plan]:
     """Return plans with six events each, which soon have all combinations of three kinds.
 
-    Few kinds give shorter plans, and they end when no new one is drawn.
+    If there are too few kinds, plans are shorter, and they end when no new one is drawn.
     """
     rng = Random(seed)
     seen: Counter[frozenset[str]] = Counter()

@@ -413,7 +413,7 @@ class SmallWorld(World):
                     self._falsely_dead.append(f"{peer.name} declared {other.name} dead")
 
     def _knows_better(self, peer: SimulatedPeer, death: MemberFailed, now: float) -> bool:
-        """Return whether the last fault is no excuse for declaring a living member dead."""
+        """Return whether a peer has had the time, or an answer, to know that a member lives."""
         if peer.gossip.aside:
             return False  # nobody answers the loser of a name, so it has to believe what others say
         has_returned = self._returned_at.get((peer.gossip, death.member.name), 0) > self._faulty_at

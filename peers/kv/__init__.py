@@ -11,9 +11,9 @@ From `put` to the wire, and from a received record to `get`:
     _ephemeral   keys that end with an instance
     _placement   which peer has which record in its part
     _recovery    the writes of an earlier life, and of this peer's disk
+    _notices     tells the others that a disk has keys which they may lack
     _eviction    makes room in a full part; deletions are then packed (_packed)
 """
 
-from ._placement import FAMILIES as FAMILIES
-from ._store import KeyValueStore as KeyValueStore
+from ._store import FAMILIES as FAMILIES, KeyValueStore as KeyValueStore
 from ._writes import FAMILY as FAMILY

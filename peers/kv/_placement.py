@@ -22,17 +22,15 @@ from functools import lru_cache
 from hashlib import blake2b
 from math import inf
 
-from gossamer.gossip import Reason, RecordTooLarge, Room, Status
-from gossamer.peers.registry import Deadlines, family_of
+from gossamer.gossip import RecordTooLarge, Room, Status
+from gossamer.peers.registry import KEY_VALUES, Deadlines, Remembered, family_of
 
 from ._eviction import Core, Eviction, RecordAges
 from ._keyspace import Keyspace
+from ._notices import KeyDoubts
 from ._packed import PACKED
-from ._pieces import PIECES, piece_key
+from ._pieces import piece_key
 from ._writes import FAMILY, split_record_key
-
-FAMILIES = (FAMILY, PIECES, PACKED)
-"""The families of the store's records."""
 
 # The number of records that are checked in one turn, which takes 2 ms.
 SLICE = 100
@@ -69,6 +67,7 @@ class Placement:
         self._born_ms = mesh.clock.time(now)
         self._keyspace = keyspace
         self._most_bytes = most_bytes
+        self.doubts = KeyDoubts(mesh)
         self.eviction = Eviction(mesh, keyspace)
         self._history_records = self.eviction.history_records
         # By record key: the peers that have it in their parts. Equal sets are one object.
@@ -95,11 +94,22 @@ class Placement:
         """Whether any peer has a record in its part, or the peer `by`."""
         return record in self._holders if by is None else by in self._holders.get(record, ())
 
+    def is_unshared(self, record: str) -> bool:
+        """Whether a record is needed, and in no part that the mesh has."""
+        if self._keyspace.wanted(record) is None:
+            return False
+        for name in self._holders.get(record, ()):
+            # The part may have changed since it was read, or be the one from this peer's disk.
+            part, member = self._mesh.parts.get(name), self._mesh.members.get(name)
+            if part is not None and record in part.records and not isinstance(member, Remembered):
+                return False
+        return True
+
     @property
     def has_own(self) -> bool:
         """Whether this peer's part has records of the store."""
         part = self._history_records.part
-        return any(part.taken(family).records for family in FAMILIES)
+        return any(part.taken(family).records for family in KEY_VALUES)
 
     def add_holder(self, owner: str, record: str, now: float, *, is_new: bool) -> None:
         """Handle a record that a peer has in its part from now on.
@@ -153,7 +163,7 @@ class Placement:
         self._places.clear()
         part = self._mesh.parts.get(member)
         if part is not None:
-            for record in [key for key in part.records if family_of(key) in FAMILIES]:
+            for record in [key for key in part.records if family_of(key) in KEY_VALUES]:
                 self.check_soon(record, now)
 
     def tick(self, now: float) -> None:
@@ -320,16 +330,14 @@ class Placement:
             return
         self._reported = len(self._unplaced)
         if not self._unplaced:
-            self._mesh.doubt_keys(None)
+            self.doubts.set("keys-without-room", None)
             return
         owners = {name for each in self._unplaced for name in self._holders.get(each, ())}
         whose = f" of {', '.join(sorted(owners)[:3])}" if owners else ""
-        self._mesh.doubt_keys(
-            Reason(
-                "keys-without-room",
-                f"no living peer has room for {len(self._unplaced)} records of keys{whose}: start"
-                " another peer, or delete keys",
-            )
+        self.doubts.set(
+            "keys-without-room",
+            f"no living peer has room for {len(self._unplaced)} records of keys{whose}: start"
+            " another peer, or delete keys",
         )
 
     def _is_living(self, name: str) -> bool:

@@ -2,6 +2,7 @@
 
 The disk has this peer's own records, and copies of the other peers' records. Own records are
 published at once. A copy counts here, and `Placement` publishes it if no other peer does.
+Until then, a notice tells the others that they may lack keys (`_notices.py`).
 
 A deletion is remembered for two days, and the rules for a long absence follow from that:
 
@@ -19,16 +20,17 @@ from contextlib import suppress
 from math import inf
 from typing import NamedTuple
 
-from gossamer.gossip import PreviousLife, Reason
+from gossamer.gossip import PreviousLife
 from gossamer.peers.model import DEFAULT_TYPE, Unavailable, release_of
-from gossamer.peers.registry import RecordRefused, RecordUnknown, family_of
+from gossamer.peers.registry import KEY_VALUES, RecordRefused, RecordUnknown, family_of
 
 from ._eviction import Core
 from ._keyspace import Keyspace
 from ._merge import END_REMEMBERED_MS
+from ._notices import Notices
 from ._packed import PACKED, pack, read_packed
 from ._pieces import PIECES, check_piece, piece_key
-from ._placement import FAMILIES, Placement
+from ._placement import Placement
 from ._writer import Writer
 from ._writes import (
     FAMILY,
@@ -44,6 +46,8 @@ from ._writes import (
 SLICE = 100
 # In seconds: until all parts have been read.
 _WAIT = 60.0
+# In seconds: how often it checks whether the mesh has all copies.
+_CHECK_EVERY = 0.25
 _HOUR_MS = 3600 * 1000
 _DAY_MS = 24 * _HOUR_MS
 # If a member has run for this much longer than this peer, it did not start together with it.
@@ -54,10 +58,9 @@ _COPIES_VALID_MS = END_REMEMBERED_MS - 2 * _HOUR_MS
 # versions keep it for two days, and show it nowhere. Its stamp is the beginning of the outage.
 _OUTAGE = "\0outage"
 
-_WAITING = Reason(
-    "from-disk",
+_WAITING = (
     "this peer was away for long: it waits a minute for other peers before it shows all keys of"
-    " its disk",
+    " its disk"
 )
 
 Take = Callable[[str, Write, float], None]
@@ -91,6 +94,7 @@ class FormerWrites:
         keyspace: Keyspace,
         placement: Placement,
         writer: Writer,
+        notices: Notices,
         take: Take,
         now: float,
     ) -> None:
@@ -98,6 +102,7 @@ class FormerWrites:
         self._keyspace = keyspace
         self._placement = placement
         self._writer = writer
+        self._notices = notices
         self._take = take
         self._began = now
         self._first = deque[_Group]()
@@ -106,12 +111,20 @@ class FormerWrites:
         self._absences = deque[_Absence]()
         # By record key. The store gets a piece only together with a write that needs it.
         self._pieces: dict[str, bytes] = {}
-        self.deadline = inf
+        # Keys of the copies that the mesh may lack.
+        self._unshared: list[str] = []
+        self._is_waiting = False
+        self._due = inf
+        self._checks_at = inf
+
+    @property
+    def deadline(self) -> float:
         """The time at which `tick` must be called next."""
+        return min(self._due, self._checks_at)
 
     def remember(self, life: PreviousLife, now: float) -> None:
         """Keep the records of an earlier life."""
-        own = {key: data for key, data in life.records.items() if family_of(key) in FAMILIES}
+        own = {key: data for key, data in life.records.items() if family_of(key) in KEY_VALUES}
         copies = {key: data for key, data in (life.copies or {}).items() if key not in own}
         for records in (own, copies):
             self._pieces.update(each for each in records.items() if family_of(each[0]) == PIECES)
@@ -125,14 +138,17 @@ class FormerWrites:
             self._rest.extend([_Stored(*each, False)] for each in copies.items())
         else:
             self._sort(own, copies, age_ms, now)
-        self.deadline = now
+        self._due = now
+        if copies or self._is_waiting:
+            self._notices.publish(age_ms, now)
+            self._checks_at = now
 
     def forget(self) -> None:
         """Drop the records that are not published yet."""
         for each in (self._first, self._rest, self._absences, self._pieces):
             each.clear()
-        self._end_doubt()
-        self.deadline = inf
+        self._set_waiting(False)
+        self._due = inf
 
     def is_restoring(self) -> bool:
         """Return whether readers lack keys that the next ticks publish."""
@@ -145,8 +161,12 @@ class FormerWrites:
 
     def tick(self, now: float) -> None:
         """Publish some of the records, if it is time."""
-        if now < self.deadline:
-            return
+        if now >= self._due:
+            self._restore_some(now)
+        if self._checks_at < inf:
+            self._check_shared(now)
+
+    def _restore_some(self, now: float) -> None:
         while self._absences and self._absences[0].due <= now:
             self._decide(self._absences.popleft(), now)
         done = 0
@@ -155,17 +175,32 @@ class FormerWrites:
             self._restore(group, now)
             done += len(group)
         if self._first or self._rest:
-            self.deadline = now
+            self._due = now
         elif not self._absences:
             self.forget()
         else:
-            self.deadline = min(now + 1, self._absences[0].due)
+            self._due = min(now + 1, self._absences[0].due)
             if self._has_older_member() and not self._keyspace.history(_OUTAGE):
-                self._end_doubt()  # the mesh has the keys
+                self._set_waiting(False)  # the mesh has the keys
 
-    def _end_doubt(self) -> None:
-        if _WAITING in self._mesh.reasons:
-            self._mesh.doubt_keys(None)
+    def _set_waiting(self, is_waiting: bool) -> None:
+        self._is_waiting = is_waiting
+        self._placement.doubts.set("from-disk", _WAITING if is_waiting else None)
+
+    def _check_shared(self, now: float) -> None:
+        """Withdraw the notice when the mesh has all that this peer's disk had."""
+        self._checks_at = now + _CHECK_EVERY
+        if self._first or self._rest or self._is_waiting or not self._mesh.joined:
+            return
+        for _ in range(5 * SLICE):
+            if not self._unshared:
+                self._notices.withdraw(now)
+                self._checks_at = inf
+                return
+            if self._placement.is_unshared(self._unshared[-1]):
+                return
+            self._unshared.pop()
+        self._checks_at = now
 
     # After a long absence
 
@@ -215,7 +250,7 @@ class FormerWrites:
         if waiting or _days(age_ms):
             self._absences.append(_Absence(age_ms, now + _WAIT, waiting))
         if waiting:
-            self._mesh.doubt_keys(_WAITING)
+            self._set_waiting(True)
 
     def _sort_ended(
         self, key: str, last: Write, group: _Group, age_ms: float, time_ms: int
@@ -315,8 +350,10 @@ class FormerWrites:
                 self._keyspace.pieces.add(check_piece(record, data), data)
                 self._placement.offer(record, data, now)
             return
-        if not is_own and self._placement.has_holder(record):
-            return
+        if not is_own:
+            self._unshared.append(record)
+            if self._placement.has_holder(record):
+                return
         if family_of(record) == PACKED:
             for gone in self._keyspace.add_packed(record, data, self._mesh.clock.time(now)):
                 self._placement.check_soon(gone, now)

@@ -34,12 +34,13 @@ from gossamer.peers.model import (
     TooLarge,
     Unavailable,
 )
-from gossamer.peers.registry import KINDS, Deadlines, Registry, family_of
+from gossamer.peers.registry import KEY_NOTICE, KEY_VALUES, KINDS, Deadlines, Registry, family_of
 
 from ._ephemeral import EphemeralKeys
 from ._eviction import Core, RoomWarnings
 from ._keyspace import Keyspace, KeySubscription
 from ._merge import shown
+from ._notices import Notices
 from ._packed import PACKED
 from ._pieces import PIECES, check_piece
 from ._placement import Placement
@@ -47,6 +48,9 @@ from ._recovery import FormerWrites
 from ._repeated import RepeatedDeletions
 from ._writer import Writer
 from ._writes import Draft, Write, draft, read_write, record_key, split_record_key, with_content
+
+FAMILIES = (*KEY_VALUES, KEY_NOTICE)
+"""The families of the records that the store reads."""
 
 KV = (
     Statistic(
@@ -130,8 +134,9 @@ class KeyValueStore:
         self._writer = Writer(
             mesh, self._keyspace, self._placement, self._ephemeral, self._config, self.apply
         )
+        self._notices = Notices(mesh, self._placement.doubts, now)
         self._former = FormerWrites(
-            mesh, self._keyspace, self._placement, self._writer, self._take, now
+            mesh, self._keyspace, self._placement, self._writer, self._notices, self._take, now
         )
         self._warnings = RoomWarnings(mesh, self._keyspace, self._config, warn)
         # Keys that were unknown here, and returned from the disk of another peer.
@@ -322,6 +327,9 @@ class KeyValueStore:
 
     def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
         """Handle a record in the part of a peer; None if it was withdrawn."""
+        if family_of(key) == KEY_NOTICE:
+            self._notices.apply(owner, value)
+            return
         if value is None:
             self._placement.remove_holder(owner, key, now)
             if not self._placement.has_holder(key):
@@ -375,6 +383,7 @@ class KeyValueStore:
                     self._placement.review(name, now)
                 case _:
                     pass
+        self._notices.review()
         self._settle(now)
 
     def follow(self, registry: Registry) -> None:

@@ -161,6 +161,7 @@ from ._limits import (
     RegistryConfig as RegistryConfig,
 )
 from ._lookup import (
+    KEYS_ON_DISK as KEYS_ON_DISK,
     UNFILTERED as UNFILTERED,
     Filter as Filter,
     FilterFields as FilterFields,

@@ -155,6 +155,10 @@ def _show(text: str, wanted: bool) -> str:
     return repr(shorten(text if wanted else f"!{text}"))
 
 
+KEYS_ON_DISK = "keys-on-disk"
+"""The code of the reason that a peer may lack keys which only the disk of another peer has."""
+
+
 def is_starting(codes: Iterable[str]) -> bool:
     """Return whether reasons say that a peer shows neither its mesh nor its disk yet."""
     found = set(codes)

@@ -32,7 +32,7 @@ from gossamer.peers.network import (
     refuse_loopback,
 )
 from gossamer.peers.process import Supervisor
-from gossamer.peers.registry import KEY_VALUES, KEYS_RECORD, Ignored, Registry
+from gossamer.peers.registry import KEY_NOTICE, KEY_VALUES, KEYS_RECORD, Ignored, Registry
 from gossamer.peers.settings import PeerConfig
 
 from ._address_watch import AddressWatch
@@ -154,7 +154,10 @@ async def build_peer(
             zone=config.zone,
             default_address=resources.addresses.address[0],
             # A peer without encryption ignores the other peers' records of encryption keys.
-            families={KEYS_RECORD: keys or Ignored(), **dict.fromkeys(KEY_VALUES, kv)},
+            families={
+                KEYS_RECORD: keys or Ignored(),
+                **dict.fromkeys((*KEY_VALUES, KEY_NOTICE), kv),
+            },
             notify=WithdrawalLog(config.name),
             readiness_changed=lambda: gossip.events.append(ConditionChanged()),
             poison=poison,

@@ -45,6 +45,8 @@ from ._records import (
     family_of as family_of,
     instance_key as instance_key,
     parse_key as parse_key,
+    read_items as read_items,
+    read_whole as read_whole,
 )
 from ._registry import Registry as Registry
 from ._repeats import Repeat as Repeat, RepeatKind as RepeatKind, Repeats as Repeats
@@ -57,6 +59,7 @@ from ._replication import (
     written_at as written_at,
 )
 from ._room import (
+    KEY_NOTICE as KEY_NOTICE,
     KEY_VALUES as KEY_VALUES,
     KINDS as KINDS,
     VALUES as VALUES,

@@ -30,6 +30,8 @@ from ._tail import TailTooLarge
 
 KEY_VALUES = VALUES, PIECES, PACKED = "v", "w", "d"
 """The families of the key-value store."""
+KEY_NOTICE = "u"
+"""The only record of its family: its owner's disk has keys that the mesh may lack."""
 
 
 class _RoomShare(NamedTuple):

@@ -136,7 +136,6 @@ def test_the_promises_are_those_of_the_manual() -> None:
 _EXCUSED = {
     promises.UNSHARED: ("register 0, cut 0, wait, cut 1, deregister 1, crash 1", 3, 0),
     promises.BACKUP: ("register 0, backup 0, cut 0, deregister 0, recover 0", 2, 0),
-    promises.LATE_COPIES: ("put 0, wait, outage, restart 1, replace 0", 2, 0),
     promises.LATER_PROCESS: ("cut 0, register 1, namesake 1, restart 1", 2, 0),
     promises.TWO_PROCESSES: ("namesake 0, cut 1, wait", 2, 0),
     promises.REPEATS: ("cut 0, put 0, delete 1, restart 1", 2, 0),
@@ -161,6 +160,7 @@ def test_each_limit_is_needed(limit: str, monkeypatch: pytest.MonkeyPatch) -> No
     [
         ("fill 0, replace 1", 2),
         ("fill 0, replace 0", 2),
+        ("put 0, wait, outage, restart 1, replace 0", 2),
         ("cut 0, wait, fill 0", 3),
         ("register 0, cut 0, override 0, clear 1", 2),
         ("register 0, cut 0, down 0, up 1", 2),

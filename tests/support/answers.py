@@ -6,7 +6,8 @@ A process *has* a decision if it made it, showed it, or began with a disk that h
 
 - At rest, all peers show the latest decision that a living process has, or a later one.
 - An answer that is not degraded never goes back behind an earlier one of the same process.
-- A process that has joined, or is not degraded, shows what all others showed when it started.
+- A process that has joined, or is not degraded, shows what all others showed when it started,
+  unless it says that it waits for keys on another disk.
   After a cut, an answer that is not degraded has all instances that the process has received.
 
 Nothing here knows how peers keep these promises.
@@ -50,7 +51,7 @@ class Reader:
     restored: Places = field(default_factory=dict)
     shown: Places = field(default_factory=dict)
     unshared: set[tuple[Topic, int]] = field(default_factory=set)
-    """What it need not have published yet: decisions that changed nothing, and keys from disk."""
+    """What it need not have published yet: decisions that changed nothing."""
     ids: frozenset[str] = frozenset()
     """The verified instances of the last answer."""
     ever: set[str] = field(default_factory=set)
@@ -190,8 +191,8 @@ class Answers:
                 assert self._may_differ(peer, topic), (
                     f"{LATER}: {self._tell(peer, topic, value, place)}, which it has shown before"
                 )
-        is_first = any(each.code == "alone" for each in registry.reasons)
-        if is_sure or (registry.readiness.joined and not is_first):
+        may_lack = any(each.code in {"alone", "keys-on-disk"} for each in registry.reasons)
+        if is_sure or (registry.readiness.joined and not may_lack):
             self._check_joined(peer, reader, listed)
         if is_sure:
             assert registry.readiness.is_ready, f"{READY}: {peer.name} is not ready, nor degraded"

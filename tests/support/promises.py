@@ -20,7 +20,6 @@ ALL = (AGREE, KEPT, ENDED, LIVES, APART, NAME, REPORTED, BOUNDED, READY, LATER, 
 
 UNSHARED = "A change that only its owner has is lost with the owner's disk"
 BACKUP = "A backup brings its own time back"
-LATE_COPIES = "Copies of keys from a disk reach the others after some seconds"
 LATER_PROCESS = "A later process with a peer's name wins over the peer's disk"
 TWO_PROCESSES = "While two processes have one name"
 REPEATS = "A decision that changed nothing is only in the memory of its peer"
@@ -31,6 +30,6 @@ FOLLOWERS = "Seeds decide to which mesh a peer belongs"
 MOVED = "A peer that moves between meshes"
 
 LIMITS = (
-    UNSHARED, BACKUP, LATE_COPIES, LATER_PROCESS, TWO_PROCESSES, REPEATS, CLOCKS, ADDRESSES,
+    UNSHARED, BACKUP, LATER_PROCESS, TWO_PROCESSES, REPEATS, CLOCKS, ADDRESSES,
     UNKNOWN, FOLLOWERS, MOVED,
 )  # fmt: skip

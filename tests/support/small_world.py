@@ -16,7 +16,6 @@ from promises import (
     CLOCKS,
     ENDED,
     FOLLOWERS,
-    LATE_COPIES,
     LATER_PROCESS,
     LIMITS,
     LIVES,
@@ -443,9 +442,6 @@ class SmallWorld(World):
         peer.start(self.seeds(peer), epoch=disk.begin(int(peer.wall() * 1000)))
         restored = dict(self.on_disk.get(disk, {}))
         self.answers.follow(peer, restored)
-        if restored and self.excuses(LATE_COPIES):
-            keys = (each for each in restored.items() if each[0][0] == "key")
-            self.answers.readers[peer.gossip].unshared.update(keys)
         self.done["restarts"] += 1
         if not all(self._reaches(peer, each) for each in self._mates(peer)):
             self._began_apart.add(peer.name)

@@ -112,6 +112,53 @@ async def test_keys_survive_a_second_stop_soon_after_the_start(
         assert values(one) == LATEST
 
 
+@pytest.mark.parametrize("order", [(1, 2), (2, 1), (1, 3)])
+@pytest.mark.parametrize(
+    "outage", [900.0, *(pytest.param(each, marks=pytest.mark.long) for each in (2 * HOUR, 3 * DAY))]
+)
+async def test_a_peer_with_an_empty_disk_has_the_keys_or_is_degraded(
+    autojump_clock: MockClock, tmp_path: Path, order: tuple[int, int], outage: float
+) -> None:
+    async with open_town() as town:
+        await write_and_crash(town, tmp_path, is_copied=True)
+        rmtree(tmp_path / "2")
+        await trio.sleep(outage)
+        peers = {number: await start(town, tmp_path, number) for number in order}
+        empty = peers[max(order)]
+        await empty.joined()
+        assert [each.code for each in empty.kv.reasons] == ["keys-on-disk"]
+        await until(lambda: not empty.kv.degraded, 90)
+        assert values(empty) == LATEST
+
+
+async def test_an_ordinary_restart_degrades_no_other_peer(
+    autojump_clock: MockClock, tmp_path: Path
+) -> None:
+    async with open_town() as town:
+        one, two = await start(town, tmp_path, 1), await start(town, tmp_path, 2)
+        await until(lambda: alive(one) == alive(two) == 2, 60)
+        one.kv.put("key", "value")
+        await trio.sleep(65)
+        await two.leave()
+        two = await start(town, tmp_path, 2)
+        await two.joined()
+        await trio.sleep(1)
+        assert [each for each in one.events() if each.kind == "degraded"] == []
+
+
+async def test_the_doubt_ends_with_the_peer_whose_disk_has_the_keys(
+    autojump_clock: MockClock, tmp_path: Path
+) -> None:
+    async with open_town() as town:
+        await write_and_crash(town, tmp_path, is_copied=True)
+        await trio.sleep(2 * HOUR)
+        one, empty = await start(town, tmp_path, 1), await start(town, tmp_path, 3)
+        await empty.joined()
+        assert empty.kv.degraded
+        await crash(one)
+        await until(lambda: all(each.code != "keys-on-disk" for each in empty.kv.reasons), 60)
+
+
 async def test_a_peer_says_that_its_keys_wait(autojump_clock: MockClock, tmp_path: Path) -> None:
     async with open_town() as town:
         one = await town.start(1, data_dir=tmp_path)

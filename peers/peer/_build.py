@@ -290,6 +290,7 @@ def _use_disk(
     earlier.resume(gossip, followers, trio.current_time())
     kv.begin(trio.current_time())
     disk = DiskWriter(gossip, storage, earlier, wall=wall)
+    disk.repeats.follow(registry.repeats, earlier.kept, trio.current_time())
     restored.doubt = disk.doubt
     parts = {owner: part.records for owner, part in earlier.kept.parts.items()}
     registry.permanents.recover(parts, earlier.age, trio.current_time())

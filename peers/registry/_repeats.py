@@ -9,11 +9,14 @@ When a member is lost without evidence, the mesh may be cut. Then a peer shares 
 as records, so that they outlive it, and no peer on its side shows the earlier change for a moment.
 Peers remember a shared repeat when its record is gone. The records use only spare room.
 
+A peer with a disk keeps its own repeats there, as such records but outside its part. So they
+outlive its process also in a cut that it has not noticed yet.
+
     key      "a", the kind, and the names of the instance or the key, with line feeds between them
     value    form, stamp, and bytes that depend on the kind; these three items are frozen
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from enum import StrEnum
 from math import inf
@@ -24,6 +27,7 @@ from gossamer.gossip import (
     BoundedMap,
     Event,
     MeshLeft,
+    Operation,
     PartChanged,
     PreviousLife,
     RecordTooLarge,
@@ -92,6 +96,8 @@ class Repeats:
         # Own repeats that are not shared yet, each with the time until which it is recent.
         self._unshared = BoundedMap[tuple[RepeatKind, Names], float](_SHARED_MOST)
         self._shared = BoundedMap[str, None](_SHARED_MOST)
+        self._save: Callable[[bool], object] | None = None
+        self._unsaved: dict[tuple[RepeatKind, Names], None] = {}
         self._is_cut: bool | None = None
         self._whole_since = inf
         self._forgotten = 0
@@ -102,7 +108,10 @@ class Repeats:
         """Remember a decision that was made at this peer just now."""
         # Not a stamp of the hybrid clock: that may be seconds ahead, and would end later changes.
         stamp = self._mesh.clock.time(now) << 16
+        last = self.known[kind].get(names) if kind is RepeatKind.REPORT else None
+        is_frequent = last is not None and written_at(stamp - last.stamp) < _REPORTS_EVERY * 1000
         self._keep(kind, names, Repeat(stamp, self._mesh.name, data, is_of_this_life=True))
+        self._changed(kind, names, is_urgent=not is_frequent)
         self._unshared.keep((kind, names), now + _RECENT)
         if not self._may_be_cut():
             return
@@ -122,8 +131,37 @@ class Repeats:
         # A repeat from the future was made before the mesh's time was set back.
         if is_close or not -_PROMPT_MS < age_ms < self._kept_ms:
             del self.known[kind][names]
+            self._changed(kind, names)
             return None
         return repeat
+
+    def save_with(self, save: Callable[[bool], object]) -> None:
+        """Call `save` after each change for the disk, with whether to write it soon."""
+        self._save = save
+
+    def take_unsaved(self) -> list[Operation]:
+        """Return the records for the disk that have changed since the last call."""
+        unsaved, self._unsaved = self._unsaved, {}
+        found = ((_key(kind, names), self.known[kind].get(names)) for kind, names in unsaved)
+        return [(key, None if repeat is None else _value(repeat)) for key, repeat in found]
+
+    def restore(self, records: Mapping[str, bytes], now: float) -> dict[str, bytes]:
+        """Remember the repeats from this peer's disk; return the records that still count."""
+        time_ms, made_ms = self._mesh.clock.time(now), {}
+        for key, value in records.items():
+            with suppress(RecordRefused, RecordUnknown):
+                made_ms[key] = written_at(_stamp_and_data(value)[0])
+        counting = {}
+        # The oldest first, since those are forgotten first.
+        for key in sorted(made_ms, key=made_ms.__getitem__):
+            age_ms = time_ms - made_ms[key]
+            if age_ms < self._kept_ms:
+                with suppress(RecordRefused, RecordUnknown):
+                    read = self._read(self._mesh.name, key, records[key], now)
+                    counting[key] = records[key]
+                    if age_ms < _RECENT * 1000:
+                        self._unshared.keep(read, now + _RECENT - max(0, age_ms) / 1000)
+        return counting
 
     def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
         """Handle a shared repeat."""
@@ -144,9 +182,10 @@ class Repeats:
                         self._unshared.keep(read, now + _RECENT)
             case MeshLeft():
                 self._withdraw_all(now)
-                for known in self.known.values():
+                for kind, known in self.known.items():
                     for names in [each for each in known if not known[each].is_of_this_life]:
                         del known[names]
+                        self._changed(kind, names)
             case TimeCorrected(seconds):
                 self._correct(round(seconds * 1000))
             case _:
@@ -177,18 +216,25 @@ class Repeats:
         return {"repeats_forgotten": self._forgotten}
 
     def _keep(self, kind: RepeatKind, names: Names, repeat: Repeat) -> None:
-        self._forgotten += self.known[kind].keep(names, repeat) is not None
+        if (oldest := self.known[kind].keep(names, repeat)) is not None:
+            self._forgotten += 1
+            self._changed(kind, oldest[0], is_urgent=False)
+
+    def _changed(self, kind: RepeatKind, names: Names, *, is_urgent: bool = True) -> None:
+        if self._save is not None:
+            self._unsaved[kind, names] = None
+            self._save(is_urgent)
 
     def _read(self, peer: str, key: str, value: bytes, now: float) -> tuple[RepeatKind, Names]:
-        (_, stamp, data), _ = read_items(value, _ITEMS)
+        stamp, data = _stamp_and_data(value)
         word, *rest = key.partition("\n")[2].split("\n")
         try:
             kind, names = RepeatKind(word), tuple(rest)
         except ValueError:
             raise RecordUnknown(f"a repeat of the kind {word}") from None
-        if type(data) is not bytes or len(names) != (1 if kind.startswith("delete") else 2):
+        if len(names) != (1 if kind.startswith("delete") else 2):
             raise RecordRefused("a repeat has another shape")
-        repeat = Repeat(read_whole(stamp, STAMP_LIMIT), peer, data)
+        repeat = Repeat(stamp, peer, data)
         known = self.known[kind].get(names)
         if known is None or known.stamp < repeat.stamp:
             self._keep(kind, names, repeat)
@@ -202,7 +248,7 @@ class Repeats:
         if repeat is None or self._is_crowded():
             return  # it still counts at this peer
         with suppress(RecordTooLarge):
-            self._mesh.publish(key, encode([FORM, repeat.stamp, repeat.data]), now)
+            self._mesh.publish(key, _value(repeat), now)
             self._whole_since = inf
             if (oldest := self._shared.keep(key, None)) is not None:
                 self._mesh.withdraw(oldest[0], now)
@@ -213,10 +259,11 @@ class Repeats:
         self._shared.clear()
 
     def _correct(self, ms: int) -> None:
-        for known in self.known.values():
+        for kind, known in self.known.items():
             for names, each in known.items():
                 if each.is_of_this_life:
                     known[names] = each._replace(stamp=corrected_stamp(each.stamp, ms))
+                    self._changed(kind, names)
 
     def _may_be_cut(self) -> bool:
         if self._is_cut is None:
@@ -235,3 +282,14 @@ class Repeats:
 
 def _key(kind: RepeatKind, names: Names) -> str:
     return "\n".join((REPEATS, kind, *names))
+
+
+def _value(repeat: Repeat) -> bytes:
+    return encode([FORM, repeat.stamp, repeat.data])
+
+
+def _stamp_and_data(value: bytes) -> tuple[int, bytes]:
+    (_, stamp, data), _ = read_items(value, _ITEMS)
+    if type(data) is not bytes:
+        raise RecordRefused("a repeat has another shape")
+    return read_whole(stamp, STAMP_LIMIT), data

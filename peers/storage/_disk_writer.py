@@ -4,6 +4,7 @@ The peer's own part is written within 50 ms of a change, the parts of other memb
 and all of them when the peer ends. The peer only notes the changed keys; another thread writes.
 A caller that must know that its change is on disk has the next batch written immediately, and
 synced; callers that come during this write share the batch after it.
+Repeats count as changes of the own part, but frequent ones may wait for a minute.
 
 Until this life has joined the mesh again, the own part is written with the epoch and version that
 the mesh had of it. So deletions in the mesh win later, however often the peer was started alone.
@@ -38,8 +39,10 @@ from ._extra_parts import (
     CHECKS,
     DEPARTED,
     MESH,
+    REPEATS,
     UNPLACED,
     Definitions,
+    KeptRepeats,
     MeshMark,
     UnplacedKeys,
     departed,
@@ -147,16 +150,16 @@ class DiskWriter:
         """The definitions of the health checks of this peer's own instances."""
         self._mark = MeshMark()
         self._unplaced = UnplacedKeys(gossip, earlier.kept, earlier.age)
-        beside = {
-            each.owner: each
-            for each in (self.definitions.part, self._mark.part, self._unplaced.part)
-        }
+        self.repeats = KeptRepeats(self._note_repeat)
+        """This peer's decisions that changed nothing."""
+        extra = self.definitions.part, self._mark.part, self._unplaced.part, self.repeats.part
+        beside = {each.owner: each for each in extra}
         self._unwritten = Unwritten(Layers(beside, gossip.parts))
         # Parts that only the file has are removed from it.
         self._unwritten.note_all([gossip.name, *earlier.kept.parts])
         if self._unplaced.part.records:
             self._unwritten.note_all([UNPLACED])
-        self._own = gossip.name, CHECKS, MESH, UNPLACED
+        self._own = gossip.name, CHECKS, MESH, UNPLACED, REPEATS
         self._worker = earlier.worker
         # The number of changes of the own part, and how many of them are synced.
         self._noted = 1
@@ -276,6 +279,15 @@ class DiskWriter:
         self._noted += 1
         self._wanted.set()
 
+    def _note_repeat(self, is_urgent: bool) -> None:
+        self._noted += 1
+        if is_urgent:
+            self._wanted.set()
+
+    def _collect_repeats(self) -> None:
+        if changes := self.repeats.update():
+            self._unwritten.note(REPEATS, changes)
+
     async def _keep_own(self) -> None:
         pause = _RETRY_FIRST
         while True:
@@ -315,6 +327,8 @@ class DiskWriter:
                 gossip.events.append(earlier.life(gossip.name))
                 self.changed()
             self.definitions.restore(earlier.kept)
+            self.repeats.restore(earlier.kept, trio.current_time())
+            self._unwritten.note_all([REPEATS])
             logger.warning(
                 "this peer is in an earlier mesh again, and has restored its records from %s",
                 earlier.directory,
@@ -335,6 +349,9 @@ class DiskWriter:
             if trio.current_time() >= view_at:
                 if view_at >= placed_at:
                     self._drop_unplaced()
+                self._collect_repeats()
+                if REPEATS in self._unwritten:
+                    self._wanted.set()
                 await self._write_view()
                 view_at = trio.current_time() + _VIEW_EVERY
             elif self._gossip.joined:
@@ -363,6 +380,7 @@ class DiskWriter:
             self._doubt(error)
 
     async def _write_own(self) -> None:
+        self._collect_repeats()
         noted, synced = self._noted, self._waiting > 0
         # Callers that come during this write wait for the next one.
         tried, self._tried = self._tried, trio.Event()

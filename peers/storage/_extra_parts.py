@@ -1,4 +1,4 @@
-"""Four parts of the registry's file that belong to no member of the mesh.
+"""Five parts of the registry's file that belong to no member of the mesh.
 
     checks    the definitions of health checks for this peer's own instances; each is a document
               that only the code for checks reads, and ends with its instance
@@ -7,6 +7,7 @@
     departed  the addresses of members that have died or left; a seed there belongs to that mesh
     unplaced  records of keys that the file had at the start, and that no peer has published since;
               they must survive another restart. Its epoch is their age, see `unplaced_age`
+    repeats   this peer's decisions that changed nothing, and so are not in its part; see `Repeats`
 
 They are written like the parts of members: `departed` with the living members, and the others in
 the same batches as the peer's own records.
@@ -17,7 +18,7 @@ from math import inf
 
 from gossamer.gossip import Gossip, Member, Operation, Part, format_address
 from gossamer.peers.model import format_mesh_id, one_name
-from gossamer.peers.registry import KEY_VALUES, family_of, instance_key, parse_key
+from gossamer.peers.registry import KEY_VALUES, Repeats, family_of, instance_key, parse_key
 
 from ._data_directory import read_mesh_ids
 from ._file import StoredState
@@ -27,6 +28,7 @@ CHECKS = "\nchecks"
 MESH = "\nmesh"
 DEPARTED = "\ndeparted"
 UNPLACED = "\nunplaced"
+REPEATS = "\nrepeats"
 _DEPARTED_LIMIT = 256
 
 
@@ -110,6 +112,37 @@ class UnplacedKeys:
         """Give up all records, and empty the part."""
         self._records = {}
         self.part.replace(self.part.epoch, self.part.version + 1, {})
+
+
+class KeptRepeats:
+    """The records of this peer's repeats."""
+
+    def __init__(self, save: Callable[[bool], object]) -> None:
+        """`save` is called after each change, with whether to write it soon."""
+        self._save = save
+        self._repeats: Repeats | None = None
+        self.part = Part(REPEATS, 1)
+        """The part as it is written."""
+
+    def follow(self, repeats: Repeats, kept: StoredState, now: float) -> None:
+        """Restore the repeats that a file has, and keep the later ones."""
+        self._repeats = repeats
+        repeats.save_with(self._save)
+        self.restore(kept, now)
+
+    def restore(self, kept: StoredState, now: float) -> None:
+        """Restore the repeats that a file has, unless they are too old."""
+        if self._repeats is not None and REPEATS in kept.parts:
+            found = self._repeats.restore(kept.parts[REPEATS].records, now)
+            self.part.append(each for each in found.items() if each[0] not in self.part.records)
+
+    def update(self) -> Sequence[Operation]:
+        """Return the changes of the part since the last call."""
+        unsaved = () if self._repeats is None else self._repeats.take_unsaved()
+        changes = [each for each in unsaved if self.part.records.get(each[0]) != each[1]]
+        if changes:
+            self.part.append(changes)
+        return changes
 
 
 class Definitions:

@@ -315,9 +315,20 @@ class KeyValueMount:
         """Delete a key."""
         key = request.parameters["key"]
         secured = read_securing(catalog.securing, request)
-        if not self._kv.delete(key, stamp=_wanted(request, self._kv.stamp(key))):
+        if self._kv.delete(key, stamp=_wanted(request, self._kv.stamp(key))):
+            return secured(Response(204))
+        # This deletion counts too. It goes to the disk, but to no other peer.
+        query = request.arguments
+        durable = read_flag(query, "durable") if "durable" in query else None
+        on_disk = catalog.securing(durable=durable, replicas=0)
+        if on_disk is None:
             raise _missing(key)
-        return secured(Response(204))
+
+        async def refuse() -> Response:
+            await on_disk()
+            raise _missing(key)
+
+        return Pending(refuse, abandoned=True, is_short=True)
 
     async def _send_changes(self, catalog: Catalog, prefix: str, send: Send) -> None:
         def still() -> bytes:

@@ -9,40 +9,52 @@ from gossamer.peers.model import (
     TEXT_TYPE,
     BadInput,
     Instance,
+    KeyTuple,
     KeyValue,
     Reason,
+    Unavailable,
     check_content_type,
     check_instance,
     check_value,
+    is_starting,
 )
 
 from ._questions import Question, Reply, if_match, securing
 
 
 def get(key: str) -> Question[KeyValue | None]:
+    """Raises `Unavailable` if no peer is ready, and the one that answers has no value."""
+
     def read(reply: Reply) -> KeyValue | None:
-        [*found] = reply.document["items"]
-        return _doubt(value_of(found[0]), reply) if found else None
+        found = _values(reply)
+        if not found and is_starting(each.code for each in found.reasons):
+            raise Unavailable(
+                f"no peer is ready, so it is not known whether {key!r} has a value: ask again, or"
+                " give the address of a peer that has joined its mesh"
+            )
+        return found[0] if found else None
 
     return Question(path=path_of_key(key), query={"details": "true"}, read=read)
 
 
-def keys(prefix: str = "") -> Question[tuple[str, ...]]:
+def keys(prefix: str = "") -> Question[KeyTuple[str]]:
     query = {"keys": "true", "recurse": "true"}
     return Question(
-        path=path_of_key(prefix), query=query, read=lambda reply: tuple(reply.document["keys"])
+        path=path_of_key(prefix),
+        query=query,
+        read=lambda reply: KeyTuple(reply.document["keys"], _reasons(reply)),
     )
 
 
-def items(prefix: str = "") -> Question[tuple[KeyValue, ...]]:
+def items(prefix: str = "") -> Question[KeyTuple[KeyValue]]:
     return Question(path=path_of_key(prefix), query={"recurse": "true"}, read=_values)
 
 
-def history(key: str) -> Question[tuple[KeyValue, ...]]:
+def history(key: str) -> Question[KeyTuple[KeyValue]]:
     return Question(path=path_of_key(key), query={"history": "true"}, read=_values)
 
 
-def conflicts(prefix: str = "") -> Question[tuple[KeyValue, ...]]:
+def conflicts(prefix: str = "") -> Question[KeyTuple[KeyValue]]:
     return Question(path=path_of_key(prefix), query={"conflicts": "true"}, read=_values)
 
 
@@ -141,14 +153,14 @@ def value_of(shown: Json) -> KeyValue:
     return KeyValue.from_json(shown)  # type: ignore[arg-type]
 
 
-def _values(reply: Reply) -> tuple[KeyValue, ...]:
-    return tuple(_doubt(value_of(each), reply) for each in reply.document["items"])
+def _values(reply: Reply) -> KeyTuple[KeyValue]:
+    reasons = _reasons(reply)
+    found = (replace(value_of(each), reasons=reasons) for each in reply.document["items"])
+    return KeyTuple(found, reasons)
 
 
-def _doubt(found: KeyValue, reply: Reply) -> KeyValue:
-    """Return a value with the reasons for which the peer may lack a later one."""
+def _reasons(reply: Reply) -> tuple[Reason, ...]:
+    """Return the reasons for which the peer may lack later values."""
     codes = reply.headers.get("x-gossamer-reasons")
-    if not codes:
-        return found
     why = "the peer that answered may lack a later value; see 'reasons' in its info"
-    return replace(found, reasons=tuple(Reason(code, why) for code in codes.split(", ")))
+    return tuple(Reason(code, why) for code in codes.split(", ")) if codes else ()

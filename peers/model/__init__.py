@@ -165,6 +165,7 @@ from ._lookup import (
     UNFILTERED as UNFILTERED,
     Filter as Filter,
     FilterFields as FilterFields,
+    KeyTuple as KeyTuple,
     Lookup as Lookup,
     MemberList as MemberList,
     MemberTuple as MemberTuple,

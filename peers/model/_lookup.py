@@ -343,5 +343,9 @@ class ServiceTuple(_TupleWithReasons[ServiceSummary]):
     """As `ServiceList`, from a client of peers in other processes."""
 
 
+class KeyTuple(_TupleWithReasons[Item]):
+    """Keys or values from a client of peers in other processes, and why some may be missing."""
+
+
 class MemberTuple(_TupleWithReasons[MemberInfo]):
     """As `MemberList`, from a client of peers in other processes."""

@@ -54,10 +54,14 @@ _OF_ANOTHER_HOST = (62, 64)
 class PeerClient:
     """Sends requests to one peer; its exceptions are those of `_failures`, ready for the user."""
 
-    def __init__(self, peer: PeerAt, *, timeout: float | None = None) -> None:
+    def __init__(
+        self, peer: PeerAt, *, timeout: float | None = None, notes_doubt: bool = False
+    ) -> None:
+        """With `notes_doubt`, it tells the user if an answer about keys is degraded."""
         self._server, self._access, self.namespace = peer
         self._named = query_of({"namespace": self.namespace or None})
         self._date = ""
+        self._notes_doubt = notes_doubt
         self.authority = self._server.written
         self.timeout = TIMEOUT if timeout is None else timeout
 
@@ -163,6 +167,8 @@ class PeerClient:
             self._await(connection, timeout)
             response = connection.getresponse()
             self._date = response.getheader("Date", "")
+            if codes := response.getheader("X-Gossamer-Reasons"):
+                self._note_doubt(codes)
             yield response
         except TimeoutError:
             self._unreachable(f"no answer within {timeout:g} s")
@@ -179,6 +185,13 @@ class PeerClient:
             self._stranger()
         finally:
             connection.close()
+
+    def _note_doubt(self, codes: str) -> None:
+        if self._notes_doubt:
+            note(
+                f"This answer is degraded ({codes}): the peer may lack the latest values;"
+                " 'gossamer info' says why."
+            )
 
     def _await(self, connection: HTTPConnection, timeout: float) -> None:
         """Tell a waiting user that the peer has not answered yet."""

@@ -64,7 +64,7 @@ def get(name: str, keys: str | None, peer: PeerAt, as_json: bool) -> None:
 
     The exit code is 1 if the key has no value.
     """
-    value = _decrypt(name, PeerClient(peer).read(_path(name)), keys)
+    value = _decrypt(name, _reader(peer).read(_path(name)), keys)
     if as_json:
         found = PeerClient(peer).get(_path(name), {"details": "true"}).get("items", [])
         shown: Json = next(iter(found), {})
@@ -170,7 +170,7 @@ def ls(prefix: str, recurse: bool, peer: PeerAt, as_json: bool) -> None:
 
     A name with a slash at its end stands for all keys below it.
     """
-    found = PeerClient(peer).get(_path(prefix), {"keys": "true", "recurse": recurse or None})
+    found = _reader(peer).get(_path(prefix), {"keys": "true", "recurse": recurse or None})
     if as_json:
         print_json(found)
         return
@@ -186,7 +186,7 @@ def watch(prefix: str, peer: PeerAt, as_json: bool) -> None:
 
     With --json, each line is one document. Press Ctrl-C to stop.
     """
-    for found in PeerClient(peer).events(_path(prefix)):
+    for found in _reader(peer).events(_path(prefix)):
         if as_json:
             print_json(found, indent=None)
         elif found.get("value") is None:
@@ -208,7 +208,7 @@ def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None
     gossamer kv history app/host
     gossamer kv history app/host --restore STAMP
     """
-    found = PeerClient(peer).get(_path(name), {"history": "true"})
+    found = _reader(peer).get(_path(name), {"history": "true"})
     writes = found.get("items", [])
     if restore is not None:
         before = next((each for each in writes if each.get("stamp") == restore), None)
@@ -240,7 +240,7 @@ def export_command(prefix: str, peer: PeerAt, as_json: bool) -> None:
     gossamer kv export app/ > app.json
     gossamer kv import app.json --http OTHER:8761
     """
-    print_json(PeerClient(peer).get(_path(prefix), {"recurse": "true"}))
+    print_json(_reader(peer).get(_path(prefix), {"recurse": "true"}))
 
 
 @kv.command("import", short_help="Write all keys of an export.")
@@ -278,6 +278,10 @@ def import_command(
         print_json({"written": written})
     else:
         say(f"Wrote {number(written, 'key')}.")
+
+
+def _reader(peer: PeerAt) -> PeerClient:
+    return PeerClient(peer, notes_doubt=True)
 
 
 def _decrypt(name: str, value: bytes, keys: str | None) -> bytes:

@@ -123,6 +123,7 @@ class KeyValues(KeyValueAccess):
 
     def _follow(self, prefix: str, present: Sequence[str] = ()) -> KeyWatch:
         subscribe = partial(self._store.subscribe, prefix)
-        return self._watches.open(
-            lambda alarm: KeyWatch(subscribe, self._store.state, alarm, present)
-        )
+        return self._watches.open(lambda alarm: KeyWatch(subscribe, self._state, alarm, present))
+
+    def _state(self, key: str) -> KeyValue:
+        return self._doubt(self._store.state(key))

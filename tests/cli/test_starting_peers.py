@@ -12,9 +12,10 @@ from trio.testing import MockClock
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
 from gossamer.cli._gateways import render
+from gossamer.cli._kv import kv
 from gossamer.cli.exec._running_peer import RunningPeer
 from gossamer.client import Client
-from gossamer.peers.model import format_address
+from gossamer.peers.model import Unavailable, format_address
 from gossamer.testing import make_instance
 
 TEXTS = {
@@ -66,6 +67,27 @@ def test_a_client_reads_at_the_first_peer_that_is_ready(peers: tuple[str, str]) 
         assert len(client.lookup("orders")) == 2
     with Client([peers[0], "127.0.0.1:1"]) as client:
         assert len(client.lookup("orders")) == 1
+
+
+@pytest.mark.processes
+def test_a_client_tells_a_missing_key_from_a_peer_that_is_not_ready(peers: tuple[str, str]) -> None:
+    with Client(peers[0]) as client:
+        with pytest.raises(Unavailable, match="no peer is ready"):
+            client.kv.get("db/host")
+        for found in (client.kv.keys(), client.kv.items(), client.kv.history("db/host")):
+            assert (found, [each.code for each in found.reasons]) == ((), ["not-joined"])
+    with Client(peers) as client:
+        assert client.kv.get("db/port") is None
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(("command", "code"), [("get", 1), ("ls", 0), ("export", 0)])
+def test_commands_say_that_keys_may_be_missing(
+    peers: tuple[str, str], command: str, code: int
+) -> None:
+    early, ready = (CliRunner().invoke(kv, [command, "db/host", "--http", each]) for each in peers)
+    assert (early.exit_code, "degraded (not-joined)" in early.stderr) == (code, True)
+    assert "degraded" not in early.stdout + ready.stderr
 
 
 @pytest.mark.parametrize(("ready_after", "found"), [(2, 2), (60, 1)])

@@ -146,6 +146,26 @@ async def test_after_a_cut_a_peer_stays_ready_and_is_degraded_while_it_reads(
 
 
 @pytest.mark.long
+async def test_keys_are_marked_while_a_peer_reads_those_from_behind_a_cut(
+    autojump_clock: MockClock,
+) -> None:
+    async with memory_mesh(4) as mesh:
+        here, there = mesh.peers[0], mesh.peers[3]
+        mesh.cut([3])
+        for number in range(MANY):
+            there.kv.put(f"app/{number}", "new")
+        await trio.sleep(15)
+        marks = set()
+        with here.kv.watch("app/") as watch:
+            mesh.heal()
+            async for changed in watch:
+                if len(here.kv.keys()) == MANY:
+                    break
+                marks.add((changed.degraded, here.kv.get(changed.key).degraded, here.kv.degraded))
+        assert marks == {(True, True, True)}
+
+
+@pytest.mark.long
 async def test_a_burst_or_a_restart_in_a_whole_mesh_wakes_no_other_watcher(
     autojump_clock: MockClock,
 ) -> None:

@@ -215,16 +215,16 @@ class _Case:
         is_sure = request.outcome == "acknowledged"
         if life.ended > during.end or life.ended == inf:
             return not is_disk_lost
-        # A decision that changed nothing is only in the memory of its peer.
+        # A decision that changed nothing is only at its peer, and a report may wait for the disk.
         is_unset = request.action in {"write", "override"} and request.value is None
-        if is_unset or request.action == "report":
+        if request.action == "report":
             return False
         # Replicas are in memory until their peers end in good order, and may be behind a cut.
         is_power_lost = during.outage and any(
             each.killed and during.start <= each.ended <= during.end
             for each in self._lives.values()
         )
-        if is_sure and request.replicated and not (during.cut or is_power_lost):
+        if is_sure and request.replicated and not (is_unset or during.cut or is_power_lost):
             return True
         if is_disk_lost:
             return False

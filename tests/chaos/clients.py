@@ -160,8 +160,8 @@ class _Client:
         if 200 <= status < 300:
             outcome = "acknowledged"
         elif status == 404 and action == "write":
-            # A deletion counts although the peer shows no value; that answer does not wait.
-            outcome, durable, replicated = "acknowledged", False, False
+            # A deletion counts although the peer shows no value; it waits only for the disk.
+            outcome, replicated = "acknowledged", False
         elif status == REFUSED or 400 <= status < 500:
             outcome = "refused"
         elif status == LOST:

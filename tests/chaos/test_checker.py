@@ -93,6 +93,17 @@ def test_a_write_ends_with_its_peer_only_if_it_was_not_safe(killed_at, lose_disk
     assert story.broken_if_it_ends_with("v1") == ([] if may_be_lost else [checker.LATER_WRITE])
 
 
+@pytest.mark.parametrize(
+    ("lose_disk", "how", "may_be_lost"),
+    [(False, {"durable": True}, False), (True, {"replicated": True}, True)],
+)
+def test_a_deletion_is_safe_only_on_the_disk_of_its_peer(lose_disk, how, may_be_lost):
+    story = Story("key")
+    story.ask(20, "a", "write", None, **how)
+    story.restart(21, "a", lose_disk=lose_disk)
+    assert bool(story.broken_if_it_ends_with("v1")) != may_be_lost
+
+
 def test_a_full_disk_may_lose_old_writes_too():
     story = Story("key")
     story.round.full_disks = ["a/0"]

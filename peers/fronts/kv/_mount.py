@@ -34,6 +34,7 @@ from gossamer.peers.http import (
     translating,
 )
 from gossamer.peers.model import (
+    KEYS_ON_DISK,
     KV_KEY_BYTES,
     KV_VALUE_BYTES,
     TEXT_TYPE,
@@ -80,6 +81,8 @@ class NoLocks:
 # In seconds, as in the native interface.
 WAIT_MOST = 300.0
 KEEP_ALIVE = 15.0
+# The codes of the reasons with which a ready peer may not show all keys yet.
+_INCOMPLETE = frozenset({"catching-up", KEYS_ON_DISK})
 _WHOLE = re.compile(r"[0-9]{1,19}", re.ASCII)
 # curl sends this type with every body, unless you give another one.
 _NO_TYPE = {b"", b"application/x-www-form-urlencoded"}
@@ -227,7 +230,8 @@ class KeyValueMount:
             # Otherwise a proxy may hold the answer back until its end, which never comes.
             headers = ((b"Cache-Control", b"no-store"), (b"X-Accel-Buffering", b"no"))
             write = partial(self._send_changes, catalog, path)
-            return Streamed(b"text/event-stream; charset=utf-8", write, headers)
+            doubt = _doubt(catalog.condition().reasons)
+            return Streamed(b"text/event-stream; charset=utf-8", write, (*headers, *doubt))
         exact = bool(path) and not any(flags[each] for each in flags.keys() - {"details"})
         if index is None and exact and self._kv.get(path) is None:
             index = self._kv.index  # it waits until there is a value
@@ -249,10 +253,10 @@ class KeyValueMount:
         if flags["history"]:
             return _list(self._kv.history(path), headers)
         if flags["conflicts"]:
-            return self._list(ListQuestion(path, conflicts=True), doubt)
+            return self._list(catalog, ListQuestion(path, conflicts=True), doubt)
         if not path or flags["keys"] or flags["prefix"] or flags["recurse"]:
             return self._list(
-                ListQuestion(path, keys=flags["keys"], recurse=flags["recurse"]), doubt
+                catalog, ListQuestion(path, keys=flags["keys"], recurse=flags["recurse"]), doubt
             )
         value = self._kv.get(path)
         if flags["details"]:
@@ -265,15 +269,17 @@ class KeyValueMount:
         headers = (*headers, *_stamp(value), *_INERT)
         return Response(200, value.value, value.content_type.encode("ascii"), headers)
 
-    def _list(self, question: ListQuestion, doubt: Headers) -> Response | Pending:
+    def _list(self, catalog: Catalog, question: ListQuestion, doubt: Headers) -> Response | Pending:
         async def wait() -> Response:
-            return respond(await self._lists.wait(question))
+            found = await self._lists.wait(question)
+            # The list may be of a later moment than the request.
+            return respond(found, doubt or _doubt(catalog.condition().reasons))
 
-        def respond(found: Listed) -> Response:
+        def respond(found: Listed, doubt: Headers) -> Response:
             return Response(200, found.body, headers=(*_index(found.index), *doubt))
 
         found = self._lists.at_once(question)
-        return Pending(wait, abandoned=True) if found is None else respond(found)
+        return Pending(wait, abandoned=True) if found is None else respond(found, doubt)
 
     def _write(self, catalog: Catalog, request: Request) -> Answer:
         """Write the body as the value of a key, with its content type.
@@ -331,18 +337,32 @@ class KeyValueMount:
         return Pending(refuse, abandoned=True, is_short=True)
 
     async def _send_changes(self, catalog: Catalog, prefix: str, send: Send) -> None:
+        is_marked = False
+
         def still() -> bytes:
             # An id without data is not an event. It marks that the client has all present values,
             # and so can tell deleted keys if it followed another peer before.
-            answers = catalog.condition().answers
-            return b"id: %d\n\n" % self._kv.index if answers else b": still here\n\n"
+            nonlocal is_marked
+            is_marked = _has_all(catalog)
+            return b"id: %d\n\n" % self._kv.index if is_marked else b": still here\n\n"
 
-        with closing(self._kv.watch(prefix)) as watch:
+        async def send_present() -> None:
             while (found := watch.take()) is not None:
                 await send(encode_event(found))
             await send(still())
+
+        with closing(self._kv.watch(prefix)) as watch:
+            await send_present()
             while (found := await next_event(watch, KEEP_ALIVE, send, still)) is not None:
                 await send(encode_event(found))
+                if not is_marked and _has_all(catalog):
+                    await send_present()
+
+
+def _has_all(catalog: Catalog) -> bool:
+    """Return whether this peer shows all keys that it is about to get."""
+    found = catalog.condition()
+    return found.answers and _INCOMPLETE.isdisjoint(each.code for each in found.reasons)
 
 
 def _scope(request: Request) -> tuple[str, str]:

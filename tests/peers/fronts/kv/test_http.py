@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
@@ -15,7 +16,7 @@ from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
 from gossamer.peers.http import HttpFront
-from gossamer.peers.model import KV_VALUE_BYTES
+from gossamer.peers.model import KV_VALUE_BYTES, Reason
 
 TOKENS = """
 [app]
@@ -122,6 +123,24 @@ async def test_a_stream_tells_each_change_below_a_path(wire: Wire, peer: Peer) -
     peer.kv.delete("other")
     peer.kv.delete("app/1")
     assert await event() == ("app/1", None)
+
+
+@pytest.mark.parametrize("code", ["catching-up", "keys-on-disk"])
+async def test_a_stream_does_not_claim_all_values_while_some_are_to_come(
+    peer: Peer, monkeypatch: pytest.MonkeyPatch, code: str
+) -> None:
+    """After the id, a client that comes from another peer takes absent keys for deleted."""
+    found = [replace(peer.condition(), reasons=(Reason(code, ""),))]
+    monkeypatch.setattr(Peer, "condition", lambda _: found[0])
+    async with serve_lab(HttpFront([KeyValueMount(peer.kv)]).server(peer)) as lab:
+        wire = lab.connect()
+        await wire.send("GET", "/v1/kv/app/", Accept="text/event-stream")
+        assert code in str(await wire.head())
+        assert await wire.piece() == b": still here\n\n"
+        found[0] = replace(found[0], reasons=())
+        peer.kv.put("app/1", "one")
+        assert b"app/1" in await wire.piece()
+        assert await wire.piece() == b"id: %d\n\n" % peer.kv.index
 
 
 async def test_a_key_ends_with_its_instance(wire: Wire, peer: Peer) -> None:

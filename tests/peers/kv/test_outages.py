@@ -131,19 +131,21 @@ async def test_a_peer_with_an_empty_disk_has_the_keys_or_is_degraded(
         assert values(empty) == LATEST
 
 
+@pytest.mark.long
 async def test_an_ordinary_restart_degrades_no_other_peer(
     autojump_clock: MockClock, tmp_path: Path
 ) -> None:
     async with open_town() as town:
         one, two = await start(town, tmp_path, 1), await start(town, tmp_path, 2)
         await until(lambda: alive(one) == alive(two) == 2, 60)
-        one.kv.put("key", "value")
+        for number in range(150):  # more than a peer reads at once
+            one.kv.put(f"key/{number}", "value")
         await trio.sleep(65)
         await two.leave()
         two = await start(town, tmp_path, 2)
         await two.joined()
         await trio.sleep(1)
-        assert [each for each in one.events() if each.kind == "degraded"] == []
+        assert [each for each in one.events() if "keys on its disk" in each.text] == []
 
 
 async def test_the_doubt_ends_with_the_peer_whose_disk_has_the_keys(

@@ -6,7 +6,7 @@ For each own instance:
 - another owner that is here has a higher (stamp, owner): the record stays in reserve;
 - another owner has a later registration at the same place: the record takes its values;
 - a decision or a report with a higher stamp: the record adopts it, and keeps its own stamp;
-- a lease has ended: the record is withdrawn;
+- a lease has ended: the record is withdrawn, as soon as the leases of its reserves have ended too;
 - an override has ended: the record loses it.
 
 If another peer ends an instance of this one, the log reports it, since the service may still run.
@@ -14,6 +14,7 @@ If another peer ends an instance of this one, the log reports it, since the serv
 
 from collections.abc import Callable
 from dataclasses import replace
+from math import ceil
 from typing import NamedTuple
 
 from gossamer.gossip import Poison, RecordTooLarge, frozen
@@ -88,6 +89,9 @@ OwnChange = Withdrawn | Contested | Lapsed | Outdated | NotRestored
 """The end of an own instance, or a conflict of ids."""
 Notify = Callable[[OwnChange, float], object]
 """Reports a change that no call at this peer has made, with the time."""
+
+# A lease that waits for those of its reserves is checked again after this share of its length.
+_RECHECK_SHARE = 0.05
 
 # Rivals: records of other owners with the id of an own instance.
 #
@@ -201,6 +205,7 @@ class Upkeep:
         self._place = place
         self._poison = poison
         self._me = mesh.name
+        self._clock = mesh.clock
         self._view = view
         self._own = own
         self._interventions = interventions
@@ -235,7 +240,6 @@ class Upkeep:
     def expire(self, now: float) -> None:
         """End leases, and drop interventions that are not needed any more."""
         for subject in self._own.leases.pop_ended(now):
-            self.expired += 1
             if not self._poison.attempt("registry", self._end_lease, subject, now):
                 self._poison.attempt("registry", self._own.withdraw, subject, now)
         self._interventions.expire(now)
@@ -387,6 +391,9 @@ class Upkeep:
     def _end_lease(self, subject: Subject, now: float) -> None:
         """Withdraw an instance, and write a removal for a former owner that may still have it."""
         mine = self._own.get(subject)
+        if mine is not None and self._extend_for_reserve(subject, mine, now):
+            return
+        self.expired += 1
         before = None if mine is None else self._owner_before(subject, mine)
         if mine is not None and before is not None:
             tail = removal_tail(mine.place, lapsed_ms=self._own.leases.renewed_ms(subject))
@@ -400,6 +407,24 @@ class Upkeep:
         if mine is not None and mine.ttl_ms is not None and above is None:
             self._notify(Lapsed(*subject, ttl=mine.ttl_ms / 1000), now)
         self._own.withdraw(subject, now)
+
+    # A record may come to be shown just before its lease ends, while the heartbeats went to the
+    # former owner. That peer forwards the next one; or its lease ends too, and it withdraws.
+    def _extend_for_reserve(self, subject: Subject, mine: Record, now: float) -> bool:
+        """Extend an ended lease a little, by one more in all, if a peer has it in reserve."""
+        entry, renewed_ms = self._view.entry(subject), self._own.leases.renewed_ms(subject)
+        if entry is None or mine.ttl_ms is None or self.rivals.above(subject) is not None:
+            return False
+        if self._clock.time(now) - renewed_ms >= 2 * mine.ttl_ms or not any(
+            name != self._me
+            and self._view.is_here(name)
+            and each.repeats(mine)
+            and not entry.has_ended(each)
+            for name, each in entry.records.items()
+        ):
+            return False
+        self._own.leases.renew(subject, ceil(mine.ttl_ms * _RECHECK_SHARE), now, renewed_ms)
+        return True
 
     def _owner_before(self, subject: Subject, mine: Record) -> str | None:
         entry = self._view.entry(subject)

@@ -255,3 +255,26 @@ def test_a_later_removal_ends_what_was_registered_twice(mesh: InstantMesh) -> No
     mesh.run(30.0)
     assert all(peer.ids() == [] for peer in mesh.peers.values())
     assert not any(part.records for part in mesh["e"].gossip.parts.values())
+
+
+def test_a_reserve_that_comes_to_be_shown_does_not_end_a_renewed_lease(mesh: InstantMesh) -> None:
+    """A peer restarts with a reserve that has ended, just before the lease of another one ends.
+
+    Its removal makes the other reserve the shown record, though the heartbeats went to `e`.
+    """
+    register(mesh, "e", ttl=10)
+    register(mesh, "c", ttl=10)
+    beat(mesh, "ee", 3.0)
+    register(mesh, "b", ttl=10)
+    beat(mesh, "e", 2.0)
+    register(mesh, "a", ttl=10)
+    beat(mesh, "eee", 2.0)
+    mesh.kill("b")
+    mesh.start("b")
+    owners = set()
+    for _ in range(3000):
+        mesh.run(0.002)
+        owners |= {found(mesh, name).owner for name in "acd"}
+    assert "a" in owners
+    mesh.run(2.0)
+    assert all(peer.ids() == [] for peer in mesh.peers.values())

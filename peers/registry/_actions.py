@@ -280,7 +280,7 @@ class InstanceActions:
             override_stamp=decision.stamp,
         )
         self._own.publish(subject, record, now, age=age)
-        self._own.taken_from[subject] = owner
+        self._own.note_take_over(subject, owner, record.stamp)
         self.taken_over += 1
 
     def take_over_unanswered(self, now: float) -> None:

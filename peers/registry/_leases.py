@@ -12,15 +12,19 @@ A heartbeat for another owner's instance is answered immediately and forwarded t
 This peer takes the instance over only if the owner is not here, or has not acknowledged for a
 third of the lease.
 So an instance keeps its owner, whichever peers its heartbeats reach.
+
+Until this peer has joined, the owner that it knows may be a former one. So it sends each heartbeat
+to the members that it has met, and once more to the owner when it has joined.
 """
 
 from hashlib import blake2b
+from itertools import islice
 from math import inf
 
-from gossamer.gossip import MARK_SIZE, RenewalsHeard
+from gossamer.gossip import MARK_SIZE, BoundedMap, RenewalsHeard
 
 from ._records import Subject
-from ._replication import Deadlines, Replication
+from ._replication import Deadlines, Remembered, Replication
 from ._view import View
 
 _TICK_EVERY = 1.0
@@ -103,18 +107,27 @@ _GATHER_SHARE = 0.1
 _GATHER_MOST = 1.0
 # In seconds. A check that is later than this shows that the process was stopped.
 _LATE = 1.0
+# How many members receive a heartbeat whose owner is in doubt; a limit for large meshes.
+_FAN_OUT = 16
+
+
+def _gathering(ttl: float) -> float:
+    return min(ttl * _GATHER_SHARE, _GATHER_MOST)
 
 
 class ForwardedHeartbeats:
     """The heartbeats that this peer has forwarded, until their owners acknowledge them."""
 
-    def __init__(self, mesh: Replication, view: View) -> None:
+    def __init__(self, mesh: Replication, view: View, limit: int) -> None:
+        """`limit` is the highest number of heartbeats that wait until this peer has joined."""
         self._mesh = mesh
         self._view = view
         self._due: Deadlines[Subject] = Deadlines()
         # The owner, and the time of the last heartbeat.
         self._forwarded: dict[Subject, tuple[str, float]] = {}
         self._marks: dict[bytes, Subject] = {}
+        # The time of the last heartbeat of each instance, before this peer joined.
+        self._early = BoundedMap[Subject, float](limit)
         self.forwarded = 0
 
     def __len__(self) -> int:
@@ -131,7 +144,7 @@ class ForwardedHeartbeats:
         if not self._view.is_here(owner):
             return False
         mark = mark_of(subject)
-        self._mesh.renew(owner, mark, min(ttl * _GATHER_SHARE, _GATHER_MOST), now)
+        self._mesh.renew(owner, mark, _gathering(ttl), now)
         self.forwarded += 1
         self._forwarded[subject] = owner, now
         if subject not in self._due:
@@ -139,11 +152,32 @@ class ForwardedHeartbeats:
             self._marks[mark] = subject
         return True
 
+    def broadcast(self, subject: Subject, now: float) -> None:
+        """Send a heartbeat to the members that this peer has met, and keep it for `replay`."""
+        shown = self._view.find(subject)
+        if shown is None or shown.ttl is None:
+            return
+        self._early.keep(subject, now)
+        mark, members = mark_of(subject), self._mesh.members.values()
+        met = (each for each in members if each.status.living and not isinstance(each, Remembered))
+        for member in islice(met, _FAN_OUT):
+            self._mesh.renew(member.name, mark, _gathering(shown.ttl), now)
+
+    def replay(self, now: float) -> None:
+        """Forward the heartbeats from before this peer joined, unless their leases are over."""
+        while self._early:
+            subject, received_at = self._early.popitem()
+            shown = self._view.find(subject)
+            if shown is None or shown.owner == self._mesh.name:
+                continue
+            if shown.ttl is not None and now < received_at + shown.ttl:
+                self._mesh.renew(shown.owner, mark_of(subject), 0.0, now)
+
     def acknowledge(self, event: RenewalsHeard) -> None:
         """Handle an owner's acknowledgement of renewed leases."""
         for mark in event.marks:
             subject = self._marks.get(mark)
-            if subject is not None:
+            if subject is not None and self._forwarded[subject][0] == event.owner:
                 self._forget(subject, mark)
 
     def unanswered(self, now: float) -> list[tuple[Subject, str, float]]:

@@ -15,6 +15,7 @@ from gossamer.peers.model import (
 
 from ._entry import Decision
 from ._leases import Leases
+from ._readiness import Readiness
 from ._records import Record, Subject, encode_record, instance_key, located
 from ._replication import Replication, corrected_moment, corrected_stamp
 from ._room import check_growth, raising_unavailable, reserved_room
@@ -86,7 +87,10 @@ class HostNames:
 class OwnRecords:
     """Publishes the records of this peer's own instances; lookups show each change immediately."""
 
-    def __init__(self, mesh: Replication, view: View, config: RegistryConfig) -> None:
+    def __init__(
+        self, mesh: Replication, view: View, config: RegistryConfig, readiness: Readiness
+    ) -> None:
+        self._readiness = readiness
         self._mesh = mesh
         self._view = view
         self._limit = config.instances
@@ -100,6 +104,8 @@ class OwnRecords:
         """The stamps of registrations that changed nothing, and so were not published."""
         self.resumed: dict[Subject, int] = {}
         """The stamps of the records that this peer read from its disk and published again."""
+        # The stamps of the records that this peer took over from an incomplete view.
+        self._copied: dict[Subject, int] = {}
         self.unpublished = 0
         """Changes that found no room."""
 
@@ -172,6 +178,17 @@ class OwnRecords:
         return subject in self.repeated or (
             mine is not None and mine.leased and not mine.renewed_ms
         )
+
+    def note_take_over(self, subject: Subject, owner: str, stamp: int) -> None:
+        """Remember where an own record is from."""
+        self.taken_from[subject] = owner
+        known = self._view.owner(owner)
+        if not self._readiness.joined or (known is not None and known.is_remembered):
+            self._copied[subject] = stamp
+
+    def may_be_outdated(self, subject: Subject, mine: Record) -> bool:
+        """Whether a record has the values from the disk, or was copied from an incomplete view."""
+        return mine.stamp in (self.resumed.get(subject), self._copied.get(subject))
 
     def renew_marked(self, event: LeasesRenewed, now: float) -> None:
         """Handle heartbeats that another peer forwards."""
@@ -251,6 +268,7 @@ class OwnRecords:
         self.taken_from.pop(subject, None)
         self.repeated.pop(subject, None)
         self.resumed.pop(subject, None)
+        self._copied.pop(subject, None)
 
     def _write(self, subject: Subject, record: Record, now: float) -> None:
         key = instance_key(subject)

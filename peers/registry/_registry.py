@@ -283,9 +283,12 @@ class Registry:
         subject = self._view.spelled((service, id), self._mesh.name)
         # This includes an instance in reserve, since its service is alive.
         is_mine = self._own.renew(subject, now)
-        if self._inside.upkeep.rivals.above(subject) is not None:
+        is_reserve = self._inside.upkeep.rivals.above(subject) is not None
+        if is_reserve:
             self.finding.check_id(subject)
-        elif is_mine:
+        if not self.readiness.joined:
+            self._inside.heartbeats.broadcast(subject, now)
+        if is_mine and not is_reserve:
             return
         shown = self.finding.shown(subject)
         if shown.ttl is None or self._inside.heartbeats.forward(
@@ -477,6 +480,8 @@ class Registry:
         if self.readiness.finish():
             update_reasons(self._inside, now, of_core=False)
             self._inside.notify(self._services.commit(), now)
+        if self.readiness.joined:
+            self._inside.heartbeats.replay(now)
 
     def _preserve(self, now: float) -> None:
         for name in (

@@ -2,7 +2,7 @@
 
 For each own instance:
 - a removal with a higher stamp: the record is withdrawn, unless the service has registered or sent
-  a heartbeat since;
+  a heartbeat since; a heartbeat does not keep values that this peer has only from its disk;
 - another owner that is here has a higher (stamp, owner): the record stays in reserve;
 - another owner has a later registration at the same place: the record takes its values;
 - a decision or a report with a higher stamp: the record adopts it, and keeps its own stamp;
@@ -372,6 +372,8 @@ class Upkeep:
         lapsed = removal.lapsed_ms
         if lapsed is None:
             return False
+        if mine.leased and self._own.may_be_outdated(subject, mine):
+            return False  # its service gets `NotFound`, and registers its present values
         return not mine.leased or lapsed < self._own.leases.renewed_ms(subject)
 
     # The service has registered here again, with the same values, after the other peer's stamp.

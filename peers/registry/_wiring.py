@@ -100,10 +100,10 @@ class RegistryObjects:
             memory.repeats.arrived[kind] = partial(self._on_repeat, kind)
         self.changes = Changes(mesh, view)
         self.losses = Losses(view, self.preservation, mesh.clock)
-        self.own = OwnRecords(mesh, view, config)
+        self.own = OwnRecords(mesh, view, config, self.readiness)
         interventions = Interventions(mesh, view, intervention_key, config=config)
         reports = Interventions(mesh, view, report_key, config=config)
-        self.heartbeats = ForwardedHeartbeats(mesh, view)
+        self.heartbeats = ForwardedHeartbeats(mesh, view, config.instances)
         self.actions = InstanceActions(
             mesh, view, stamps, self.own,
             interventions=interventions, reports=reports, heartbeats=self.heartbeats, memory=memory,

@@ -1,5 +1,6 @@
 """Lookups of a restarted peer from its disk, before it has contact with other peers."""
 
+import random
 import shutil
 import sqlite3
 from pathlib import Path
@@ -8,10 +9,10 @@ import pytest
 import trio
 from http_wire import open_peer_lab
 from trio.testing import MockClock
-from whole_peers import alive, ids, open_town, schedule_by_seed, status, until
+from whole_peers import Town, alive, all_see, ids, open_town, schedule_by_seed, status, until
 
 from gossamer.peers import Peer
-from gossamer.peers.model import Registration
+from gossamer.peers.model import NotFound, Registration
 
 
 @pytest.fixture(autouse=True)
@@ -243,3 +244,89 @@ async def test_what_a_member_had_that_left_meanwhile_is_not_shown(
         again = await town.start(2, data_dir=tmp_path / "2")
         await until(lambda: again.condition().joined and not ids(again, "orders"), 5)
         assert not again.info().reasons
+
+
+# Heartbeats at a peer whose disk names a former owner.
+
+_OTHERS = ["10.0.0.1", "10.0.0.2"]
+
+
+def _lease(peer: Peer, version: str) -> None:
+    peer.register_or_replace(
+        Registration(
+            service="orders", id="a", address="10.1.0.1", port=1, ttl=30, tags=[version],
+            source="http",
+        )
+    )  # fmt: skip
+
+
+def _versions(*peers: Peer) -> set[str]:
+    return {each.tags[0] for peer in peers for each in peer.lookup("orders")}
+
+
+async def _restart_with_former_owner(
+    town: Town, disk: Path, former: int
+) -> tuple[Peer, Peer, Peer]:
+    """Start p3 behind a cut; its disk has v1 at `former`, and p2 has just registered v2."""
+    peers = [await town.start(1), await town.start(2), await town.start(3, data_dir=disk)]
+    await until(lambda: all(alive(peer) == 3 for peer in peers), 10)
+    _lease(peers[former - 1], "v1")
+    await until(lambda: all_see(peers, "orders", "a"), 5)
+    await trio.sleep(1)
+    await peers[2].leave()
+    await trio.sleep(1)
+    _lease(peers[1], "v2")
+    town.network.cut(_OTHERS, ["10.0.0.3"])
+    again = await town.start(3, data_dir=disk)
+    assert _versions(again) == {"v1"}
+    return peers[0], peers[1], again
+
+
+@pytest.mark.parametrize("former", [1, 3])
+async def test_a_heartbeat_before_joining_reaches_the_present_owner(
+    autojump_clock: MockClock, tmp_path: Path, former: int
+) -> None:
+    """The lease counts from that heartbeat, although the disk names another owner."""
+    async with open_town() as town:
+        first, _, again = await _restart_with_former_owner(town, tmp_path, former)
+        await trio.sleep(15)
+        again.heartbeat("orders", "a")
+        town.network.heal()
+        await trio.sleep(25)
+        assert [(each.owner, each.tags) for each in first.lookup("orders")] == [("p2", ("v2",))]
+
+
+@pytest.mark.parametrize("former", [1, 3])
+async def test_heartbeats_do_not_bring_back_the_values_of_a_disk(
+    autojump_clock: MockClock, tmp_path: Path, former: int
+) -> None:
+    """If a later registration lapsed before the peer joined, the service must register again."""
+    async with open_town() as town:
+        first, second, again = await _restart_with_former_owner(town, tmp_path, former)
+        for _ in range(32):
+            again.heartbeat("orders", "a")
+            await trio.sleep(1)
+        town.network.heal()
+        with pytest.raises(NotFound):  # noqa: PT012 - one of these heartbeats is refused
+            for _ in range(2000):
+                again.heartbeat("orders", "a")
+                await trio.sleep(0.01)
+                assert not _versions(first, second)
+
+
+@pytest.mark.long
+async def test_heartbeats_keep_a_lease_while_joining_takes_longer(
+    autojump_clock: MockClock, tmp_path: Path
+) -> None:
+    """The peer has met the members, but cannot fetch their records."""
+    async with open_town() as town:
+        first, second, again = await _restart_with_former_owner(town, tmp_path, 3)
+        second.kv.put("large", random.Random(1).randbytes(2000).hex())
+        await until(lambda: first.kv.get("large"), 5)
+        town.network.heal()
+        town.network.fabric.cut_one_way(_OTHERS, ["10.0.0.3"], above=1000)
+        for _ in range(14):
+            await trio.sleep(5)
+            again.heartbeat("orders", "a")
+        assert "not-joined" in _codes(again)
+        assert [(each.owner, each.tags) for each in first.lookup("orders")] == [("p2", ("v2",))]

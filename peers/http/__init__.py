@@ -46,6 +46,7 @@ from ._mounts import (
     Site as Site,
     WorkingMount as WorkingMount,
 )
+from ._namespaces import NamespaceNames as NamespaceNames
 from ._openapi import describe as describe
 from ._parsing import (
     expect_nothing as expect_nothing,
@@ -59,6 +60,7 @@ from ._router import (
     Route as Route,
     Router as Router,
     reading as reading,
+    reading_any as reading_any,
     reading_in as reading_in,
 )
 from ._server import HttpFront as HttpFront, HttpServer as HttpServer

@@ -12,11 +12,11 @@ from ._answering import Answering, RefusalWords
 from ._callers import AccessControl, Caller, RemoteEnd, Scopes, begin_request
 from ._limits import HttpLimits
 from ._messages import Handler, HttpError, Request, Response, find_header
+from ._namespaces import READS
 from ._parsing import parse_target
 from ._plain import PlainRequest
 from ._router import Scope, reading
 
-_READS = frozenset({"GET", "HEAD"})
 _ANONYMOUS = Caller(None, Scopes())
 
 
@@ -78,6 +78,8 @@ class RequestAdmission:
         begin_request(anyone, self.check_caller)
         self._guarded = None if found.is_open else request
         self._scope = found.scope
+        if found.namespace is not None and method in READS:
+            request.namespace = found.namespace.read(request)
         if not found.by_body:
             self.check_caller()
         return found.handler, request
@@ -90,7 +92,7 @@ class RequestAdmission:
         caller = self._access.identify(request, self._client)
         begin_request(caller, self.check_caller)
         # The guarded catalog does not see requests that a mount answers from its cache.
-        if request.method in _READS:
+        if request.method in READS:
             caller.require(*self._scope(request))
         elif not caller.scopes:
             # Refusals by the mount would reveal what the registry contains.

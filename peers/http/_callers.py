@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Protocol
 
 from gossamer.gossip import frozen
-from gossamer.peers.model import TRAFFIC_KEYS, one_name
+from gossamer.peers.model import ALL_NAMESPACES, TRAFFIC_KEYS, one_name
 
 from ._messages import Headers, HttpError
 
@@ -29,6 +29,8 @@ _CHALLENGE: Headers = (
     (b"WWW-Authenticate", b'Bearer realm="gossamer"'),
     (b"WWW-Authenticate", b'Basic realm="gossamer", charset="UTF-8"'),
 )
+# The reader of any namespace has this right; answers leave out the other namespaces.
+_READ_ANY = "read", f"{ALL_NAMESPACES}/"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,6 +77,8 @@ class Scopes:
 
     def _has(self, verb: str, name: str) -> bool:
         patterns = self._patterns.get(verb, ())
+        if (verb, name) == _READ_ANY:
+            return bool(patterns)
         if verb in {"register", "traffic"}:  # a pattern without a namespace is for the default one
             patterns = [each for each in patterns if ("/" in each) == ("/" in name)]
         return name in patterns or any(fnmatchcase(name, each) for each in patterns)
@@ -120,7 +124,7 @@ class Caller:
         if self.scopes.allow(verb, name):
             return
         verb, name = _of_traffic(verb, name)
-        scope = f"{verb}:{name}" if name else verb
+        scope = f"{verb}:{name}" if name and (verb, name) != _READ_ANY else verb
         if self.name is None:
             raise self.refuse(f"This needs a token with the scope {scope}; send one.")
         raise self.refuse(f"{self.name} may not do this; it needs the scope {scope}.")

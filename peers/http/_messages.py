@@ -65,6 +65,8 @@ class Request:
     """The parameters of its query, if the route has a contract."""
     fields: Mapping[str, Any] = field(default_factory=dict)
     """The fields of its body, with unchecked values, if the route has a contract."""
+    namespace: str = ""
+    """Its one namespace, if the route has `NamespaceNames`; empty for the default one."""
 
     def header(self, name: bytes) -> bytes | None:
         """Return the first value of a header, whose name is given in lower case."""

@@ -44,6 +44,7 @@ class Mount(Protocol):
 
     A mount has no code for access: its `catalog` refuses callers and logs changes, and each `GET`
     needs the scope `read` unless its `Route` has `is_open=True` or a `scope` of its own.
+    A route only declares its `NamespaceNames`, and its handler uses `Request.namespace`.
     If clients also find instances by other names than the service's, implement `Renaming`: these
     names need scopes too.
     An API that imitates another registry can store fields that this registry lacks in
@@ -121,8 +122,9 @@ class MountedRoutes:
         self.routes = list(routes)
         self._router = Router(mount.remedies.unknown_path)
         for route in self.routes:
-            contract = route.contract
-            handler = route.handler if contract is None else contract.guard(route.handler)
+            handler = route.handler
+            for rules in (route.namespace, route.contract):  # the last one runs first
+                handler = handler if rules is None else rules.guard(handler)
             self._router.add(route._replace(handler=handler))
 
     def resolve(self, method: str, segments: Sequence[str]) -> RouteMatch:

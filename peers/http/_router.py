@@ -9,6 +9,7 @@ from urllib.parse import parse_qs
 from gossamer.peers.model import ALL_NAMESPACES
 
 from ._messages import Answer, Handler, HttpError, Request, Response, shorten
+from ._namespaces import NamespaceNames
 from ._parsing import parse_query, read_object
 
 
@@ -101,9 +102,14 @@ Scope = tuple[str, str]
 """The right that a request needs: a verb, and a name if the verb has patterns."""
 
 
-def reading(_request: Request) -> Scope:
-    """Return the scope that reading the registry needs."""
-    return "read", ""
+def reading(request: Request) -> Scope:
+    """Return the scope that reading the namespace of a request needs."""
+    return "read", f"{request.namespace}/" if request.namespace else ""
+
+
+def reading_any(_request: Request) -> Scope:
+    """Return the scope for what the readers of every namespace may see, such as members."""
+    return "read", f"{ALL_NAMESPACES}/"
 
 
 def reading_in(parameter: str, default: str = "") -> Callable[[Request], Scope]:
@@ -114,7 +120,7 @@ def reading_in(parameter: str, default: str = "") -> Callable[[Request], Scope]:
 
     def scope(request: Request) -> Scope:
         if f"{parameter}=" not in request.query:
-            return reading(request)
+            return "read", ""
         # The guarded catalog checks the namespace that the handler reads again.
         (namespace,) = parse_qs(request.query).get(parameter, [""])[:1]
         is_named = namespace not in {"", default, ALL_NAMESPACES}
@@ -138,6 +144,8 @@ class Route(NamedTuple):
     by_body: bool = False
     """Whether the token may be in the body. Then the handler calls `current_caller_anew` first;
     without that, it has no rights."""
+    namespace: NamespaceNames | None = None
+    """Where its requests name their namespace; the handler finds it in `Request.namespace`."""
 
 
 RouteName = tuple[str, str]
@@ -159,6 +167,7 @@ class RouteMatch(NamedTuple):
     """Returns the scope of a `GET`."""
     by_body: bool = False
     """Whether the token may be in the body."""
+    namespace: NamespaceNames | None = None
 
 
 class _RouteEnd(NamedTuple):
@@ -223,7 +232,7 @@ class Router:
             parameters = dict(zip(endpoint.names, values, strict=True))
             route = endpoint.route
             name = asked, route.pattern
-            rules = route.is_open, route.scope, route.by_body
+            rules = route.is_open, route.scope, route.by_body, route.namespace
             return RouteMatch(route.handler, parameters, name, *rules)
         if not elsewhere:
             path = shorten("/" + "/".join(segments))

@@ -188,6 +188,7 @@ from ._namespaces import (
     check_namespace as check_namespace,
     check_subject as check_subject,
     full_name as full_name,
+    one_namespace as one_namespace,
     split_name as split_name,
 )
 from ._plan import (

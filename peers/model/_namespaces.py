@@ -4,6 +4,8 @@ Outside the default namespace, a service has a full name, such as `staging/order
 has a slash, so the registry needs no other distinction.
 """
 
+from collections.abc import Iterable
+
 from ._checks import check_name, check_names, check_visible, one_name
 from ._errors import BadInput
 from ._limits import NAMESPACE_LENGTH
@@ -26,6 +28,23 @@ def check_namespace(value: object) -> str:
     if name in _NO_NAMES:
         raise BadInput("namespace", f"namespace '{name}' {_NO_NAMES[name]}")
     return name
+
+
+def one_namespace(
+    named: Iterable[object], services: Iterable[str] = (), *, default: str = ""
+) -> str:
+    """Return the namespace that all these values and full names mean; empty for the default one.
+
+    None, an empty text and a plain name say nothing. `default` is a name for the default one
+    among the values. Raises `BadInput` if they disagree, or for a namespace that cannot exist.
+    """
+    given = (each for each in named if each is not None and each != "")
+    found = {"" if each == default else check_namespace(each) for each in given}
+    found |= {check_namespace(split_name(each)[0]) for each in services if "/" in each}
+    if len(found) > 1:
+        first, second, *_ = (repr(each or default) for each in sorted(found))
+        raise BadInput("namespace", f"the namespaces {first} and {second} are both named; name one")
+    return found.pop() if found else ""
 
 
 def full_name(service: str, namespace: str | None) -> str:

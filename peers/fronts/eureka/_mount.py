@@ -15,12 +15,12 @@ from gossamer.peers.http import (
     Answer,
     Handler,
     HttpError,
+    NamespaceNames,
     Remedies,
     Request,
     Response,
     Route,
     json_response,
-    reading,
 )
 from gossamer.peers.model import NotFound, Registration
 
@@ -53,13 +53,7 @@ ROUTES: "Sequence[tuple[str, str, Callable[[Handlers], Handler]]]" = (
 """Method, path below the prefix, and handler."""
 # Namespaces whose answers are kept.
 _NAMESPACES = 64
-
-
-_WITHIN = "/eureka/ns/{namespace}"
-
-
-def _scope(request: Request) -> tuple[str, str]:
-    return "read", f"{request.parameters['namespace']}/"
+_NAMES = NamespaceNames(path="namespace", service=("app", "name"))
 
 
 class EurekaMount:
@@ -94,15 +88,15 @@ class EurekaMount:
         """Return the routes; the first request imports their handlers."""
         self._catalog = catalog
         return [
-            Route(method, prefix + pattern, partial(self._handle, choose), scope=scope)
-            for prefix, scope in (("/eureka", reading), ("/eureka/v2", reading), (_WITHIN, _scope))
+            Route(method, prefix + pattern, partial(self._handle, choose), namespace=_NAMES)
+            for prefix in ("/eureka", "/eureka/v2", "/eureka/ns/{namespace}")
             for method, pattern, choose in ROUTES
         ]
 
     def _handle(self, choose: "Callable[[Handlers], Handler]", request: Request) -> Answer:
         with refusing():
-            namespace = request.parameters.get("namespace")
-            handlers = self._handlers if namespace is None else self._within(namespace)
+            namespace = request.namespace
+            handlers = self._within(namespace) if namespace else self._handlers
             try:
                 return choose(handlers)(request)
             except NotFound:

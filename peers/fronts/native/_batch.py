@@ -26,6 +26,7 @@ from gossamer.peers.model import (
     KnownStatus,
     NotFound,
     full_name,
+    one_namespace,
 )
 
 from ._registrations import RegistrationJson, read_registration
@@ -149,7 +150,8 @@ class Batch:
         rest = dict(operation)
         kind = rest.pop("op", None)
         _check_fields(kind, operation)
-        service = full_name(_text(rest, "service"), rest.get("namespace"))
+        service = _text(rest, "service")
+        service = full_name(service, one_namespace([rest.get("namespace")], [service]))
         if kind == "register":
             return self._register(service, rest)
         name = _text(rest, "id")

@@ -39,8 +39,6 @@ from gossamer.peers.model import (
     split_name,
 )
 
-from ._shared import named_namespace
-
 # The fields whose values the client chooses.
 _NAMES = {"id", "stamp", "namespace"}
 _WISHES = tuple(name for name in RegistrationFields.__annotations__ if name not in _NAMES)
@@ -92,7 +90,8 @@ def read_registration(request: Request, present: Instance | None) -> Registratio
     if "port" not in body:
         raise HttpError(400, "The port is missing; give the one that consumers call.", "port")
     service, namespace = request.parameters["service"], None
-    if named_namespace(request):
+    # Without the word, a slash in the name of a new service is usually a mistake.
+    if request.arguments.get("namespace") or body.get("namespace"):
         namespace, service = split_name(service)
     for name, asked in request.parameters.items():
         if body.get(name, asked) not in (asked, service if name == "service" else asked):

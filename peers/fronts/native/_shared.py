@@ -1,11 +1,11 @@
 """Limits, the parameter `wait`, and errors, for all routes of the native interface."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import wraps
 from typing import Annotated
 
-from gossamer.peers.http import Answer, HttpError, Parameter, Request, Route, reading_in
+from gossamer.peers.http import Answer, HttpError, NamespaceNames, Parameter, Request, Route
 from gossamer.peers.model import (
     BadInput,
     Changed,
@@ -34,34 +34,43 @@ class NativeLimits:
 NAMESPACE = Parameter("namespace", "The namespace of the service; the default one without it.")
 
 
-def named_namespace(request: Request, *, in_body: bool = True) -> str | None:
-    """Return the namespace in the query of a request, or in its body, if there is one."""
-    asked = request.arguments.get("namespace")
-    said = request.fields.get("namespace") if in_body else None
-    return asked or said or None
+def _is_clients_own(request: Request) -> bool:
+    """Whether it comes from a client of 0.1.0, which sends its own namespace beside a full name.
+
+    These clients do not name themselves. The command line sends no `User-Agent` and closes each
+    connection; the client for Python is httpx, and sends both only in lookups.
+    """
+    agent = request.header(b"user-agent")
+    if agent is None:
+        return request.header(b"connection") == b"close" and request.header(b"accept") is not None
+    is_lookup = request.method == "GET" and len(request.segments) == 3
+    return is_lookup and agent.startswith(b"python-httpx/")
 
 
-_reading = reading_in("namespace")
+_OF_SERVICE = NamespaceNames(
+    query=(NAMESPACE.name,),
+    body=lambda request: [request.fields.get(NAMESPACE.name)],
+    service=("service",),
+    is_clients_own=_is_clients_own,
+)
+OF_LISTS = replace(_OF_SERVICE, allows_all=True)
+"""For routes about all services of a namespace, or of all."""
 
 
 def in_namespace(route: Route) -> Route:
-    """Return a route whose parameter `namespace` completes the name of the service in its path."""
-    if route.contract is None:
+    """Return a route whose namespace completes the name of the service in its path."""
+    if route.contract is None or "{service}" not in route.pattern:
         return route
-    if "{service}" not in route.pattern:
-        takes_namespace = NAMESPACE in route.contract.query
-        return route._replace(scope=_reading) if takes_namespace else route
-    in_body = "namespace" in getattr(route.contract.body, "__annotations__", ())
 
     @wraps(route.handler)
     def handle(request: Request) -> Answer:
-        if namespace := named_namespace(request, in_body=in_body):
-            service = full_name(request.parameters["service"], namespace)
+        if request.namespace:
+            service = full_name(request.parameters["service"], request.namespace)
             request.parameters = {**request.parameters, "service": service}
         return route.handler(request)
 
     contract = route.contract.also(NAMESPACE)
-    return route._replace(handler=handle, contract=contract, scope=_reading)
+    return route._replace(handler=handle, contract=contract, namespace=_OF_SERVICE)
 
 
 def wait_parameter(most: float) -> Parameter:

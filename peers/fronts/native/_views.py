@@ -44,7 +44,7 @@ from gossamer.peers.model import (
 )
 
 from ._answers import AnswerCache, EncodedLookup, Pace, send_events, wait_for_change
-from ._shared import NAMESPACE, NativeLimits, read_wait, wait_parameter
+from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter
 
 _WHOLE = re.compile(r"[0-9]{1,19}", re.ASCII)
 # Each key of the metadata is a parameter of its own, such as `meta.team`.
@@ -106,6 +106,7 @@ class Views:
                     query=(wait_parameter(self._limits.wait), _INDEX, NAMESPACE),
                     answer=ServicesJson,
                 ),
+                namespace=OF_LISTS,
             ),
             Route(
                 "GET",
@@ -126,6 +127,7 @@ class Views:
                     answer=str,
                     content_type="text/event-stream",
                 ),
+                namespace=OF_LISTS,
             ),
         ]
 
@@ -160,20 +162,22 @@ class Views:
         """
         index = _read_index(request.arguments)
         wait = read_wait(request.arguments, self._limits.wait)
-        namespace = request.arguments.get("namespace")
+        namespace = request.namespace
+        every = f"{namespace}/" if namespace else None
 
         async def poll() -> Response:
             with trio.move_on_after(wait):
-                await self._catalog.changed(None, index or 0)
-            await self._pace.keep(None, self._catalog.index(None))
+                await self._catalog.changed(every, index or 0)
+            await self._pace.keep(every, self._catalog.index(every))
             return self._summarize(namespace)
 
         if wait and index is not None:
             return Pending(poll, abandoned=True)
         return self._summarize(namespace)
 
-    def _summarize(self, namespace: str | None) -> Response:
-        index, reasons = self._catalog.index(None), self._catalog.condition().reasons
+    def _summarize(self, namespace: str) -> Response:
+        index = self._catalog.index(f"{namespace}/" if namespace else None)
+        reasons = self._catalog.condition().reasons
         if namespace:
             return Response(200, self._list(namespace, reasons), headers=_index_header(index))
         if self._summary is None or self._summary[:2] != (index, reasons):
@@ -231,8 +235,8 @@ class Views:
         service = request.arguments.get("service")
         if service == "":
             raise HttpError(400, "service must not be empty; leave it out for all.", "service")
-        if namespace := request.arguments.get("namespace"):
-            service = full_name(service or "", namespace)
+        if request.namespace:
+            service = full_name(service or "", request.namespace)
         encode = partial(self._encode, read_flag(request.arguments, "all"))
         write = partial(
             send_events, self._catalog, service, self._limits.keep_alive, encode, self._pace

@@ -1,0 +1,114 @@
+"""The one place that reads the namespace of a request.
+
+A route only declares how its interface names a namespace. The server reads all these places,
+refuses a request in which they disagree, and sets `Request.namespace`. The scope of the route and
+its handler use this value, and never read the request's names again.
+
+An empty value names nothing, since many clients send one for each unused field. A parameter or
+header that is repeated must have the same value each time, however.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from urllib.parse import unquote_plus, unquote_to_bytes
+
+from gossamer.peers.model import ALL_NAMESPACES, BadInput, one_namespace
+
+from ._messages import Answer, Handler, HttpError, Request
+
+READS = frozenset({"GET", "HEAD"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NamespaceNames:
+    """The places in which the requests of a route may name their namespace."""
+
+    query: tuple[str, ...] = ()
+    """Parameters of the query."""
+    header: bytes = b""
+    """A header, in lower case."""
+    path: str = ""
+    """A name in the route's pattern."""
+    body: Callable[[Request], Iterable[object]] | None = None
+    """Returns the values in a body that is not empty; it may raise `HttpError`."""
+    service: tuple[str, ...] = ()
+    """Names in the pattern, or else parameters of the query, that may hold a full name."""
+    default: str = ""
+    """The interface's name for the default namespace."""
+    allows_all: bool = False
+    """Whether `*` may stand for all namespaces."""
+    only_default: str = ""
+    """For things that have no namespaces: the sentence that refuses all but the default one."""
+    is_clients_own: Callable[[Request], bool] | None = None
+    """Whether the request names the client's own namespace, over which a full name wins."""
+
+    def read(self, request: Request) -> str:
+        """Return the namespace of a request, empty for the default one; raise 400 for two."""
+        named: list[object] = []
+        services = []
+        for name in self.query:
+            named += _once(name, _in_query(request.query, name))
+        if self.header:
+            values = (value for name, value in request.headers if name == self.header)
+            named += _once(self.header.decode(), map(_text, values))
+        if self.path in request.parameters:
+            named.append(request.parameters[self.path])
+        if self.body is not None and request.body:
+            named += self.body(request)
+        for name in self.service:
+            found = request.parameters.get(name)
+            given = _in_query(request.query, name) if found is None else (found,)
+            services += [each for each in given if "/" in each]
+        if not named and not services:
+            return ""  # nearly always
+        if services and self.is_clients_own is not None and self.is_clients_own(request):
+            named = []
+        elif self.allows_all and named and all(each == ALL_NAMESPACES for each in named):
+            if not services:
+                return ALL_NAMESPACES
+            named = []  # that of the full name is among them
+        try:
+            namespace = one_namespace(named, services, default=self.default)
+        except BadInput as error:
+            raise HttpError(400, str(error), error.field) from None
+        if namespace and self.only_default:
+            raise HttpError(400, self.only_default, "namespace")
+        return namespace
+
+    def guard(self, handler: Handler) -> Handler:
+        """Wrap a handler, to set the namespace of a change as soon as its body is there.
+
+        The server has set that of a read from its head, since it checks the scope first.
+        """
+
+        def handle(request: Request) -> Answer:
+            if request.method not in READS:
+                request.namespace = self.read(request)
+            elif request.body and self.read(request) != request.namespace:
+                raise HttpError(400, "A read has its namespace in the query.", "namespace")
+            return handler(request)
+
+        return handle
+
+
+def _in_query(query: str, name: str) -> Iterator[str]:
+    # The names of parameters may be percent-encoded too.
+    if name in query or "%" in query:
+        for pair in query.split("&"):
+            found, _, value = pair.partition("=")
+            if unquote_plus(found) == name:
+                yield _text(unquote_to_bytes(value.replace("+", " ")))
+
+
+def _text(value: bytes) -> str:
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        raise HttpError(400, "The request has a name that is not UTF-8; encode it so.") from None
+
+
+def _once(name: str, values: Iterable[str]) -> set[str]:
+    found = set(values)
+    if len(found) > 1:
+        raise HttpError(400, f"{name} is given twice, with different values; give it once.", name)
+    return found

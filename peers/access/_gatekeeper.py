@@ -13,7 +13,6 @@ from gossamer.peers.catalog import Catalog, KeyValueAccess, Operator
 from gossamer.peers.http import (
     EVERYTHING,
     Caller,
-    Certificates,
     HttpError,
     RemoteEnd,
     Request,
@@ -44,8 +43,7 @@ class Gatekeeper:
         certificate, key = _path(config.http_cert), _path(config.http_key)
         if certificate is not None and key is not None:
             authority = _path(config.http_client_ca)
-            required = None if self._tokens is not None else authority
-            read = partial(_read_encryption, certificate, key, authority, required)
+            read = partial(_read_encryption, certificate, key, authority)
             files = [each for each in (certificate, key, authority) if each is not None]
             self._encryption = Watched(files, read, peer=peer)
 
@@ -79,13 +77,9 @@ class Gatekeeper:
             return Caller(certificate, tokens.anonymous, client.address, self._peer)
         return Caller(token.name, token.scopes, client.address, self._peer)
 
-    def encryption(self) -> ssl.SSLContext | None:
-        """Return how the next connection is encrypted; None for plain text."""
-        return None if self._encryption is None else self._encryption.get()[0]
-
-    def certificates(self) -> Certificates | None:
-        """Return the content of the files behind `encryption`; None for plain text."""
-        return None if self._encryption is None else self._encryption.get()[1]
+    def encryption(self, protocol: str = "http/1.1") -> ssl.SSLContext | None:
+        """Return how the next connection is encrypted, for gRPC with `h2`; None for plain text."""
+        return None if self._encryption is None else self._encryption.get()[protocol]
 
     def guard(
         self, catalog: Catalog, other_names: Callable[[Registration], Iterable[str]]
@@ -109,11 +103,11 @@ class Gatekeeper:
 
 
 def _read_encryption(
-    certificate: Path, key: Path, authority: Path | None, required: Path | None
-) -> tuple[ssl.SSLContext, Certificates]:
-    context = read_certificates(certificate, key, authority)
-    signers = None if required is None else required.read_bytes()
-    return context, Certificates(certificate.read_bytes(), key.read_bytes(), signers)
+    certificate: Path, key: Path, authority: Path | None
+) -> dict[str, ssl.SSLContext]:
+    contexts = {each: read_certificates(certificate, key, authority) for each in ("http/1.1", "h2")}
+    contexts["h2"].set_alpn_protocols(["h2"])
+    return contexts
 
 
 def _printable(name: str) -> str:

@@ -1,67 +1,129 @@
-"""The encryption of a gRPC server, which follows the files of its certificates.
+"""TLS in front of the library of gRPC, by the same code as for HTTP.
 
-The library either asks no client for a certificate, or requires one from each. So it asks for none
-if clients may have a token instead.
+The library cannot let a client choose between a certificate and a token, and it writes OpenSSL's
+errors to the standard error. So with TLS the peer accepts the connections itself, and passes their
+plain bytes to the library through a Unix socket.
+
+Each connection has a random name at that socket, by which the library's calls find their client.
+Calls from any other name are refused, so other processes gain nothing by connecting there.
 """
 
-from typing import TYPE_CHECKING
+import logging
+import os
+import socket
+import sys
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from secrets import token_hex
+from tempfile import TemporaryDirectory
 
 import trio
 
-from gossamer.peers.http import AccessControl, Certificates
+from gossamer.peers.http import AccessControl, RemoteEnd, TlsStream, Turns
+from gossamer.peers.model import format_address
 
-if TYPE_CHECKING:
-    import grpc
+from ._limits import GrpcLimits
 
-# In seconds.
-_LOOK_AGAIN = 5.0
+_log = logging.getLogger("gossamer.grpc")
+
+# In seconds, at the end: the library has a shorter time for the last messages.
+_GRACE = 2.0
 
 
-class Encryption:
-    """The certificates of the settings for HTTP, in the form of the library."""
+@contextmanager
+def socket_prefix() -> Iterator[str]:
+    """Yield the beginning of the paths of Unix sockets; on Linux they need no directory."""
+    if sys.platform == "linux":
+        yield "\0gossamer-"
+    else:
+        with TemporaryDirectory() as directory:
+            yield f"{directory}/"
 
-    def __init__(self, access: AccessControl | None) -> None:
+
+def _as_target(path: str) -> str:
+    """Return the path of a Unix socket as the library writes it."""
+    return f"unix-abstract:{path[1:]}" if path[0] == "\0" else f"unix:{path}"
+
+
+class TlsProxy:
+    """The encrypted connections at one address."""
+
+    def __init__(
+        self, prefix: str, access: AccessControl, limits: GrpcLimits, counts: Counter[str]
+    ) -> None:
+        self._prefix = prefix
         self._access = access
-        self._known = self._read()
-        self._is_new = False
+        self._limits = limits
+        self._counts = counts
+        self._path = prefix + token_hex(8)
+        self.target = _as_target(self._path)
+        """Where the library listens."""
+        self.clients: dict[str, tuple[RemoteEnd, str]] = {}
+        """Each client and the name of its connection, by the library's name for it."""
+        self._open: set[trio.CancelScope] = set()
+        self._turns = Turns()
 
-    async def follow(self) -> None:
-        """Look for changes every few seconds, until cancelled."""
-        while True:
-            await trio.sleep(_LOOK_AGAIN)
-            self.renew()
+    async def serve(self, listeners: Sequence[trio.SocketListener]) -> None:
+        """Serve until cancelled; the last messages of the library still arrive then."""
+        async with trio.open_nursery() as connections:
+            try:
+                await trio.serve_listeners(
+                    self._serve, list(listeners), handler_nursery=connections
+                )
+            finally:
+                for scope in self._open:
+                    scope.relative_deadline = _GRACE
 
-    def renew(self) -> None:
-        """Use the present certificates for all further connections."""
-        found = self._read()
-        if found != self._known:
-            self._known, self._is_new = found, True
+    async def _serve(self, stream: trio.SocketStream) -> None:
+        if len(self._open) >= self._limits.encrypted_connections:
+            self._counts["connections_refused"] += 1
+            return
+        scope = trio.CancelScope()
+        self._open.add(scope)
+        try:
+            with scope:
+                await self._pass_on(stream, scope)
+        except* (OSError, trio.BrokenResourceError, trio.TooSlowError):
+            pass  # the client has gone, or does not read
+        except* Exception:  # noqa: BLE001 - one client must not end a peer, whatever it sends
+            _log.exception("a connection failed")
+        finally:
+            self._open.remove(scope)
 
-    def _read(self) -> Certificates | None:
-        return None if self._access is None else self._access.certificates()
+    async def _pass_on(self, stream: trio.SocketStream, scope: trio.CancelScope) -> None:
+        host, port = stream.socket.getpeername()[:2]
+        host = host.removeprefix("::ffff:")
+        context = self._access.encryption("h2")
+        assert context is not None, "the settings of a peer do not change"
+        outer = TlsStream(stream, context, self._turns, host)
+        with trio.fail_after(self._limits.ping_time):
+            opening = await outer.receive_some()
+        if not opening:
+            return
+        names, path = outer.certificate(), self._prefix + token_hex(8)
+        client = RemoteEnd(address=host, encrypted=True, certificate=lambda: names)
+        with trio.socket.socket(socket.AF_UNIX) as plain:
+            await plain.bind(path)
+            if path[0] != "\0":
+                with suppress(FileNotFoundError):
+                    os.unlink(path)  # noqa: PTH108 - the socket keeps its name
+            self.clients[_as_target(path)] = client, f"tls:{format_address((host, port))}"
+            try:
+                await plain.connect(self._path)
+                inner = trio.SocketStream(plain)
+                await inner.send_all(opening)
+                scope.shield = True
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._copy, outer, inner, scope)
+                    await self._copy(inner, outer, scope)
+            finally:
+                del self.clients[_as_target(path)]
 
-    # In the threads of the library
-
-    def credentials(self) -> "grpc.ServerCredentials | None":
-        """Return how connections are encrypted; None for plain text."""
-        import grpc
-
-        if self._known is None:
-            return None
-        is_required = self._known.authority is not None
-        return grpc.dynamic_ssl_server_credentials(
-            _configure(self._known), self._fetch, is_required
-        )
-
-    def _fetch(self) -> "grpc.ServerCertificateConfiguration":
-        if not self._is_new or self._known is None:
-            return None  # type: ignore[return-value] # it means that nothing has changed
-        self._is_new = False
-        return _configure(self._known)
-
-
-def _configure(found: Certificates) -> "grpc.ServerCertificateConfiguration":
-    import grpc
-
-    pairs = [(found.key, found.chain)]
-    return grpc.ssl_server_certificate_configuration(pairs, found.authority)
+    async def _copy(
+        self, source: trio.abc.Stream, sink: trio.abc.Stream, connection: trio.CancelScope
+    ) -> None:
+        while data := await source.receive_some():
+            with trio.fail_after(self._limits.write_time):
+                await sink.send_all(data)
+        connection.cancel()

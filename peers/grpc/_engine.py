@@ -21,6 +21,7 @@ from gossamer.peers.model import format_address
 
 from ._calls import GrpcCall, GrpcStream, Outbox, Refused
 from ._crossing import Crossing
+from ._encryption import TlsProxy
 
 if TYPE_CHECKING:
     from gossamer.peers.catalog import Address
@@ -35,22 +36,26 @@ _GRACE = 1.0
 # In milliseconds: how often clients may send pings.
 _PINGS_APART = 5000
 _MILLISECONDS = 1000
+# In bytes.
+_SMALL = 64 * 1024
 
 
 class Engine(grpc.GenericRpcHandler):
     """The server at the addresses of one front."""
 
     def __init__(
-        self, host: "GrpcHost", addresses: Sequence["Address"], calls: trio.Nursery
+        self, host: "GrpcHost", at: "Sequence[Address] | TlsProxy", calls: trio.Nursery
     ) -> None:
         self._host = host
-        self._addresses = addresses
+        self._proxy = at if isinstance(at, TlsProxy) else None
+        self._targets = [at.target] if isinstance(at, TlsProxy) else list(map(format_address, at))
         self._calls = calls
         self._to_trio = Crossing(trio.lowlevel.current_trio_token().run_sync_soon)
         self._to_loop: Crossing | None = None
         self._is_stopping = False
         self._stopping = asyncio.Event()
         self._open = {"calls": 0, "streams": 0}
+        self._waiting_bytes = 0
         self.started = trio.Event()
         """Set when clients can connect."""
 
@@ -81,14 +86,9 @@ class Engine(grpc.GenericRpcHandler):
             return
         server = grpc.aio.server(options=self._options())
         server.add_generic_rpc_handlers((self,))
-        secure = self._host.encryption.credentials()
-        for address in self._addresses:
-            text = format_address(address)
+        for target in self._targets:
             try:
-                if secure is None:
-                    server.add_insecure_port(text)
-                else:
-                    server.add_secure_port(text, secure)
+                server.add_insecure_port(target)
             except RuntimeError as error:
                 raise OSError(EADDRINUSE, str(error)) from None
         await server.start()
@@ -122,19 +122,27 @@ class Engine(grpc.GenericRpcHandler):
         return None
 
     async def _answer(self, name: str, message: bytes, context: _Context) -> bytes:
+        call = await self._call(context)
         await self._admit("calls", context)
+        self._waiting_bytes += len(message)
         try:
-            call = self._call(context)
+            # Small calls go on, so that the large ones of one client do not shut out the others.
+            if self._waiting_bytes > self._host.limits.waiting_bytes and len(message) > _SMALL:
+                self._count("calls_refused")
+                sentence = "Too many large calls wait for their answers; send this one again."
+                raise Refused("RESOURCE_EXHAUSTED", sentence)
             return await self._in_trio(partial(self._host.answer, name, call, message))
         except Refused as error:
             await context.abort(grpc.StatusCode[error.status], str(error))
         finally:
             self._open["calls"] -= 1
+            self._waiting_bytes -= len(message)
 
     async def _converse(self, name: str, _: object, context: _Context) -> None:
+        call = await self._call(context)
         await self._admit("streams", context)
         outbox = Outbox(self._into_loop.post, self._host.limits.unsent_bytes)
-        stream = GrpcStream(self._call(context), outbox)
+        stream = GrpcStream(call, outbox)
         reading = asyncio.create_task(self._read(stream, context))
         service = asyncio.create_task(self._in_trio(partial(self._host.converse, name, stream)))
         try:
@@ -174,17 +182,16 @@ class Engine(grpc.GenericRpcHandler):
             await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, sentence)
         self._open[kind] += 1
 
-    def _call(self, context: _Context) -> GrpcCall:
+    async def _call(self, context: _Context) -> GrpcCall:
         peer = context.peer()
-        # As in ipv4:127.0.0.1:40000 or ipv6:%5B::1%5D:40000.
-        address = unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
-        seen = context.auth_context()
-        names = tuple(
-            each.decode("utf-8", "replace")
-            for key in ("x509_common_name", "x509_subject_alternative_name")
-            for each in seen.get(key, ())
-        )
-        client = RemoteEnd(address=address, certificate=lambda: names)
+        if self._proxy is None:
+            # As in ipv4:127.0.0.1:40000 or ipv6:%5B::1%5D:40000.
+            address = unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
+            client = RemoteEnd(address=address)
+        elif found := self._proxy.clients.get(unquote(peer)):
+            client, peer = found
+        else:
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "Connect with TLS.")
         metadata = context.invocation_metadata() or ()
         return GrpcCall(client, peer, metadata, self._host.access)
 

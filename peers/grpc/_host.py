@@ -2,8 +2,8 @@
 
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 import trio
@@ -13,7 +13,7 @@ from gossamer.peers.model import ConfigError
 from gossamer.peers.process import open_listeners
 
 from ._calls import GrpcCall, GrpcStream, Refused
-from ._encryption import Encryption
+from ._encryption import TlsProxy, socket_prefix
 from ._limits import GrpcLimits
 from ._statistics import server_metrics
 
@@ -56,7 +56,6 @@ class GrpcHost:
         self.streams = streams
         self.limits = limits or GrpcLimits.of_process()
         self.access = access
-        self.encryption = Encryption(access)
         self.counts = Counter[str]()
         # Many calls that arrive together are spread over several passes of trio's loop.
         self._turns = Turns(CHANGES)
@@ -87,26 +86,39 @@ class GrpcHost:
     ) -> None:
         """Serve on an address until cancelled; report the bound address once it accepts.
 
-        For `0.0.0.0`, the library also listens on IPv6.
+        For `0.0.0.0` without TLS, the library also listens on IPv6.
         Raises `OSError` when the address cannot be used, and the errors of `load`.
         """
         make = await self.load()
-        addresses = await _find_free(*at)
-        async with trio.open_nursery() as nursery:
-            engine = make(self, addresses, nursery)
-            # Also when this is cancelled, the nursery waits until the thread has ended.
-            limiter = trio.CapacityLimiter(1)
-            nursery.start_soon(lambda: trio.to_thread.run_sync(engine.run, limiter=limiter))
-            try:
-                await engine.started.wait()
-                task_status.started(addresses[0])
-                await self.encryption.follow()
-            finally:
-                engine.stop()
+        listeners = await open_listeners(*at)  # the library would hide the reason of a failure
+        addresses = [each.socket.getsockname()[:2] for each in listeners]
+        with ExitStack() as stack:
+            for each in listeners:
+                stack.enter_context(each.socket)
+            proxy = None
+            if self.access is None or self.access.encryption() is None:
+                stack.close()  # the library takes these ports
+            else:
+                prefix = stack.enter_context(socket_prefix())
+                proxy = TlsProxy(prefix, self.access, self.limits, self.counts)
+            async with trio.open_nursery() as nursery:
+                engine = make(self, proxy or addresses, nursery)
+                # Also when this is cancelled, the nursery waits until the thread has ended.
+                limiter = trio.CapacityLimiter(1)
+                nursery.start_soon(lambda: trio.to_thread.run_sync(engine.run, limiter=limiter))
+                try:
+                    await engine.started.wait()
+                    task_status.started(addresses[0])
+                    if proxy is not None:
+                        nursery.start_soon(proxy.serve, listeners)
+                    await trio.sleep_forever()
+                finally:
+                    engine.stop()
 
     def reload(self) -> None:
-        """Take the present certificates, after `AccessControl.reload`."""
-        self.encryption.renew()
+        """Read the files of tokens and certificates again; damaged ones change nothing."""
+        if self.access is not None:
+            self.access.reload()
 
     def metrics(self) -> "Iterator[Metric]":
         """Return the metrics of all addresses together."""
@@ -144,12 +156,3 @@ class GrpcHost:
             _log.exception("a call of %s failed", name)
             sentence = "The peer failed to answer this call; see its log for the reason."
             raise Refused("INTERNAL", sentence) from None
-
-
-async def _find_free(host: str, port: int) -> "Sequence[Address]":
-    """Return the addresses of a host at a free port; raises `OSError`, which the library hides."""
-    listeners = await open_listeners(host, port)
-    found = [each.socket.getsockname()[:2] for each in listeners]
-    for each in listeners:
-        await each.aclose()
-    return found

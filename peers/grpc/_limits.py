@@ -16,6 +16,9 @@ class GrpcLimits:
     connections: int = 4096
     """Open connections; one more is closed without an answer."""
 
+    encrypted_connections: int = 4096
+    """The same with TLS, where each needs three file descriptors."""
+
     streams: int = 4096
     """Streams of all clients together; one more gets the status `RESOURCE_EXHAUSTED`."""
 
@@ -24,6 +27,9 @@ class GrpcLimits:
 
     message_bytes: int = 10 * 1024 * 1024
     """A message from a client; a larger one gets the status `RESOURCE_EXHAUSTED`."""
+
+    waiting_bytes: int = 32 * 1024 * 1024
+    """The messages of all calls that wait; one more large one gets the same status."""
 
     unsent_bytes: int = 16 * 1024 * 1024
     """Messages of one stream that its client has not read; with more, the stream ends."""
@@ -43,9 +49,11 @@ class GrpcLimits:
 
         At most a quarter of them are for gRPC, because HTTP may use half.
         """
-        most = cls()
-        connections = min(most.connections, max(spare_descriptors() // 4, _FEWEST))
-        return cls(connections=connections)
+        most, spare = cls().connections, spare_descriptors() // 4
+        return cls(
+            connections=min(most, max(spare, _FEWEST)),
+            encrypted_connections=min(most, max(spare // 3, _FEWEST)),
+        )
 
     def __post_init__(self) -> None:
         for field in fields(self):

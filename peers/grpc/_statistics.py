@@ -29,6 +29,13 @@ SERVER: tuple[Statistic, ...] = (
         "Calls beyond the limit.",
     ),
     Statistic(
+        "connections_refused",
+        "gossamer_grpc_connections_refused_total",
+        Kind.COUNTER,
+        "connections",
+        "Connections with TLS beyond the limit.",
+    ),
+    Statistic(
         "streams",
         "gossamer_grpc_streams_total",
         Kind.COUNTER,

@@ -6,7 +6,6 @@ from ._callers import (
     HERE as HERE,
     AccessControl as AccessControl,
     Caller as Caller,
-    Certificates as Certificates,
     RemoteEnd as RemoteEnd,
     Scopes as Scopes,
     begin_request as begin_request,
@@ -65,3 +64,4 @@ from ._router import (
 )
 from ._server import HttpFront as HttpFront, HttpServer as HttpServer
 from ._shared_answers import SharedAnswers as SharedAnswers
+from ._tls import TlsStream as TlsStream

@@ -146,16 +146,6 @@ class Caller:
         return HttpError(403, sentence, "token")
 
 
-@frozen
-class Certificates:
-    """The certificates of a server in PEM, for libraries that take no `SSLContext`."""
-
-    chain: bytes
-    key: bytes
-    authority: bytes | None = None
-    """The authority of the certificates that all clients must show; None if they need none."""
-
-
 class AccessControl(Protocol):
     """Identifies callers and checks their rights, for one server."""
 
@@ -163,12 +153,8 @@ class AccessControl(Protocol):
         """Return the caller of a request; raise 401 for a token or password that is wrong."""
         ...
 
-    def encryption(self) -> ssl.SSLContext | None:
-        """Return how the next connection is encrypted; None for plain text."""
-        ...
-
-    def certificates(self) -> Certificates | None:
-        """Return the content of the files behind `encryption`; None for plain text."""
+    def encryption(self, protocol: str = "http/1.1") -> ssl.SSLContext | None:
+        """Return how the next connection is encrypted, for gRPC with `h2`; None for plain text."""
         ...
 
     def guard(

@@ -20,6 +20,7 @@ _log = logging.getLogger("gossamer.http")
 _RECEIVE_BYTES = 16 * 1024
 # The type of a record that belongs to a handshake (RFC 8446, section 5.1).
 _HANDSHAKE = b"\x16"
+_HTTP_2 = b"PRI * HTTP/2"
 # OpenSSL's reasons, in words that help with the client.
 _REASONS = {
     "UNKNOWN_CA": "it does not trust this peer's certificate",
@@ -94,6 +95,11 @@ class TlsStream(trio.abc.HalfCloseableStream):
             return
         opening = await self.transport.receive_some(_RECEIVE_BYTES)
         if opening and not speaks_tls(opening):
+            if opening.startswith(_HTTP_2):  # such a client cannot show the answer
+                extra = {"about": self._address, "topic": "tls"}
+                _log.warning(
+                    "no TLS with %s: it sends gRPC as plain text", self._address, extra=extra
+                )
             await self.transport.send_all(_REFUSAL)
             raise trio.BrokenResourceError("the client does not speak TLS")
         await self._turns.take()

@@ -79,7 +79,6 @@ class NacosFront:
     def reload(self) -> None:
         """Read the files of tokens and certificates again."""
         self.http.reload()
-        self.grpc.reload()
 
     def metrics(self) -> Iterator[Metric]:
         """As `Front.metrics`."""

@@ -3,7 +3,6 @@
 Every peer with the same token file accepts it, so a client can change its server without a login.
 """
 
-import ssl
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
@@ -31,8 +30,7 @@ class NacosAccess:
 
     def __init__(self, access: AccessControl) -> None:
         self._access = access
-        self.encryption: Callable[[], ssl.SSLContext | None] = access.encryption
-        self.certificates = access.certificates
+        self.encryption = access.encryption
         self.reload = access.reload
 
     def identify(self, request: Request, client: RemoteEnd) -> Caller:

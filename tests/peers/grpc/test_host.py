@@ -201,3 +201,15 @@ async def test_without_the_library_the_error_names_the_extra(monkeypatch) -> Non
     monkeypatch.delattr("gossamer.peers.grpc._engine", raising=False)
     with pytest.raises(ConfigError, match=r"echo needs .* pip install 'gossamer\[nacos\]'"):
         await Echo().host.load()
+
+
+async def test_large_calls_that_wait_have_a_limit_together() -> None:
+    echo, large = Echo(limits=GrpcLimits(waiting_bytes=100_000)), b"x" * 70_000
+    async with serving(echo.host) as port:
+        with connected(port) as channel:
+            waiting = channel.unary_unary("/echo/wait", plain, plain).future(large)
+            await echo.waits.wait()
+            with pytest.raises(grpc.RpcError, match="Too many large calls"):
+                await in_thread(ask, channel, "/echo/call", large)
+            assert await in_thread(ask, channel, "/echo/call", large[:60_000])
+            waiting.cancel()

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from urllib.parse import unquote_plus, unquote_to_bytes
 
-from gossamer.peers.model import ALL_NAMESPACES, BadInput, one_namespace
+from gossamer.peers.model import ALL_NAMESPACES, BadInput, check_namespace, one_namespace
 
 from ._messages import Answer, Handler, HttpError, Request
 
@@ -35,6 +35,8 @@ class NamespaceNames:
     """Names in the pattern, or else parameters of the query, that may hold a full name."""
     default: str = ""
     """The interface's name for the default namespace."""
+    check: Callable[[object], str] = check_namespace
+    """Returns a name, or raises `BadInput`, if the interface has its own rules for them."""
     allows_all: bool = False
     """Whether `*` may stand for all namespaces."""
     only_default: str = ""
@@ -68,7 +70,7 @@ class NamespaceNames:
                 return ALL_NAMESPACES
             named = []  # that of the full name is among them
         try:
-            namespace = one_namespace(named, services, default=self.default)
+            namespace = one_namespace(named, services, default=self.default, check=self.check)
         except BadInput as error:
             raise HttpError(400, str(error), error.field) from None
         if namespace and self.only_default:

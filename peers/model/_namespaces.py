@@ -4,7 +4,7 @@ Outside the default namespace, a service has a full name, such as `staging/order
 has a slash, so the registry needs no other distinction.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from ._checks import check_name, check_names, check_visible, one_name
 from ._errors import BadInput
@@ -31,7 +31,11 @@ def check_namespace(value: object) -> str:
 
 
 def one_namespace(
-    named: Iterable[object], services: Iterable[str] = (), *, default: str = ""
+    named: Iterable[object],
+    services: Iterable[str] = (),
+    *,
+    default: str = "",
+    check: Callable[[object], str] = check_namespace,
 ) -> str:
     """Return the namespace that all these values and full names mean; empty for the default one.
 
@@ -39,7 +43,7 @@ def one_namespace(
     among the values. Raises `BadInput` if they disagree, or for a namespace that cannot exist.
     """
     given = (each for each in named if each is not None and each != "")
-    found = {"" if each == default else check_namespace(each) for each in given}
+    found = {"" if each == default else check(each) for each in given}
     found |= {check_namespace(split_name(each)[0]) for each in services if "/" in each}
     if len(found) > 1:
         first, second, *_ = (repr(each or default) for each in sorted(found))

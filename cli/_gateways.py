@@ -96,13 +96,13 @@ def render(
     from .gateways import OutputFile, PoolFollowing, Pools
     from .gateways._keeping import Keeping
 
-    try:
-        source = Template(template)
-    except Unfit as error:
-        raise UserError(f"The template cannot be read: {error}.") from None
     pools = Pools(trusting=allow_empty)
 
     async def work() -> None:
+        try:
+            source = await Template.load(template)
+        except Unfit as error:
+            raise UserError(f"The template cannot be read: {error}.") from None
         following = PoolFollowing(peers, pools, note, is_patient=not once)
         file = None if str(out) == "-" else OutputFile(out, check=check, reload=reload)
         async with trio.open_nursery() as nursery:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import math
+import signal
 from collections.abc import Mapping, Sequence
 
 import click
@@ -52,10 +53,9 @@ class Keeping:
     async def once(self, patience: float) -> None:
         """Write the text once; raises the errors that the command shows."""
         try:
-            with trio.fail_after(patience):
-                text = await self._render()
+            text = await self._render(trio.current_time() + patience)
             if self._file is None:
-                click.echo(text, nl=False)
+                _print(text)
             else:
                 await self._bring(self._file, text)
         except trio.TooSlowError:
@@ -70,12 +70,15 @@ class Keeping:
             raise UserError(f"{self._file} cannot be written ({_explain(error)}).") from None
         self._report(self._left_out())
 
-    async def _render(self) -> str:
-        """Return the text when all its services are known; raises `Unfit` and `PoolUncertain`."""
+    async def _render(self, deadline: float = math.inf) -> str:
+        """Return the text when all its services are known; raises `Unfit` and `PoolUncertain`.
+
+        Raises `TooSlowError` if it still waits for peers at the deadline.
+        """
         while True:
             self._changed = self._following.changed
             try:
-                return self._template.render(self._following.pools)
+                return await self._text()
             except PoolUnknown as error:
                 try:
                     if isinstance(error, UnknownKey):
@@ -85,7 +88,11 @@ class Keeping:
                 except UserError as refusal:
                     # Instances may have made the template look up too much: do not exit for that.
                     raise Unfit(refusal.message.rstrip(".")) from None
-            await self._changed.wait()
+            with trio.fail_at(deadline):
+                await self._changed.wait()
+
+    async def _text(self, shown: frozenset[Subject] | None = None) -> str:
+        return await self._template.isolated(self._following.pools, shown)
 
     async def _bring(self, file: OutputFile, text: str) -> bool:
         """Call `file.bring`, and leave out the instances that its check refuses."""
@@ -97,14 +104,14 @@ class Keeping:
                 # No instance is new, or the check now refuses even the old text: a host name may be
                 # gone. But other files and other lines may also be the cause.
                 for others in self._template.samples():
-                    if not await file.try_out(self._template.render_with(others)):
+                    if not await file.try_out(await self._text(others)):
                         break
                 else:
                     raise
                 suspects = sorted(self._template.used - others)
             self._template.refuse(await self._search(file, suspects, others))
             try:
-                text = self._template.render(self._following.pools)
+                text = await self._text()
             except Unfit:
                 raise refusal from None
             self._readmit_at = trio.current_time() + _READMIT
@@ -123,7 +130,7 @@ class Keeping:
             while True:
                 count += 1
                 if count <= _MOST_CHECKS:
-                    why = await file.try_out(self._template.render_with(shown))
+                    why = await file.try_out(await self._text(shown))
                 shown = search.send(
                     why or ("it refuses too many" if count > _MOST_CHECKS else None)
                 )
@@ -193,6 +200,15 @@ class Keeping:
             if each not in self._said:
                 note(each)
         self._said = set(problems)
+
+
+def _print(text: str) -> None:
+    # A reader that does not read blocks this, and trio could not act on the signal meanwhile.
+    before = signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    try:
+        click.echo(text, nl=False)
+    finally:
+        signal.signal(signal.SIGTERM, before)
 
 
 def _explain(error: OSError) -> str:

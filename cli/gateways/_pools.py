@@ -40,6 +40,10 @@ class PoolUncertain(Exception):
     def __init__(self, service: str, reasons: Sequence[Reason]) -> None:
         super().__init__(f"{service!r} has no instance here, but {reasons[0].text}")
         self.service = service
+        self._reasons = reasons
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.service, self._reasons)
 
 
 def lend_weights(instances: tuple[Instance, ...]) -> tuple[Instance, ...]:
@@ -69,7 +73,8 @@ class Pools:
         # The last answers: those with instances or degraded, and those surely empty.
         self._answers: dict[str, Lookup] = {}
         self._empty = BoundedMap[str, Lookup](_REMEMBERED)
-        self._pools = BoundedMap[Question, Lookup](_REMEMBERED)
+        self.remembered = BoundedMap[Question, Lookup](_REMEMBERED)
+        """The last result of each lookup, for degraded answers."""
         self._is_whole = False
         self.open: set[str] = set()
         """Services to poll, since event streams do not report their next change."""
@@ -127,9 +132,9 @@ class Pools:
         chosen = wanted.select(tuple([each for each in found if all or each.status == "UP"]))
         pool = Lookup(service, lend_weights(chosen), reasons=found.reasons, filter=wanted)
         if not pool and pool.degraded and not self.is_trusting:
-            before = self._pools.get(question)
+            before = self.remembered.get(question)
             if before is None:
                 raise PoolUncertain(service, pool.reasons)
             return before
-        self._pools.keep(question, pool)
+        self.remembered.keep(question, pool)
         return pool

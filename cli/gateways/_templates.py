@@ -2,12 +2,12 @@
 
 One bad instance must not block the changes of all others. So an instance is left out if the
 template fails on it, if its texts would become configuration, or if the check refuses it.
+Templates run in a child process (`Template.isolated`), which limits their time and memory.
 """
 
 from __future__ import annotations
 
 import re
-import signal
 from collections.abc import (
     Callable,
     Generator,
@@ -17,7 +17,6 @@ from collections.abc import (
     Sequence,
     Set as AbstractSet,
 )
-from contextlib import contextmanager
 from functools import wraps
 from pathlib import Path
 from traceback import extract_tb
@@ -43,6 +42,8 @@ from markupsafe import Markup
 from gossamer.peers.model import BadText, FilterFields, Instance, Lookup, decode_text, shorten
 
 from . import Pools, PoolUncertain, PoolUnknown, UnknownKey, lend_weights
+from ._isolated import MEMORY_BYTES, Aborted, restart_timer, run_isolated
+from ._pools import Question
 
 # The template language: Jinja, with a check of all texts that come from instances.
 #
@@ -234,9 +235,11 @@ def _check_plain(value: object) -> str:
     return text
 
 
-# Limits of one rendering, in seconds and in characters. Nested loops might never end.
-_PATIENCE = 10.0
+# The characters of one text, and of the reason why there is none.
 _LONGEST = 64 * 1024 * 1024
+_REASON = 1000
+# The attributes of a `Template` that a rendering changes for the next one.
+_LEARNED = "_all", "_proven", "_failing", "_refused", "_judged", "left_out"
 
 Subject = tuple[str, str]
 """Service and id of an instance."""
@@ -249,6 +252,13 @@ class Unfit(Exception):
 
 class _Endless(Unfit):
     """The template exceeds a limit, which no instance is to blame for."""
+
+
+async def _run(function: Callable[[], T]) -> T:
+    try:
+        return await run_isolated(function)
+    except Aborted as error:
+        raise _Endless(str(error)) from None
 
 
 def find_bad(
@@ -275,7 +285,7 @@ def find_bad(
 class Template:
     """A template file, which remembers the instances that it cannot use."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, is_checked: bool = True) -> None:
         """Raise `Unfit` if the file cannot be read as a template."""
         self._path = path
         self._language = Language(path.parent)
@@ -293,12 +303,49 @@ class Template:
         self._judged = self.version
         self.left_out: dict[Subject, str] = {}
         """The instances that are left out, with the reasons, to continue a sentence."""
+        if is_checked and (why := self._check()):
+            raise why
+
+    def _check(self) -> Unfit | None:
         try:
-            self._language.get_template(path.name)
+            self._language.get_template(self._path.name)
         except TemplateNotFound:
-            raise Unfit(f"there is no file {path}") from None
-        except (TemplateSyntaxError, UnicodeDecodeError) as error:
-            raise self._unfit(error) from None
+            return Unfit(f"there is no file {self._path}")
+        except Exception as error:  # noqa: BLE001 - such as loops that are nested too deeply
+            return self._unfit(error)
+        return None
+
+    @classmethod
+    async def load(cls, path: Path) -> Template:
+        """Return a template that only children read: Jinja computes constants while it does.
+
+        Raises `Unfit` as the constructor does.
+        """
+        made = cls(path, is_checked=False)
+        if why := await _run(made._check):
+            raise why
+        return made
+
+    async def isolated(self, pools: Pools, shown: AbstractSet[Subject] | None = None) -> str:
+        """As `render`, or `render_with` for `shown`, within the limits; it can be cancelled."""
+
+        def run() -> tuple[str | Exception, dict[str, object], list[tuple[Question, Lookup]]]:
+            result: str | Exception
+            try:
+                result = self.render(pools) if shown is None else self.render_with(shown)
+            except (Unfit, PoolUnknown, PoolUncertain) as error:
+                result = error
+            learned = {name: getattr(self, name) for name in _LEARNED}
+            return result, learned, list(pools.remembered.items())
+
+        self._pools = pools
+        result, learned, remembered = await _run(run)
+        vars(self).update(learned)
+        for question, pool in remembered:
+            pools.remembered.keep(question, pool)
+        if isinstance(result, Exception):
+            raise result
+        return result
 
     @property
     def version(self) -> float:
@@ -427,13 +474,13 @@ class Template:
     def _attempt(self, hidden: AbstractSet[Subject] = frozenset()) -> str:
         self._given, self._hidden, self._has_emptied = {}, hidden, False
         pieces, size = [], 0
+        restart_timer()
         try:
-            with _at_most(_PATIENCE):
-                for piece in self._language.get_template(self._path.name).generate():
-                    pieces.append(piece)
-                    size += len(piece)
-                    if size > _LONGEST:
-                        raise _Endless(f"its text has more than {_LONGEST} characters")
+            for piece in self._language.get_template(self._path.name).generate():
+                pieces.append(piece)
+                size += len(piece)
+                if size > _LONGEST:
+                    raise _Endless(f"its text has more than {_LONGEST} characters")
         except (PoolUnknown, PoolUncertain, _Endless):
             raise
         except Exception as error:  # noqa: BLE001 - an expression can fail in any way
@@ -448,7 +495,10 @@ class Template:
         for each in extract_tb(error.__traceback__):
             if not each.filename.endswith(".py"):
                 file, line = each.filename, each.lineno
-        return Unfit(f"{Path(file).name}, line {line or 1}: {str(error).rstrip('.')}")
+        why = str(error)[:_REASON].rstrip(".")
+        if isinstance(error, MemoryError):
+            why = f"it needs over {MEMORY_BYTES >> 20} MiB of memory"
+        return Unfit(f"{Path(file).name}, line {line or 1}: {why}")
 
     # The functions for templates
 
@@ -475,23 +525,3 @@ class Template:
                 left.append(each)
         self._has_emptied |= bool(found) and not left
         return found.only(lend_weights(tuple(left)))
-
-
-@contextmanager
-def _at_most(seconds: float) -> Iterator[None]:
-    """Raise `_Endless` if the block takes longer; without effect outside the main thread."""
-
-    def stop(*_: object) -> None:
-        raise _Endless(f"it takes over {seconds:g} s")
-
-    try:
-        before = signal.signal(signal.SIGALRM, stop)
-    except ValueError:
-        yield
-        return
-    signal.setitimer(signal.ITIMER_REAL, seconds)
-    try:
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, before)

@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,12 +20,14 @@ from gossamer.cli.gateways import (
     OutputFile,
     PoolFollowing,
     Pools,
+    PoolUncertain,
     TextRefused,
+    _isolated,
     _templates,
 )
 from gossamer.cli.gateways._keeping import Keeping
 from gossamer.cli.gateways._templates import Template, Unfit
-from gossamer.peers.model import Instance, Lookup, format_address
+from gossamer.peers.model import Instance, Lookup, Reason, format_address
 from gossamer.testing import make_instance
 
 TEMPLATE = """\
@@ -34,6 +37,9 @@ upstream orders {
     {% endfor %}
 }
 """
+LOOPS = "{% for a in range(99999) %}{% for b in range(99999) %}BODY{% endfor %}{% endfor %}"
+# One comparison that takes hours, during which Python handles no signal.
+IN_C = "{% set n = 10 ** 6 %}{{ [[0] * n] * n == [[0] * n] * n }}"
 ONE, TWO = (make_instance(port=port, metadata={"team": "a"}) for port in (8081, 8082))
 
 
@@ -367,20 +373,65 @@ async def test_a_file_keeps_its_owner(tmp_path: Path) -> None:
 def test_a_template_without_an_end_is_refused(
     template: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A template fails if its output is too long, or if it takes too much time."""
-    loops = "{% for a in range(99999) %}{% for b in range(99999) %}"
-    ends = "{% endfor %}{% endfor %}"
+    """A template fails if its output is too long."""
     monkeypatch.setattr(_templates, "_LONGEST", 1000)
-    template.write_text(f"{loops}{{{{ b }}}}{ends}")
+    template.write_text(LOOPS.replace("BODY", "{{ b }}"))
     with pytest.raises(Unfit, match="more than 1000 characters"):
         Template(template).render(pools_of(ONE))
-    monkeypatch.setattr(_templates, "_PATIENCE", 0.05)
-    template.write_text(f"{loops}{{% set c = b %}}{ends}")
-    with pytest.raises(Unfit, match="it takes over"):
-        Template(template).render(pools_of(ONE))
 
 
-@pytest.mark.sockets
+async def run_template(path: Path) -> str:
+    """Return the text of a template, made as the command makes it."""
+    return await (await Template.load(path)).isolated(pools_of(ONE))
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("text", [LOOPS.replace("BODY", ""), "{{ 9 ** (9 ** 9) > 1 }}", IN_C])
+async def test_a_template_has_a_limit_of_time(
+    template: Path, monkeypatch: pytest.MonkeyPatch, text: str
+) -> None:
+    """Jinja computes the power while it reads the file."""
+    monkeypatch.setattr(_isolated, "SECONDS", 0.2)
+    await trio.Path(template).write_text(text)
+    with pytest.raises(Unfit, match=r"it takes over 0\.2 s"):
+        await run_template(template)
+
+
+@pytest.mark.processes
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces the limit")
+async def test_a_template_has_a_limit_of_memory(template: Path) -> None:
+    """The text need not be printed."""
+    await trio.Path(template).write_text("{{ ('x' * 2 ** 31) | length }}")
+    with pytest.raises(Unfit, match="line 1: it needs over 1024 MiB"):
+        await run_template(template)
+
+
+@pytest.mark.processes
+async def test_a_running_template_can_be_cancelled(template: Path) -> None:
+    """SIGTERM cancels the command's work."""
+    await trio.Path(template).write_text(IN_C)
+    made = await Template.load(template)
+    with trio.move_on_after(0.05) as waiting:
+        await made.isolated(Pools())
+    assert waiting.cancelled_caught
+    assert trio.current_time() - waiting.deadline < _isolated.SECONDS / 2
+
+
+@pytest.mark.processes
+async def test_a_pool_outlasts_the_process_of_its_template(template: Path) -> None:
+    """A peer that may be cut off empties no pool, although each rendering has its own process."""
+    made, pools = await Template.load(template), Pools()
+    doubtful = Lookup("orders", (), reasons=(Reason("isolated", "it is alone"),))
+    pools.take(doubtful)
+    with pytest.raises(PoolUncertain, match="but it is alone"):
+        await made.isolated(pools)
+    pools.take(Lookup("orders", [ONE]))
+    text = await made.isolated(pools)
+    pools.take(doubtful)
+    assert await made.isolated(pools) == text
+
+
+@pytest.mark.processes
 async def test_a_template_cannot_ask_for_services_without_end(template: Path) -> None:
     """Names of services may come from instances; at the limit, the previous file stays."""
     text = "{% for each in range(200) %}{{ lookup('s%d' % each) | length }}{% endfor %}"

@@ -91,9 +91,10 @@ def one_name(name: Name) -> Name:
     """Return a name in Unicode's form NFC, so that names that look equal are equal.
 
     `é` is one character in NFC and two in NFD, which macOS uses in file names. A value that is not
-    text is returned unchanged, for a later check that names its field.
+    text, or longer than any name, is returned unchanged, for a later check that names its field.
     """
-    if not isinstance(name, str) or name.isascii():
+    # Sorting accents takes the square of their number: a body full of them would take minutes.
+    if not isinstance(name, str) or name.isascii() or len(name) > METADATA_VALUE_LENGTH:
         return name
     return cast(Name, normalize("NFC", name))
 

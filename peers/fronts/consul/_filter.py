@@ -3,12 +3,15 @@
 An expression is checked against the fields of the endpoint's documents first: one that names an
 unknown field, or compares a field with a value of another type, is refused. If a selector leads
 through a list, one matching item is enough.
+
+A filter is read anew for each list, and keeps no memory. The limits of `matches` hold for all its
+regular expressions together; with them, reading it or testing one document takes under 50 ms.
 """
 
 import json
 import re
+from collections import Counter
 from collections.abc import Callable, Mapping
-from functools import lru_cache
 from typing import Any, NoReturn
 
 from gossamer.peers.http import HttpError, shorten
@@ -44,6 +47,16 @@ ENTRY: Mapping[Any, Any] = {"Node": NODE, "Service": SERVICE, "Checks": [CHECK]}
 
 _LENGTH_MOST = 4096
 _DEPTH_MOST = 32
+_PATTERNS_MOST = 32
+# RE2 expands classes of Unicode and repetitions before it looks at its limit of memory.
+_CLASSES_MOST = 16
+_REPEATS_MOST = 4000
+_PATTERN_BYTES = 128 * 1024
+# A search may take a step for each instruction of the compiled pattern and each byte of the text.
+_INSTRUCTIONS_MOST = 3000
+_STEPS_MOST = 500_000_000
+_CLASS = re.compile(r"\\[pP]")
+_REPEAT = re.compile(r"\\x\{\w*\}|\\.|\{(?:\d+,)?(\d+),?\}", re.ASCII)
 _TOKEN = re.compile(
     r"""\s*(?:(?P<sign>==|!=|[()])
     |(?P<text>"(?:[^"\\]|\\.)*"|`[^`]*`)
@@ -64,18 +77,13 @@ _STEP = re.compile(r"""\["([^"]*)"\]|\[`([^`]*)`\]|\.?(\w+)""", re.ASCII)
 
 
 def read_filter(text: str, fields: Mapping[Any, Any]) -> Predicate:
-    """Return a function that checks whether a document matches; raise 400 for a wrong filter."""
-    return _read(text, id(fields)) if text else lambda _: True
+    """Return a function that checks whether a document matches; raise 400 for a wrong filter.
 
-
-_KNOWN = {id(each): each for each in (NODE, SERVICE, CHECK, IN_CATALOG, ENTRY)}
-
-
-@lru_cache(maxsize=256)
-def _read(text: str, fields: int) -> Predicate:
+    The function raises 400 too, when its searches have used up their steps.
+    """
     if len(text) > _LENGTH_MOST:
         _refuse(f"it has more than {_LENGTH_MOST} characters")
-    return _Parser(text, _KNOWN[fields]).read()
+    return _Parser(text, fields).read() if text else lambda _: True
 
 
 def _refuse(why: str) -> NoReturn:
@@ -87,6 +95,7 @@ class _Parser:
 
     def __init__(self, text: str, fields: Mapping[Any, Any]) -> None:
         self._fields = fields
+        self._patterns = _Patterns()
         self._tokens: list[tuple[str, str]] = []
         at, text = 0, text.rstrip()
         while at < len(text):
@@ -169,7 +178,8 @@ class _Parser:
         }.get(operator, kind is str or kind == [str] or is_map)
         if not fits:
             _refuse(f"{operator!r} is no operator for {shorten(selector[1])!r}")
-        test = _test(operator, other[1], kind)
+        is_search = operator == "matches"
+        test = self._patterns.compile(other[1]) if is_search else _test(operator, other[1], kind)
 
         def decide(item: Any, step: int = 0) -> bool:
             if step == len(path):
@@ -177,7 +187,7 @@ class _Parser:
             if isinstance(item, list):
                 return any(decide(each, step) for each in item)
             if path[step] not in item:
-                return operator == "matches" or not is_wanted  # as Consul decides
+                return is_search or not is_wanted  # as Consul decides
             return decide(item[path[step]], step + 1)
 
         return decide
@@ -202,31 +212,54 @@ def _test(operator: str, value: str, kind: object) -> Predicate:
     if operator in {"in", "contains"}:
         return lambda found: value in found
     try:
-        if operator == "matches":
-            return _search(value)
         wanted = int(value) if kind is int else _FLAGS[value] if kind is bool else value
     except (ValueError, KeyError) as error:
         _refuse(f"{shorten(value)!r} cannot be compared: {error}")
     return lambda found: bool(found == wanted)
 
 
-def _search(pattern: str) -> Predicate:
-    """Return the search for a regular expression of Go; raises `ValueError` for a wrong one.
+class _Patterns:
+    """The regular expressions of one filter, and their budget."""
 
-    Python's own engine can take hours for a short expression, and the peer would stand still.
-    """
-    try:
-        import re2
-    except ImportError:
-        why = "The operator 'matches' needs another package at this peer: "
-        raise HttpError(501, f"{why}pip install 'gossamer[consul]'", "filter") from None
-    options = re2.Options()
-    options.log_errors = False
-    try:
-        expression = re2.compile(pattern, options=options)
-    except re2.error as error:
-        raise ValueError(str(error.args[0], "utf-8", "replace")) from None
-    return lambda found: expression.search(found) is not None
+    def __init__(self) -> None:
+        self._used = Counter[str]()
+
+    def _use(self, what: str, amount: int, most: int) -> None:
+        self._used[what] += amount
+        if self._used[what] > most:
+            _refuse(f"'matches' may have {most:,} {what} in all: use simpler patterns, or ==")
+
+    def compile(self, pattern: str) -> Predicate:
+        """Return the search for a regular expression of Go; raises 400 for a wrong one.
+
+        Python's own engine can take hours for a short expression, and the peer would stand still.
+        """
+        try:
+            import re2
+        except ImportError:
+            why = "The operator 'matches' needs another package at this peer: "
+            raise HttpError(501, f"{why}pip install 'gossamer[consul]'", "filter") from None
+        self._use("patterns", 1, _PATTERNS_MOST)
+        self._use("classes such as \\pL", len(_CLASS.findall(pattern)), _CLASSES_MOST)
+        repeats = sum(int(each[:9] or 0) for each in _REPEAT.findall(pattern))
+        self._use("repetitions", repeats, _REPEATS_MOST)
+        options = re2.Options()
+        options.log_errors, options.never_capture, options.max_mem = False, True, _PATTERN_BYTES
+        try:
+            expression = re2.compile(pattern.encode("utf-8", "replace"), options=options)
+        except re2.error as error:
+            why = shorten(str(error.args[0], "utf-8", "replace"))
+            _refuse(f"{shorten(pattern)!r} cannot be compared: {why}")
+        re2.purge()  # its cache would keep the memory
+        size = expression.programsize
+        self._use("compiled instructions", size, _INSTRUCTIONS_MOST)
+
+        def search(found: str) -> bool:
+            text = found.encode("utf-8", "replace")
+            self._use("steps for one list", size * len(text), _STEPS_MOST)
+            return expression.search(text) is not None
+
+        return search
 
 
 def _unquote(text: str) -> str:

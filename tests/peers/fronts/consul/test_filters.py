@@ -83,3 +83,27 @@ def test_no_pattern_takes_long(pattern: str) -> None:
     """Python's own engine would not return within hours."""
     entry = {"Service": {**WEB["Service"], "Service": "a" * 1000 + "c"}}
     assert not read_filter(f"Service.Service matches `{pattern}`", ENTRY)(entry)
+
+
+@pytest.mark.parametrize(
+    ("patterns", "said"),
+    [
+        ([r"\pL{1,300}b"], "too large"),
+        (["a"] * 33, "32 patterns"),
+        ([r"\pL" * 17], "16 classes"),
+        (["a{0,1000}" * 5], "4,000 repetitions"),
+        (["(a?b?){500}c"] * 2, "3,000 compiled instructions"),
+    ],
+)
+def test_costly_patterns_are_refused(patterns: list[str], said: str) -> None:
+    text = " or ".join(f"Service.ID matches `{each}`" for each in patterns)
+    with pytest.raises(HttpError, match=said):
+        read_filter(text, ENTRY)
+
+
+def test_the_searches_of_one_list_have_a_budget() -> None:
+    fits = read_filter(r"Service.ID matches `^\pL+-\pL+$`", ENTRY)
+    entry = {"Service": {"ID": "1" * 1000}}
+    assert not any(fits(entry) for _ in range(100))
+    with pytest.raises(HttpError, match="steps for one list"):
+        any(fits(entry) for _ in range(200))

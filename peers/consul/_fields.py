@@ -3,7 +3,7 @@
 Letter case and underscores of fields do not matter, as in Consul.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from gossamer.gossip import show_value
@@ -11,6 +11,9 @@ from gossamer.peers.model import BadInput, shorten
 
 Fields = dict[str, Any]
 """The fields of an object, with their names in lower case and without underscores."""
+
+DEFAULT_NAMESPACE = "default"
+"""Consul's name for the default namespace."""
 
 # Consul's names of fields of checks, and the names here.
 _CHECK: Mapping[str, str] = {
@@ -33,7 +36,7 @@ _CHECK: Mapping[str, str] = {
     "failuresbeforecritical": "fall",
     "failuresbeforewarning": "warn",
 }
-# Checks here never follow redirects.
+# Checks here never follow redirects. `namespaces_in` reads the namespace.
 _CHECK_IGNORED = {
     "checkid", "disableredirects", "id", "name", "namespace", "notes", "outputmaxsize", "partition",
     "serviceid", "status", "token",
@@ -81,6 +84,19 @@ def _headers(value: object) -> dict[str, str]:
         if all(isinstance(each, str) for texts in lists.values() for each in texts):
             return {name: ", ".join(texts) for name, texts in lists.items()}
     raise BadInput("checks", 'header must be names with lists of texts, as in {"Accept": ["a"]}')
+
+
+def namespaces_in(document: object, depth: int = 3) -> Iterator[object]:
+    """Yield every namespace that a document names, also in its service and its checks."""
+    if not isinstance(document, dict) or not depth:
+        return
+    for name, value in document.items():  # it may have one field in two spellings
+        field = name.replace("_", "").lower()
+        if field in {"namespace", "ns"}:
+            yield value
+        elif field in {"service", "check", "checks"}:
+            for each in as_list(value):
+                yield from namespaces_in(each, depth - 1)
 
 
 def check_texts(fields: Fields, *names: str) -> Fields:

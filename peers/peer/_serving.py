@@ -71,6 +71,7 @@ def _consul(peer: Peer) -> Front:
         access.guard_keys(peer.kv),
         access.guard_operator(peer),
         peer=peer.name,
+        registry=peer,
         delete_unseen=peer.kv._delete_unseen,  # only Consul deletes by prefix
     )
     return HttpFront([mount], name="consul", access=access, supervisor=peer.supervisor)

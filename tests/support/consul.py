@@ -7,7 +7,7 @@ from typing import Any
 import trio
 from http_wire import Lab, Reply, Wire, serve_lab
 
-from gossamer.peers import Peer
+from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.consul import ConsulMount
 from gossamer.peers.http import HttpFront
@@ -55,10 +55,10 @@ class Client:
 @asynccontextmanager
 async def open_client(peer: Peer, access: Gatekeeper | None = None) -> AsyncIterator[Client]:
     """Serve a peer's Consul API, and return a client of it."""
-    kv, operator = peer.kv, peer
-    if access is not None:
-        kv, operator = access.guard_keys(peer.kv), access.guard_operator(peer)
-    mount = ConsulMount(kv, operator, peer=peer.name, delete_unseen=peer.kv._delete_unseen)
+    access = access or Gatekeeper(PeerConfig(name=peer.name))
+    kv, operator = access.guard_keys(peer.kv), access.guard_operator(peer)
+    unseen = peer.kv._delete_unseen
+    mount = ConsulMount(kv, operator, peer=peer.name, registry=peer, delete_unseen=unseen)
     front = HttpFront([mount], name="consul", access=access)
     async with serve_lab(front.server(peer)) as lab, trio.open_nursery() as nursery:
         nursery.start_soon(mount.follow)  # as the real server does while it listens

@@ -2,15 +2,26 @@
 
 Clients know a service by its id alone, and only this peer's own services count, as at an agent of
 Consul. After 404 they register again, here or at another peer.
+
+Handlers search in the registry itself, since a client that registers need not be allowed to read.
+They make every change through the caller's catalog, which checks the scopes.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Protocol
 from zlib import crc32
 
-from gossamer.peers.catalog import BoundedMap, Catalog, register_lasting
-from gossamer.peers.http import HttpError, Request, Response, json_response, shorten
+from gossamer.peers.catalog import BoundedMap, Catalog, Reading, register_lasting
+from gossamer.peers.http import (
+    HttpError,
+    Request,
+    Response,
+    current_caller,
+    encode_json,
+    json_response,
+    shorten,
+)
 from gossamer.peers.model import (
     CheckState,
     CheckStatus,
@@ -18,14 +29,16 @@ from gossamer.peers.model import (
     MemberInfo,
     NotFound,
     Registration,
+    full_name,
+    split_name,
 )
 
+from ._ids import OWN_MOST, Ids, may_change
 from ._mapping import (
     DATACENTER,
     Document,
     SentCheck,
     SentService,
-    check_of,
     check_status,
     node_id,
     read_host_service,
@@ -38,10 +51,8 @@ from ._mapping import (
 )
 from ._nodes import Nodes
 from ._reads import check_joined
-from ._requests import done, read_body, read_fields_of, read_flag, read_query
+from ._requests import Steps, done, read_body, read_fields_of, read_flag, read_query
 
-# As many as a peer may own.
-_SENT_MOST = 20_000
 _CODES = {"passing": 200, "warning": 429, "critical": 503, "maintenance": 503}
 _MEMBER_STATUSES = {"alive": 1, "suspect": 1, "left": 3, "dead": 4}
 
@@ -59,25 +70,27 @@ class Maintenance(Protocol):
 class Agent:
     """The handlers of requests below `/v1/agent`, and of changes of the catalog."""
 
-    def __init__(self, catalog: Catalog, nodes: Nodes, maintenance: Maintenance) -> None:
+    def __init__(
+        self, catalog: Catalog, registry: Reading, nodes: Nodes, ids: Ids, maintenance: Maintenance
+    ) -> None:
         self._catalog = catalog
+        self._registry = registry
         self._nodes = nodes
+        self._ids = ids
         self._maintenance = maintenance
         # By service and id in the registry: the last registration with all checks, since a client
         # can add and remove single ones.
-        self._sent = BoundedMap[tuple[str, str], SentService](_SENT_MOST)
-        # Service and id in the registry of each id of a service, and of a check.
-        self._places = BoundedMap[str, tuple[str, str]](_SENT_MOST)
-        self._checked = BoundedMap[str, tuple[str, str]](_SENT_MOST)
+        self._sent = BoundedMap[tuple[str, str], SentService](OWN_MOST)
 
     # Services
 
-    def register(self, request: Request) -> Response:
+    def register(self, request: Request) -> Steps:
         """Register a service, or replace it; checks that are not in the body stay."""
         replaces = read_flag(read_query(request), "replace-existing-checks")
-        sent = read_service(read_body(request), self._nodes.own)
-        # It may have been at another address.
-        present = self._recall(self._places, sent.id) or self._at(sent.fields)
+        sent = read_service(read_body(request), request.namespace, self._nodes.own)
+        current_caller().require("register", sent.fields.full_name)  # refusals show taken ids
+        yield from self._ids.load()
+        present = self._ids.replaced_by(sent)
         if present is not None and not replaces:
             earlier = self._sent.get((present.service, present.id))
             sent = sent if earlier is None else sent.beside(earlier.checks)
@@ -87,31 +100,38 @@ class Agent:
     def _register(
         self, sent: SentService, present: Instance | None, *, replaces: bool = True
     ) -> None:
-        sent = sent._replace(checks=tuple(map(self._aim, sent.checks)))
+        self._ids.check_free(sent, present)
+        namespace = sent.fields.namespace or ""
+        sent = sent._replace(checks=tuple(self._aim(each, namespace) for each in sent.checks))
         if any("ttl" in each.definition for each in sent.checks):
             # The client reports here from now on, so this peer must become the owner. It would
             # only keep a reserve if the registration were equal to that at another peer.
             sent = sent._replace(kept={**sent.kept, "at": crc32(self._nodes.own.encode())})
-        if present is not None and present.checks and not (replaces or sent.checks):
+        is_bare = present is not None and present.checks and not (replaces or sent.checks)
+        if present is not None and is_bare and present == self._anywhere(sent.fields):
             # An earlier life of this peer has received the checks, which still run.
-            self._catalog.register_or_replace(sent.over(present))
+            self._ids.keep(self._catalog.register_or_replace(sent.over(present))[0], ())
             return
         instance, _ = self._catalog.register_or_replace(sent.registration)
         place = instance.service, instance.id
         self._sent.keep(place, sent)
-        self._places.keep(sent.id, place)
+        self._ids.keep(instance, (each.id for each in sent.checks))
         if present is not None and (present.service, present.id) != place:
-            self._catalog.deregister(present.service, present.id)
+            self._deregister(present)
         self._begin(instance, sent.checks, present)
 
-    def _aim(self, check: SentCheck) -> SentCheck:
+    def _deregister(self, instance: Instance) -> None:
+        self._catalog.deregister(instance.service, instance.id)
+        self._sent.pop((instance.service, instance.id), None)
+
+    def _aim(self, check: SentCheck, namespace: str) -> SentCheck:
         """Return a check whose alias, if it has one, names an instance and not an id of Consul."""
         alias = check.definition.get("alias")
         if alias is None:
             return check
         with suppress(NotFound):
-            found = self._find(alias)
-            alias = f"{found.service}/{found.id}"
+            found = self._ids.find(namespace, alias, to_change=False)
+            alias = f"{split_name(found.service)[1]}/{found.id}"
         return check._replace(definition={**check.definition, "alias": alias})
 
     def _begin(
@@ -126,20 +146,20 @@ class Agent:
                 earlier = known.get(name, CheckState(name, "starting"))
                 status = "critical" if earlier.status == "starting" else earlier.status
                 output = earlier.output
-            self._checked.keep(each.id, (instance.service, instance.id))
             if "ttl" in each.definition and status is not None:
-                self._report(each.id, status, output)
+                self._catalog.report_check(
+                    instance.service, instance.id, name, status, output=output
+                )
 
     def deregister(self, request: Request) -> Response:
         """End a service of this peer."""
-        found = self._find(request.parameters["id"])
-        self._catalog.deregister(found.service, found.id)
+        self._deregister(self._ids.find(request.namespace, request.parameters["id"]))
         return done()
 
     def set_maintenance(self, request: Request) -> Response:
         """Take a service out of service, or put it back."""
         is_on, reason = _read_maintenance(request)
-        found = self._find(request.parameters["id"])
+        found = self._ids.find(request.namespace, request.parameters["id"])
         if is_on:
             self._catalog.set_status(found.service, found.id, "OUT_OF_SERVICE", reason=reason)
         else:
@@ -157,12 +177,12 @@ class Agent:
 
     def show_service(self, request: Request) -> Response:
         """Return one service of this peer."""
-        found = self._find(request.parameters["id"])
+        found = self._ids.find(request.namespace, request.parameters["id"], to_change=False)
         return json_response(show_own(found, self._nodes.of(found)))
 
     # Checks
 
-    def add_check(self, request: Request) -> Response:
+    def add_check(self, request: Request) -> Steps:
         """Add a check to a service of this peer."""
         fields = read_fields_of(request, "a check")
         if not fields.get("name"):
@@ -172,7 +192,8 @@ class Agent:
             raise HttpError(
                 501, "A peer has no checks of its own, since peers watch each other: add ServiceID"
             )
-        found = self._find(str(service))
+        yield from self._ids.load()
+        found = self._ids.find(request.namespace, str(service))
         check = read_sent_check(fields, str(fields["name"]))
         sent = self._sent_for(found)
         self._register(sent._replace(checks=(check,)).beside(sent.checks), found)
@@ -180,63 +201,70 @@ class Agent:
 
     def remove_check(self, request: Request) -> Response:
         """End one check of a service."""
-        found, name = self._find_check(request.parameters["id"])
+        found, name = self._ids.find_check(request.namespace, request.parameters["id"])
         sent = self._sent_for(found)
         rest = tuple(each for each in sent.checks if each.definition["name"] != name)
-        self._sent.keep((found.service, found.id), sent._replace(checks=rest))
         left, _ = self._catalog.register_or_replace(sent._replace(checks=rest).registration)
+        self._sent.keep((found.service, found.id), sent._replace(checks=rest))
         if left.own_status == "DOWN" and all(each.status != "critical" for each in left.checks):
             self._catalog.report(left.service, left.id, "UP")  # only this check was critical
         return done()
 
     def report(self, status: CheckStatus, request: Request) -> Response:
         """Renew a check with a TTL, whose client says how the service is."""
-        self._report(request.parameters["id"], status, read_query(request).get("note", ""))
+        self._report(request, status, read_query(request).get("note", ""))
         return done()
 
     def update_check(self, request: Request) -> Response:
         """As `report`, with the status and the output in the body."""
         fields = read_fields_of(request, "a check")
         status = check_status(fields.get("status") or "passing")
-        self._report(request.parameters["id"], status, fields.get("output") or "")
+        self._report(request, status, fields.get("output") or "")
         return done()
 
-    def _report(self, check: str, status: CheckStatus, output: str) -> None:
-        found, name = self._find_check(check)
+    def _report(self, request: Request, status: CheckStatus, output: str) -> None:
+        found, name = self._ids.find_check(request.namespace, request.parameters["id"])
         self._catalog.report_check(found.service, found.id, name, status, output=output)
 
-    def show_health(self, request: Request) -> Response:
+    def show_health(self, request: Request) -> Steps:
         """Return whether a service of this peer is well, also as the status of the answer."""
-        every = self._catalog.lookup(request.parameters["name"], all=True)
-        found = [self._entry(each) for each in every if each.owner == self._nodes.own]
-        return _show_health(request, found, found)
+        service = full_name(request.parameters["name"], request.namespace)
+        statuses, pieces, of_node = set(), [], self._node_checks()
+        for each in self._catalog.lookup(service, all=True):
+            if each.owner == self._nodes.own and self._nodes.is_readable(each):
+                entry = self._entry(each, of_node)
+                statuses.add(entry["AggregatedStatus"])
+                pieces.append(encode_json(entry))
+            yield
+        return _show_health(request, statuses, b"[%b]" % b",".join(pieces))
 
     def show_health_of_one(self, request: Request) -> Response:
         """As `show_health`, for the service with an id."""
         try:
-            found = self._entry(self._find(request.parameters["id"]))
+            found = self._ids.find(request.namespace, request.parameters["id"], to_change=False)
         except NotFound:
             missing = {"AggregatedStatus": "critical", "Service": None, "Checks": None}
-            return _show_health(request, (), missing)
-        return _show_health(request, [found], found)
+            return _show_health(request, set(), encode_json(missing))
+        entry = self._entry(found, self._node_checks())
+        return _show_health(request, {entry["AggregatedStatus"]}, encode_json(entry))
 
-    def _entry(self, instance: Instance) -> Document:
-        checks = [*self._node_checks(), *show_checks(instance, self._nodes.own)]
+    def _entry(self, instance: Instance, of_node: Sequence[Document]) -> Document:
+        checks = [*of_node, *show_checks(instance, self._nodes.own)]
         return {
             "AggregatedStatus": sum_up(checks),
             "Service": show_own(instance, self._nodes.of(instance)),
             "Checks": checks,
         }
 
-    def _node_checks(self) -> Iterator[Document]:
+    def _node_checks(self) -> Sequence[Document]:
         own = self._nodes.peers()[self._nodes.own]
-        return (each for each in own.checks if each["CheckID"] != "serfHealth")
+        return [each for each in own.checks if each["CheckID"] != "serfHealth"]
 
     # This peer and the others
 
     def show_self(self, _: Request) -> Response:
         """Return the identity of this peer."""
-        own = next(each for each in self._catalog.each_member() if each.name == self._nodes.own)
+        own = next(each for each in self._registry.each_member() if each.name == self._nodes.own)
         return json_response(
             {
                 "Config": {
@@ -256,14 +284,14 @@ class Agent:
         """Return the members of the mesh; there are none of other datacenters."""
         if read_flag(read_query(request), "wan"):
             return json_response([])
-        return json_response(list(map(_show_member, self._catalog.each_member())))
+        return json_response(list(map(_show_member, self._registry.each_member())))
 
     # Services of other hosts
 
     def register_in_catalog(self, request: Request) -> Response:
         """Register a service of a host without an agent; it stays until it is deregistered."""
         fields = read_fields_of(request, "a registration")
-        wanted = read_host_service(fields, self._anywhere)
+        wanted = read_host_service(fields, request.namespace, self._anywhere)
         if fields["node"] in self._nodes.peers():  # it runs beside an agent, not on another host
             self._catalog.register_or_replace(wanted)
         else:
@@ -272,12 +300,20 @@ class Agent:
 
     def _end_earlier_addresses(self, new: Instance) -> None:
         """End the same entry of the catalog at another address; nothing else would end it."""
-        entry = service_id(new), self._nodes.of(new).name
-        for each in self._catalog.lookup(new.service, all=True):
-            if each.id != new.id and (service_id(each), self._nodes.of(each).name) == entry:
-                self._catalog.deregister(each.service, each.id)
+        node, own_id = self._nodes.of(new).name, service_id(new)
+        start = new.id.rpartition("@")[0]
+        for each in self._registry.lookup(new.service, all=True):
+            is_near = each.id.startswith(start) and each.id != new.id
+            if is_near and self._is_entry(each, node, own_id):
+                self._deregister(each)
 
-    def deregister_in_catalog(self, request: Request) -> Response:
+    def _is_entry(self, instance: Instance, node: object, id: object) -> bool:
+        """Whether an instance is on a node, and has this id if one is given."""
+        if not self._nodes.is_readable(instance) or (id and service_id(instance) != id):
+            return False
+        return self._nodes.of(instance).name == node
+
+    def deregister_in_catalog(self, request: Request) -> Steps:
         """End a service of any node, or all services of a node that is no living peer."""
         fields = read_fields_of(request, "a deregistration")
         node, wanted = fields.get("node"), fields.get("serviceid")
@@ -287,67 +323,33 @@ class Agent:
             raise HttpError(501, "The registry has no checks without their service: register again")
         if not wanted and any(
             each.name == node and each.status in {"alive", "suspect"}
-            for each in self._catalog.each_member()
+            for each in self._registry.each_member()
         ):
             raise HttpError(403, f"{shorten(str(node))} is a living peer: give a ServiceID", "node")
-        found = [
-            each
-            for service in self._catalog.services()
-            for each in self._catalog.lookup(service.name, all=True)
-            if self._nodes.of(each).name == node and (not wanted or service_id(each) == wanted)
-        ]
+        found = []
+        for each in self._nodes.instances(request.namespace):
+            if self._is_entry(each, node, wanted):
+                found.append(each)
+            yield
+        if wanted:  # another client's service may have the same id
+            found = list(filter(may_change, found)) or found
         if not (wanted and found):
-            check_joined(self._catalog)  # else services that it has not received yet would stay
+            check_joined(self._registry)  # else services that it has not received yet would stay
+        for each in found:  # a refusal must come before the first change
+            current_caller().require("register", each.service)
+            yield
         for each in found:
-            self._catalog.deregister(each.service, each.id)
+            with suppress(NotFound):  # it has ended meanwhile
+                self._deregister(each)
+            yield
         return json_response(True)
-
-    def _find(self, id: str) -> Instance:
-        found = self._recall(self._places, id)
-        if found is not None and service_id(found) == id:
-            return found
-        every = [each for each in self._nodes.own_services() if service_id(each) == id]
-        if not every:
-            raise NotFound(f'Unknown service ID "{shorten(id)}": it is not registered at this peer')
-        if len(every) > 1:
-            names = " and ".join(each.service for each in every)
-            raise HttpError(409, f"{names} have a service with the ID {shorten(id)!r}", "id")
-        return every[0]
-
-    def _find_check(self, id: str) -> tuple[Instance, str]:
-        """Return the instance with a check, and the check's name in the registry."""
-        found = self._recall(self._checked, id)
-        if found is not None and (name := check_of(found, id)) is not None:
-            return found, name
-        for each in self._nodes.own_services():
-            if (name := check_of(each, id)) is not None:
-                self._checked.keep(id, (each.service, each.id))
-                return each, name
-        raise NotFound(
-            f'Unknown check ID "{shorten(id)}": its service is not registered at this peer'
-        )
-
-    def _recall(self, places: Mapping[str, tuple[str, str]], id: str) -> Instance | None:
-        if id not in places:
-            return None
-        try:
-            found = self._catalog.find(*places[id])
-        except NotFound:
-            return None
-        return found if found.owner == self._nodes.own else None
-
-    def _at(self, wanted: Registration) -> Instance | None:
-        """Return the instance that a registration replaces, if this peer has it."""
-        return self._recall({"": (wanted.service, str(wanted.id))}, "")
 
     def _anywhere(self, wanted: Registration) -> Instance | None:
         """Return the instance that a registration replaces, whichever peer has it now."""
-        try:
-            return self._catalog.find(wanted.service, str(wanted.id))
-        except NotFound:
-            return None
+        return self._nodes.find_instance(wanted.full_name, str(wanted.id))
 
     def _sent_for(self, instance: Instance) -> SentService:
+        current_caller().require("register", instance.service)
         found = self._sent.get((instance.service, instance.id))
         if found is None:
             raise HttpError(
@@ -373,15 +375,14 @@ def _show_member(member: MemberInfo) -> Document:
     }
 
 
-def _show_health(request: Request, found: Sequence[Document], document: object) -> Response:
-    statuses = {each["AggregatedStatus"] for each in found}
+def _show_health(request: Request, statuses: set[str], body: bytes) -> Response:
     order = ("maintenance", "critical", "warning", "passing")
     status = next((each for each in order if each in statuses), "critical")
-    code = _CODES[status] if found else 404
+    code = _CODES[status] if statuses else 404
     headers = ((b"X-Consul-Reason", status.encode()),)
     if read_query(request).get("format") == "text":
         return Response(code, status.encode(), b"text/plain", headers)
-    return json_response(document, code, headers)
+    return Response(code, body, headers=headers)
 
 
 def _read_maintenance(request: Request) -> tuple[bool, str | None]:

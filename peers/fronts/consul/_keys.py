@@ -23,7 +23,7 @@ from gossamer.peers.http import (
 from gossamer.peers.model import KV_BATCH, TEXT_TYPE, KeyValue
 
 from ._reads import check_joined, show_index
-from ._requests import read_flag, read_query, read_wait
+from ._requests import Steps, read_flag, read_query, read_wait
 
 WHY_NO_LOCKS = (
     "A mesh that goes on when it is cut would give a lock to both sides: use a lease of Kubernetes,"
@@ -111,17 +111,21 @@ class Keys:
         self._kv.put(key, request.body, content_type=value_type(request.body, int(text)))
         return json_response(True)
 
-    def delete(self, request: Request) -> Response:
+    def delete(self, request: Request) -> Steps:
         """Delete a key, or all that begin with it."""
         query, key = _read_change(request)
         if not read_flag(query, "recurse"):
             self._kv.delete(key)
             return json_response(True)
         check_joined(self._catalog)  # else keys that it has not received yet would stay
-        names = self._kv.keys(key)
+        names, caller = self._kv.keys(key), current_caller()
+        for name in names:  # a refusal must come before the first change
+            caller.require("kv", f"write:{name}")
+            yield
         for first in range(0, len(names), KV_BATCH):
-            self._kv.put_all(dict.fromkeys(names[first : first + KV_BATCH]))
-        caller = current_caller()
+            batch = dict.fromkeys(names[first : first + KV_BATCH])
+            self._kv.put_all(batch)
+            yield from batch.values()
         # A scope names a prefix, so it covers all keys that may be under this one.
         if self._delete_unseen and caller.scopes.allow("kv", f"write:{key}"):
             self._delete_unseen(key, caller.name)

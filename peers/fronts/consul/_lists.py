@@ -3,9 +3,12 @@
 Each list is encoded once for equal requests, in slices. It has an index of its own, which changes
 only with its text: the index that the service, or the registry, had then. These begin with the
 time, and so grow over restarts.
+
+Lists are read from the registry itself, and with no caller's rights: the server has checked that
+the caller may read the namespace. One follower serves all namespaces, and can be started again.
 """
 
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -13,22 +16,40 @@ from typing import Any, NamedTuple
 
 import trio
 
-from gossamer.peers.catalog import Catalog
-from gossamer.peers.http import SharedAnswers, encode_json
-from gossamer.peers.model import Instance, Unavailable
+from gossamer.peers.catalog import Reading
+from gossamer.peers.http import HttpError, SharedAnswers, encode_json
+from gossamer.peers.model import ALL_NAMESPACES, Instance, Unavailable, full_name, split_name
 
 from ._filter import CHECK, ENTRY, IN_CATALOG, NODE, SERVICE, Predicate, read_filter
-from ._mapping import Document, Node, show_checks, show_in_catalog, show_own, show_service, tags_of
+from ._ids import Ids
+from ._mapping import (
+    Document,
+    Node,
+    is_from_client,
+    show_checks,
+    show_in_catalog,
+    show_own,
+    show_service,
+    tags_of,
+)
 from ._nodes import Nodes
 
 # Documents that are encoded in one slice, which takes 1 to 3 ms.
 _SLICE = 50
 # Changes within this time wake requests for lists about all services together.
 _PACE = 0.1
+# Of the lists with a filter, of which a client can ask for any number.
+_FILTERED_BYTES = 8 * 1024 * 1024
 
 
-Item = tuple[str | None, Any]
-"""A document, with its name if the list is an object."""
+class Item(NamedTuple):
+    """A part of a list."""
+
+    name: str | None
+    """Its name, if the list is an object."""
+    document: Any
+    of: Instance | None = None
+    """The instance whose id the name is."""
 
 
 class Question(NamedTuple):
@@ -36,6 +57,7 @@ class Question(NamedTuple):
 
     kind: str
     """The path of the endpoint, such as `health/service`."""
+    namespace: str = ""
     name: str = ""
     """The service, the node or the status in the path."""
     tags: tuple[str, ...] = ()
@@ -43,14 +65,15 @@ class Question(NamedTuple):
     meta: tuple[tuple[str, str], ...] = ()
     """Metadata that the node must have."""
     passing: bool = False
-    near: str = ""
+    near: bool = False
+    """Whether the nearest instances come first."""
     where: str = ""
     """A filter."""
 
     @property
     def service(self) -> str | None:
         """The service whose changes alone matter; None for lists about all services."""
-        return self.name if self.kind in _OF_SERVICES else None
+        return full_name(self.name, self.namespace) if self.kind in _OF_SERVICES else None
 
 
 FIELDS: Mapping[str, Mapping[Any, Any]] = {
@@ -77,7 +100,8 @@ class Listed:
     """The index for clients."""
     seen: int
     """The index of the registry, or of the service, when it was begun."""
-    since: float
+    number: int
+    """How many lists were begun before it."""
     body: bytes
 
     @property
@@ -98,22 +122,30 @@ class _Waiting:
 class Lists:
     """The present lists."""
 
-    def __init__(self, catalog: Catalog, nodes: Nodes) -> None:
-        self._catalog = catalog
+    def __init__(self, registry: Reading, nodes: Nodes, ids: Ids) -> None:
+        self._registry = registry
         self._nodes = nodes
-        self._shared = SharedAnswers[Question, Listed]()
+        self._ids = ids
+        self._plain = SharedAnswers[Question, Listed]()
+        self._filtered = SharedAnswers[Question, Listed](size=_FILTERED_BYTES)
+        self._begun = 0
         self._waiting: dict[Question, _Waiting] = {}
         self._due = trio.Event()
 
+    def _shared(self, question: Question) -> SharedAnswers[Question, Listed]:
+        return self._filtered if question.where else self._plain
+
     def at_once(self, question: Question) -> Listed | None:
         """Return a list if it is cached or short; None if the caller must wait for it."""
-        kept = self._shared.find(question, self._is_new(question))
-        return kept or self._shared.make_at_once(question, self._encode(question))
+        kept = self._shared(question).find(question, self._is_new(question))
+        if kept is not None or question.where:
+            return kept
+        return self._plain.make_at_once(question, self._encode(question))
 
     async def wait(self, question: Question) -> Listed:
-        """Return a list of this moment, or a later one."""
+        """Return a list of this moment, or a later one; raises 400 for its filter."""
         making = partial(self._encode, question)
-        return await self._shared.wait(question, self._is_new(question), making)
+        return await self._shared(question).wait(question, self._is_new(question), making)
 
     async def changed(self, question: Question, known: Listed) -> None:
         """Return when a list may have another index than a known one.
@@ -121,10 +153,12 @@ class Lists:
         Raises `Unavailable` when the peer stops.
         """
         if question.service is not None:
-            await self._catalog.changed(question.service, known.seen)
+            await self._registry.changed(question.service, known.seen)
             return
         waiting = self._waiting.setdefault(question, _Waiting(known.index))
         waiting.number += 1
+        if known.seen != self._seen(question):  # it has changed while the list was encoded
+            self._due.set()
         try:
             await waiting.changed.wait()
         finally:
@@ -141,119 +175,139 @@ class Lists:
                 await self._due.wait()
                 self._due = trio.Event()
                 for question, waiting in list(self._waiting.items()):
-                    if (await self.wait(question)).index != waiting.index:
-                        self._waiting.pop(question, None)
-                        waiting.changed.set()
+                    with suppress(HttpError):  # the requests get the refusal themselves
+                        if (await self.wait(question)).index == waiting.index:
+                            continue
+                    if self._waiting.get(question) is waiting:
+                        del self._waiting[question]
+                    waiting.changed.set()
                 await trio.sleep(_PACE)
 
     async def _follow_services(self) -> None:
         index = -1
         with suppress(Unavailable):
             while True:
-                index = await self._catalog.changed(None, index)
+                index = await self._registry.changed(f"{ALL_NAMESPACES}/", index)
                 self._due.set()
 
     async def _follow_members(self) -> None:
-        async for _ in self._catalog.watch_events(kind="member", last=0):
+        async for _ in self._registry.watch_events(kind="member", last=0):
             self._due.set()
 
     def _seen(self, question: Question) -> int:
         version = self._nodes.version
         if question.service is not None:
-            return self._catalog.index(question.service)
-        return self._catalog.index(None) + version
+            return self._registry.index(question.service)
+        return self._registry.index(None) + version
 
     def _is_new(self, question: Question) -> Callable[[Listed], bool]:
-        seen, now = self._seen(question), trio.current_time()
-        if question.near:  # round trips change without an index
-            return lambda listed: listed.since >= now
-        return lambda listed: listed.seen == seen
+        # Round trips change without an index.
+        seen, begun = None if question.near else self._seen(question), self._begun
+        return lambda listed: listed.seen == seen or listed.number >= begun
 
     def _encode(self, question: Question) -> Generator[None, None, Listed]:
-        seen, now = self._seen(question), trio.current_time()
-        pieces = []
+        seen, begun = self._seen(question), self._begun
+        self._begun += 1
+        pieces: list[bytes] = []
+        holders: dict[str | None, tuple[int, Instance]] = {}
         for number, item in enumerate(self._items(question), 1):
             if item is not None:
-                name, document = item
-                piece = encode_json(document)
-                pieces.append(piece if name is None else encode_json(name) + b":" + piece)
+                piece = encode_json(item.document)
+                piece = piece if item.name is None else encode_json(item.name) + b":" + piece
+                if item.of is None or item.name not in holders:
+                    if item.of is not None:
+                        holders[item.name] = len(pieces), item.of
+                    pieces.append(piece)
+                else:  # in an object, a second entry would hide the first one
+                    at, other = holders[item.name]
+                    holder, loser = sorted((other, item.of), key=_seniority)
+                    if holder is not other:
+                        holders[item.name], pieces[at] = (at, holder), piece
+                    self._ids.report("left out", str(item.name), loser.service, holder)
             if number % _SLICE == 0 or question.where:  # a filter may take long
                 yield
         body = b",".join(pieces)
         if question.kind in {"catalog/services", "agent/services", "agent/checks"}:
             body = b"{%b}" % body
         elif question.kind == "catalog/node":
-            node = self._nodes.find(question.name)
+            node = self._nodes.find(question.namespace, question.name)
             node = None if node is None or not (pieces or node.checks) else node
             shown = encode_json(None if node is None else node.document)
             body = shown if node is None else b'{"Node":%b,"Services":{%b}}' % (shown, body)
         else:
             body = b"[%b]" % body
         index = max(seen, 1)
-        last = self._shared.last(question)
+        last = self._shared(question).last(question)
         if last is not None and last.body == body:
             index = last.index
-        return Listed(index, seen, now, body)
+        return Listed(index, seen, begun, body)
 
     def _items(self, question: Question) -> Iterator[Item | None]:
-        """Yield the items of a list, and None for each instance without any."""
+        """Yield the items of a list, and None after other work, such as an instance without any."""
         kind, fits = question.kind, read_filter(question.where, FIELDS[question.kind])
+        yield None
         if question.service is not None:
             yield from self._of_service(question.service, question, fits)
             return
         peers, hosts = self._nodes.peers(), set[str | None]()
-        if kind.startswith("agent"):
-            yield from self._own(kind, fits)
-            return
+        if kind == "agent/checks":
+            checks = peers[self._nodes.own].checks[1:]
+            yield from (Item(each["CheckID"], each) for each in checks if fits(each))
         if kind in {"catalog/nodes", "health/node", "health/state"}:
             for node in peers.values():
-                own = [node.document] if kind == "catalog/nodes" else node.checks
-                if _has_meta(node, question):
-                    yield from ((None, each) for each in own if _fits(each, question, fits))
-        for service in self._catalog.services():
-            items = self._of_service(service.name, question, fits)
-            if kind == "catalog/services":
-                tags = [document for _, document in filter(None, items)]
-                if tags:
-                    yield service.name, list(dict.fromkeys(tag for each in tags for tag in each))
-            elif kind == "catalog/nodes":
-                for name, document in filter(None, items):
-                    yield None if name in hosts else (None, document)
-                    hosts.add(name)
-            else:
-                yield from items
-
-    def _own(self, kind: str, fits: Predicate) -> Iterator[Item | None]:
-        """Yield the services that were registered at this peer, or their checks."""
-        own = self._nodes.own
-        if kind == "agent/checks":
-            checks = self._nodes.peers()[own].checks[1:]
-            yield from ((each["CheckID"], each) for each in checks if fits(each))
-        for instance in self._nodes.own_services():
-            if kind == "agent/services":
-                shown = show_own(instance, self._nodes.of(instance))
-                yield (shown["ID"], shown) if fits(shown) else None
-            else:
-                checks = show_checks(instance, own)
-                yield from ((each["CheckID"], each) for each in checks if fits(each))
+                for each in [node.document] if kind == "catalog/nodes" else node.checks:
+                    is_asked = _has_meta(node, question) and _fits(each, question, fits)
+                    yield Item(None, each) if is_asked else None
+        for service in self._registry.services(question.namespace):
+            tags: dict[str, None] | None = None
+            for item in self._of_service(service.name, question, fits):
+                if item is not None and kind == "catalog/services":
+                    tags = tags or {}
+                    tags |= dict.fromkeys(item.document)
+                    yield None
+                elif item is not None and kind == "catalog/nodes":
+                    yield None if item.name in hosts else Item(None, item.document)
+                    hosts.add(item.name)
+                else:
+                    yield item
+            if tags is not None:
+                yield Item(split_name(service.name)[1], list(tags))
 
     def _of_service(
         self, service: str, question: Question, fits: Predicate
     ) -> Iterator[Item | None]:
-        instances: Iterable[Instance] = self._catalog.lookup(service, all=True)
-        if question.near in {"_agent", self._nodes.own}:
+        if question.near and question.service is not None:
             self._nodes.peers()  # with the latest round trips
-            instances = sorted(instances, key=lambda each: self._nodes.of(each).distance)
-        for instance in instances:
+        later: list[tuple[float, Sequence[Item]]] = []
+        for instance in self._registry.lookup(service, all=True):
             try:
                 found = self._show(instance, question, fits)
+            except HttpError:
+                raise  # about the filter
             except Exception as error:  # noqa: BLE001 - one instance must not hide the others
-                self._catalog.set_aside(instance, error, by="consul")
-                continue
+                self._registry.set_aside(instance, error, by="consul")
+                found = ()
+            if found and question.near:
+                later.append((self._nodes.of(instance).distance, found))
+                found = ()
             yield from found or (None,)
+        for _, found in sorted(later, key=lambda each: each[0]):
+            yield from found
+
+    def _show_own(self, instance: Instance, kind: str, fits: Predicate) -> Sequence[Item]:
+        """Return the items for an instance that was registered at this peer."""
+        if not self._nodes.is_own(instance):
+            return ()
+        if kind == "agent/services":
+            shown = show_own(instance, self._nodes.of(instance))
+            return (Item(shown["ID"], shown, instance),) if fits(shown) else ()
+        checks = show_checks(instance, self._nodes.own)
+        return [Item(each["CheckID"], each, instance) for each in checks if fits(each)]
 
     def _show(self, instance: Instance, question: Question, fits: Predicate) -> Sequence[Item]:
         """Return the items for one instance, if it meets the conditions."""
+        if question.kind.startswith("agent"):
+            return self._show_own(instance, question.kind, fits)
         kind, node = question.kind, self._nodes.of(instance)
         if not _has_meta(node, question) or (
             kind in {"catalog/node", "health/node"} and node.name != question.name
@@ -264,25 +318,30 @@ class Lists:
             return ()
         if kind == "catalog/nodes":
             is_asked = not node.checks and fits(node.document)  # peers have checks
-            return ((node.name, node.document),) if is_asked else ()
+            return (Item(node.name, node.document),) if is_asked else ()
         if kind.startswith("catalog"):
             shown = show_in_catalog(instance, node)
             if not fits(shown):
                 return ()
             if kind == "catalog/services":
-                return ((None, tags_of(instance)),)
-            service = show_service(instance, node)
-            return ((service["ID"], service),) if kind == "catalog/node" else ((None, shown),)
+                return (Item(None, tags_of(instance)),)
+            if kind == "catalog/node":
+                return (Item(shown["ServiceID"], show_service(instance, node), instance),)
+            return (Item(None, shown),)
         checks = show_checks(instance, node.name)
         if kind != "health/service":
-            return [(None, each) for each in checks if _fits(each, question, fits)]
+            return [Item(None, each) for each in checks if _fits(each, question, fits)]
         # Lookups show an instance of a dead peer only as long as it is to be called.
         # The instances of a peer in maintenance have checks that say so.
         checks = [*({**each, "Status": "passing"} for each in node.checks[:1]), *checks]
         if question.passing and any(each["Status"] != "passing" for each in checks):
             return ()
         entry = {"Node": node.document, "Service": show_service(instance, node), "Checks": checks}
-        return ((None, entry),) if fits(entry) else ()
+        return (Item(None, entry),) if fits(entry) else ()
+
+
+def _seniority(instance: Instance) -> tuple[bool, float]:
+    return not is_from_client(instance), instance.registered_at
 
 
 def _has_meta(node: Node, question: Question) -> bool:

@@ -6,11 +6,13 @@ Consul needs an id to be unique only within a node, and many programs use one id
 the id in the registry is `ID@ADDRESS`. A service that registers again at another peer, after its
 own has died, is still the same instance.
 
-Fields that the registry lacks are kept with the instance, as Eureka's are.
+Fields that the registry lacks are kept with the instance, as Eureka's are. Every client of
+the native interface can write them too, so `unpack` checks their form.
 """
 
 import json
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache
 from hashlib import sha256
@@ -33,6 +35,7 @@ from gossamer.peers.model import (
     check_weight,
     numeric,
     read_duration,
+    split_name,
 )
 
 Document = Mapping[str, Any]
@@ -47,17 +50,29 @@ _TIMED = {"http", "tcp", "udp", "grpc", "script"}
 # The least values of Consul, in seconds, to which it raises lower ones.
 _INTERVAL_LEAST = 1.0
 _DEREGISTER_LEAST = 60.0
+# The entries in `Checks`, with empty ones; the registry has a lower limit for the others.
+_CHECKS_MOST = 64
 _SERVICE = {
-    "address", "check", "checks", "enabletagoverride", "id", "meta", "name", "port",
+    "address", "check", "checks", "enabletagoverride", "id", "meta", "name", "namespace", "port",
     "taggedaddresses", "tags", "weights",
 }  # fmt: skip
 # Fields for Consul's own proxies and of its commercial edition, and those of answers, which the
 # client for Go sends too.
 _IGNORED = {
     "connect", "contenthash", "createindex", "datacenter", "kind", "locality", "modifyindex",
-    "namespace", "partition", "peername", "ports", "proxy", "socketpath", "token",
+    "partition", "peername", "ports", "proxy", "socketpath", "token",
 }  # fmt: skip
 _STATUSES: tuple[CheckStatus, ...] = ("passing", "warning", "critical")
+
+# The form of the kept fields. `...` stands for any name, and a name with `!` is required.
+_TEXTS = {...: str}
+_PLACE = {...: str | int | None}
+_KEPT = {
+    "id": str, "warning": int, "override": bool, "tags": [str], "tagged": {...: _PLACE},
+    "node": {"Node!": str, "Address!": str, "ID": str, "TaggedAddresses": _TEXTS, "Meta": _TEXTS},
+    "checks": {...: dict.fromkeys(("id", "type", "status", "name", "notes"), str)},
+    "stated": [dict.fromkeys(("id!", "status!", "name", "notes", "output"), str)],
+}  # fmt: skip
 
 
 # From Consul to the registry
@@ -111,8 +126,10 @@ class SentService(NamedTuple):
         return self._replace(checks=(*self.checks, *[e for e in others if e.id not in own]))
 
 
-def read_service(document: object, place: str, node: Document | None = None) -> SentService:
-    """Return the service of a client.
+def read_service(
+    document: object, namespace: str, place: str, node: Document | None = None
+) -> SentService:
+    """Return the service of a client, in the namespace of its request.
 
     `place` stands for the address if the service has none. `node` is the node of a service that
     was registered for another host. Raises `HttpError` or `BadInput`.
@@ -121,10 +138,12 @@ def read_service(document: object, place: str, node: Document | None = None) -> 
     check_texts(fields, "name", "id", "address")
     for field in fields:
         if field not in _SERVICE | _IGNORED:
-            raise HttpError(400, f"Request decode failed: unknown field {field!r}", field)
+            raise HttpError(400, f"Request decode failed: unknown field {shorten(field)!r}", field)
     name = fields.get("name")
     if not name:
         raise HttpError(400, "Missing service name", "name")
+    if "/" in name:
+        raise HttpError(400, "A service name has no slash: give the Namespace apart", "name")
     if not fields.get("port"):
         raise HttpError(
             400, "Missing port: the registry has only services that one can connect to", "port"
@@ -143,7 +162,7 @@ def read_service(document: object, place: str, node: Document | None = None) -> 
     if fields.get("enabletagoverride"):
         kept["override"] = True
     if fields.get("taggedaddresses"):
-        kept["tagged"] = _read_map(fields, "taggedaddresses", dict)
+        kept["tagged"] = _read_map(fields, "taggedaddresses", _PLACE)
     tags = fields.get("tags", ())
     if isinstance(tags, list) and all(isinstance(each, str) for each in tags):
         # Routers read whole rules from tags.
@@ -156,6 +175,7 @@ def read_service(document: object, place: str, node: Document | None = None) -> 
         address = address or node["Address"]
     registration = Registration(
         service=name,
+        namespace=namespace or None,
         id=f"{own_id.replace('/', ':')}@{address or place}",
         port=fields["port"],
         address=address,
@@ -175,11 +195,15 @@ def read_service(document: object, place: str, node: Document | None = None) -> 
 
 def _read_all(fields: Fields) -> list[Fields]:
     given = [*as_list(fields.get("check")), *as_list(fields.get("checks"))]
+    if len(given) > _CHECKS_MOST:
+        raise HttpError(400, f"A request may have {_CHECKS_MOST} checks: send fewer", "checks")
     return [_without_null(read_fields(each, "a check")) for each in given]
 
 
 def read_host_service(
-    fields: Fields, find: Callable[[Registration], Instance | None] = lambda _: None
+    fields: Fields,
+    namespace: str = "",
+    find: Callable[[Registration], Instance | None] = lambda _: None,
 ) -> Registration:
     """Return the service of another host, in a request to the catalog.
 
@@ -202,7 +226,7 @@ def read_host_service(
     }
     service = _without_null(read_fields(fields["service"], "a service"))
     service["name"] = service.pop("service", None)
-    sent = read_service(service, "", _without_null(node))
+    sent = read_service(service, namespace, "", _without_null(node))
     present = find(sent.fields)
     earlier = () if present is None else unpack(present.foreign).get("stated", ())
     stated = {each["id"]: each for each in earlier}
@@ -264,10 +288,10 @@ def check_status(status: object) -> CheckStatus:
     raise HttpError(400, f"Invalid check status: {shorten(str(status))!r}", "status")
 
 
-def _read_map(fields: Fields, field: str, kind: type) -> Document:
+def _read_map(fields: Fields, field: str, form: object) -> Document:
     """Return a map of names to values of one type; raise 400 for anything else."""
-    found = fields.get(field) or {}
-    if not isinstance(found, dict) or not all(isinstance(each, kind) for each in found.values()):
+    found: Document = fields.get(field) or {}
+    if not _has_form(found, {...: form}):
         raise HttpError(400, f"Request decode failed: {field} has values of another type", field)
     return found
 
@@ -297,11 +321,36 @@ def _pack(kept: Document) -> str:
 
 @lru_cache(maxsize=4096)
 def unpack(foreign: str) -> Document:
-    """Return the fields of Consul's clients that the registry lacks."""
+    """Return the fields of Consul's clients that the registry lacks; raises `ValueError`."""
     if not foreign.startswith(_MARK):
         return {}
-    kept: Document = json.loads(foreign.removeprefix(_MARK))
-    return kept
+    with suppress(ValueError, RecursionError):
+        kept: Document = json.loads(foreign.removeprefix(_MARK))
+        if _has_form(kept, _KEPT):
+            return kept
+    raise ValueError("its field foreign begins with 'consul', but has another form")
+
+
+def _has_form(value: object, form: Any) -> bool:
+    """Whether a value has a form; unknown names are allowed, since later versions may add some."""
+    if isinstance(form, list):
+        return isinstance(value, list) and all(_has_form(each, form[0]) for each in value)
+    if not isinstance(form, dict):
+        return isinstance(value, form)
+    if not isinstance(value, dict):
+        return False
+    if ... in form:
+        return all(_has_form(each, form[...]) for each in value.values())
+    for name, inner in form.items():
+        plain = name.removesuffix("!")
+        if not (_has_form(value[plain], inner) if plain in value else plain == name):
+            return False
+    return True
+
+
+def is_from_client(instance: Instance) -> bool:
+    """Whether a client of Consul has registered an instance."""
+    return instance.foreign.startswith(_MARK)
 
 
 # From the registry to Consul
@@ -412,7 +461,7 @@ def show_service(instance: Instance, node: Node) -> dict[str, Any]:
     tagged |= kept.get("tagged", {})
     return {
         "ID": service_id(instance),
-        "Service": instance.service,
+        "Service": split_name(instance.service)[1],
         "Tags": tags_of(instance),
         "Address": address,
         **({"TaggedAddresses": tagged} if tagged else {}),
@@ -459,19 +508,20 @@ def show_checks(instance: Instance, node: str) -> list[Document]:
     """
     kept = unpack(instance.foreign)
     known, own_id = kept.get("checks", {}), service_id(instance)
-    own = {"ServiceID": own_id, "ServiceName": instance.service, "ServiceTags": tags_of(instance)}
+    service = split_name(instance.service)[1]
+    own = {"ServiceID": own_id, "ServiceName": service, "ServiceTags": tags_of(instance)}
 
     def show(check: str, name: str, status: str, **others: Any) -> Document:
         return {**_show_check(node, check, name, status, **others), **own}
 
-    usual = f"Service '{instance.service}' check"
+    usual = f"Service '{service}' check"
     override, since = instance.override, _moment(instance.updated_at)
     found = []
     for state in instance.checks:
         said = known.get(state.name, {"name": state.name})
         found.append(
             show(
-                _check_id(state.name, instance),
+                check_id(state.name, instance),
                 said.get("name", usual),
                 _status_of(state, instance, said.get("status")),
                 notes=said.get("notes", ""),
@@ -504,7 +554,7 @@ def show_checks(instance: Instance, node: str) -> list[Document]:
     return sorted(found, key=lambda each: str(each["CheckID"]))
 
 
-def _check_id(name: str, instance: Instance) -> str:
+def check_id(name: str, instance: Instance) -> str:
     """Return the id of a check; those of other interfaces are unique only within the instance."""
     said = unpack(instance.foreign).get("checks", {}).get(name)
     return f"{service_id(instance)}:{name}" if said is None else str(said.get("id", name))
@@ -513,7 +563,7 @@ def _check_id(name: str, instance: Instance) -> str:
 def check_of(instance: Instance, id: str) -> str | None:
     """Return the name of the check that has this id for Consul's clients; None without one."""
     names = (each.name for each in instance.checks)
-    return next((name for name in names if _check_id(name, instance) == id), None)
+    return next((name for name in names if check_id(name, instance) == id), None)
 
 
 def _status_of(state: CheckState, instance: Instance, first: str | None) -> str:

@@ -2,25 +2,30 @@
 
 Clients of Consul need no change. Requests that only a leader could fulfil, such as locks, are
 refused.
+
+A request names its namespace with `ns`, a header, `Namespace` in its body, or a full name. No
+handler and no task belongs to one namespace, so a client cannot use up anything by naming many.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator
+from dataclasses import replace
+from fnmatch import fnmatchcase
 from functools import partial
 
-import trio
-
-from gossamer.peers.catalog import BoundedMap, Catalog, KeyValueAccess, within
+from gossamer.peers.catalog import Catalog, KeyValueAccess, Metric, Reading
+from gossamer.peers.consul import DEFAULT_NAMESPACE
 from gossamer.peers.http import (
     Answer,
     Handler,
     Headers,
     HttpError,
+    NamespaceNames,
     Remedies,
     Request,
     Response,
     Route,
+    current_caller,
     json_response,
-    reading_in,
     translating,
 )
 from gossamer.peers.model import (
@@ -32,15 +37,19 @@ from gossamer.peers.model import (
     TooLarge,
     Unavailable,
     format_address,
+    full_name,
+    one_name,
+    split_name,
 )
 
 from ._agent import Agent, Maintenance
+from ._ids import Ids
 from ._keys import WHY_NO_LOCKS, DeleteUnseen, Keys
 from ._lists import Lists
 from ._mapping import DATACENTER
 from ._nodes import Nodes
 from ._reads import Reads, show_index
-from ._requests import read_query
+from ._requests import in_slices, read_namespaces
 
 _STATUSES: tuple[tuple[type[GossamerError], int], ...] = (
     (NotFound, 404),
@@ -78,25 +87,27 @@ _REFUSED = {
 }
 """The paths of which no request is answered, with the status and the reason."""
 
-
-# As Consul names it.
-_DEFAULT = "default"
-# Namespaces whose lists are kept.
-_NAMESPACES = 64
-
-
-class _Space:
-    """The handlers for one namespace, by method and path."""
-
-    def __init__(self, handlers: Mapping[tuple[str, str], Handler], lists: Lists) -> None:
-        self.handlers = handlers
-        self.scope = trio.CancelScope()
-        self._lists = lists
-
-    async def follow(self) -> None:
-        """Wake requests that wait for a change, until the scope is cancelled."""
-        with self.scope:
-            await self._lists.follow()
+_NAMES = NamespaceNames(
+    query=("ns",), header=b"x-consul-namespace", body=read_namespaces, default=DEFAULT_NAMESPACE
+)
+_OF_SERVICE = replace(_NAMES, service=("name",))
+_OF_KEYS = replace(
+    _NAMES, body=None, only_default="Keys have no namespaces: leave it out, and begin keys with it"
+)
+_OF_MAINTENANCE = replace(
+    _NAMES,
+    only_default="The maintenance of a node is for all namespaces: leave the namespace out, or use"
+    " /v1/agent/service/maintenance",
+)
+_NAMES_BY_PATH = {
+    "/catalog/service/{name}": _OF_SERVICE,
+    "/health/service/{name}": _OF_SERVICE,
+    "/health/checks/{name}": _OF_SERVICE,
+    "/agent/health/service/name/{name}": _OF_SERVICE,
+    "/agent/maintenance": _OF_MAINTENANCE,
+    "/kv/{key...}": _OF_KEYS,
+    **dict.fromkeys(_REFUSED, replace(_NAMES, body=None)),
+}
 
 
 class ConsulMount:
@@ -117,55 +128,23 @@ class ConsulMount:
         maintenance: Maintenance,
         *,
         peer: str,
+        registry: Reading,
         delete_unseen: DeleteUnseen | None = None,
     ) -> None:
-        """`peer` is the name of this peer."""
+        """`peer` is the name of this peer, and `registry` is read without a caller's rights."""
         self._kv = kv
         self._delete_unseen = delete_unseen
         self._maintenance = maintenance
         self._peer = peer
-        self._catalog: Catalog | None = None
-        self._default: _Space | None = None
-        self._others = BoundedMap[str, _Space](_NAMESPACES)
-        self._followers: trio.Nursery | None = None
+        self._registry = registry
+        self._nodes = Nodes(registry, peer)
+        self._ids = Ids(registry, self._nodes)
+        self._lists = Lists(registry, self._nodes, self._ids)
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
-        self._catalog = catalog
-        self._default = self._make_space(catalog)
-        keys = Keys(catalog, self._kv, self._delete_unseen)
-        routes = [_route(*key, partial(self._handle, key)) for key in self._default.handlers]
-        for method, handler in (("GET", keys.read), ("PUT", keys.write), ("DELETE", keys.delete)):
-            routes.append(_route(method, "/kv/{key...}", handler)._replace(scope=_key_scope))
-        return routes
-
-    def _handle(self, key: tuple[str, str], request: Request) -> Answer:
-        namespace = ""
-        if "ns=" in request.query:
-            namespace = read_query(request).get("ns", "")
-        space = self._space("" if namespace == _DEFAULT else namespace)
-        return space.handlers[key](request)
-
-    def _space(self, namespace: str) -> "_Space":
-        """Return the handlers for a namespace."""
-        assert self._catalog is not None, "the mount has no routes yet"
-        assert self._default is not None, "the mount has no routes yet"
-        if not namespace:
-            return self._default
-        known = self._others.get(namespace)
-        if known is None:
-            known = self._make_space(within(self._catalog, namespace))
-            if self._followers is not None:
-                self._followers.start_soon(known.follow)
-        dropped = self._others.keep(namespace, known)
-        if dropped is not None:
-            dropped[1].scope.cancel()
-        return known
-
-    def _make_space(self, catalog: Catalog) -> "_Space":
-        nodes = Nodes(catalog, self._peer)
-        lists = Lists(catalog, nodes)
-        reads, agent = Reads(catalog, lists), Agent(catalog, nodes, self._maintenance)
+        reads = Reads(catalog, self._lists, self._peer)
+        agent = Agent(catalog, self._registry, self._nodes, self._ids, self._maintenance)
         found: list[tuple[str, str, Handler]] = [
             ("GET", path, partial(reads.answer, path[1:].removesuffix("/{name}")))
             for path in _LISTS
@@ -175,35 +154,46 @@ class ConsulMount:
             # Peers measure round trips, but have no coordinates.
             ("GET", "/coordinate/nodes", _always([], show_index(1))),
             ("GET", "/coordinate/datacenters", _always([])),
-            ("GET", "/status/leader", partial(_show_leader, catalog, self._peer)),
-            ("GET", "/status/peers", partial(_show_peers, catalog)),
-            ("PUT", "/catalog/register", agent.register_in_catalog),
-            ("PUT", "/catalog/deregister", agent.deregister_in_catalog),
+            ("GET", "/status/leader", partial(_show_leader, self._registry, self._peer)),
+            ("GET", "/status/peers", partial(_show_peers, self._registry)),
             ("GET", "/agent/self", agent.show_self),
             ("GET", "/agent/members", agent.show_members),
             ("GET", "/agent/service/{id}", agent.show_service),
-            ("GET", "/agent/health/service/name/{name}", agent.show_health),
+            ("GET", "/agent/health/service/name/{name}", in_slices(agent.show_health)),
             ("GET", "/agent/health/service/id/{id}", agent.show_health_of_one),
-            ("PUT", "/agent/service/register", agent.register),
-            ("PUT", "/agent/service/deregister/{id}", agent.deregister),
-            ("PUT", "/agent/service/maintenance/{id}", agent.set_maintenance),
+            ("PUT", "/catalog/register", agent.register_in_catalog),
+            ("PUT", "/agent/service/register", in_slices(agent.register)),
             ("PUT", "/agent/maintenance", agent.set_node_maintenance),
-            ("PUT", "/agent/check/register", agent.add_check),
-            ("PUT", "/agent/check/deregister/{id}", agent.remove_check),
-            ("PUT", "/agent/check/pass/{id}", partial(agent.report, "passing")),
-            ("PUT", "/agent/check/warn/{id}", partial(agent.report, "warning")),
-            ("PUT", "/agent/check/fail/{id}", partial(agent.report, "critical")),
-            ("PUT", "/agent/check/update/{id}", agent.update_check),
         ]
+        changes: dict[str, Handler] = {
+            "/catalog/deregister": in_slices(agent.deregister_in_catalog),
+            "/agent/service/deregister/{id}": agent.deregister,
+            "/agent/service/maintenance/{id}": agent.set_maintenance,
+            "/agent/check/register": in_slices(agent.add_check),
+            "/agent/check/deregister/{id}": agent.remove_check,
+            "/agent/check/pass/{id}": partial(agent.report, "passing"),
+            "/agent/check/warn/{id}": partial(agent.report, "warning"),
+            "/agent/check/fail/{id}": partial(agent.report, "critical"),
+            "/agent/check/update/{id}": agent.update_check,
+        }
+        found += [("PUT", path, partial(_change, each)) for path, each in changes.items()]
         for path, (status, why) in _REFUSED.items():
             found += [(each, path, _refusal(status, why)) for each in ("GET", "PUT", "POST")]
             found.append(("DELETE", path, _refusal(status, why)))
-        return _Space({(method, path): handler for method, path, handler in found}, lists)
+        keys = Keys(catalog, self._kv, self._delete_unseen)
+        of_keys = {"GET": keys.read, "PUT": keys.write, "DELETE": in_slices(keys.delete)}
+        return [_route(*each) for each in found] + [
+            _route(method, "/kv/{key...}", handler)._replace(scope=_key_scope)
+            for method, handler in of_keys.items()
+        ]
 
     async def follow(self) -> None:
         """Wake requests that wait for a change."""
-        async with trio.open_nursery() as self._followers:
-            await self._space("").follow()
+        await self._lists.follow()
+
+    def metrics(self) -> Iterator[Metric]:
+        """Yield the counter of ids that two services wanted."""
+        return self._ids.metrics()
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error as Consul does: one line of plain text."""
@@ -214,7 +204,19 @@ class ConsulMount:
 
 def _route(method: str, path: str, handler: Handler) -> Route:
     answer = translating(handler, GossamerError, _as_http)
-    return Route(method, f"/v1{path}", answer, scope=reading_in("ns", _DEFAULT))
+    return Route(method, f"/v1{path}", answer, namespace=_NAMES_BY_PATH.get(path, _NAMES))
+
+
+def _change(handler: Handler, request: Request) -> Answer:
+    """Change a service; whether an id exists stays hidden from the callers of other namespaces."""
+    caller, namespace = current_caller(), request.namespace
+    scopes = (one_name(each).partition(":") for each in caller.scopes.texts)
+    places = (split_name(pattern)[0] for verb, _, pattern in scopes if verb == "register")
+    if not any(
+        each == namespace or (namespace and fnmatchcase(namespace, each)) for each in places
+    ):
+        caller.require("register", full_name("*", namespace))
+    return handler(request)
 
 
 def _as_http(error: GossamerError) -> HttpError:
@@ -237,13 +239,13 @@ def _refusal(status: int, why: str) -> Handler:
     return refuse
 
 
-def _show_leader(catalog: Catalog, peer: str, _: Request) -> Response:
+def _show_leader(catalog: Reading, peer: str, _: Request) -> Response:
     """Return this peer, which can take every change itself, as each other can."""
     found = (each.address for each in catalog.each_member() if each.name == peer)
     return json_response(format_address(next(found)) if catalog.condition().answers else "")
 
 
-def _show_peers(catalog: Catalog, _: Request) -> Response:
+def _show_peers(catalog: Reading, _: Request) -> Response:
     members = catalog.each_member() if catalog.condition().answers else ()
     alive = (each for each in members if each.status == "alive")
     return json_response([format_address(each.address) for each in alive])

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Mapping
 
-from gossamer.peers.catalog import BoundedMap, Catalog
-from gossamer.peers.model import IMPORT, Instance
+from gossamer.peers.catalog import BoundedMap, Reading
+from gossamer.peers.model import IMPORT, Instance, NotFound, split_name
 
 from ._mapping import Node, show_host, show_peer, unpack
 
@@ -12,15 +12,16 @@ _HOSTS = 4096
 
 
 class Nodes:
-    """All nodes, by name."""
+    """All nodes, by name, and their instances."""
 
-    def __init__(self, catalog: Catalog, own: str) -> None:
+    def __init__(self, registry: Reading, own: str) -> None:
         """`own` is the name of this peer."""
-        self._catalog = catalog
+        self._registry = registry
         self.own = own
-        self._changes = catalog.watch_events(kind="member", last=0)
+        self._changes = registry.watch_events(kind="member", last=0)
         self._peers: Mapping[str, Node] = {}
-        self._hosts = BoundedMap[str, Node](_HOSTS)
+        # By namespace and name.
+        self._hosts = BoundedMap[tuple[str, str], Node](_HOSTS)
         self._version = 0
 
     @property
@@ -37,7 +38,7 @@ class Nodes:
     def _read(self) -> None:
         self._peers = {
             each.name: show_peer(each, is_self=each.name == self.own)
-            for each in self._catalog.each_member()
+            for each in self._registry.each_member()
             if each.status != "left" or each.instances
         }
 
@@ -46,17 +47,36 @@ class Nodes:
         self._read()
         return self._peers
 
-    def own_services(self) -> Iterator[Instance]:
-        """Yield the services that were registered at this peer, without those of other hosts."""
-        for service in self._catalog.services():
-            for each in self._catalog.lookup(service.name, all=True):
-                is_own = each.owner == self.own and each.source != IMPORT and not each.permanent
-                if is_own and "node" not in unpack(each.foreign):
-                    yield each
+    def instances(self, namespace: str) -> Iterator[Instance]:
+        """Yield all instances of a namespace."""
+        for service in self._registry.services(namespace):
+            yield from self._registry.lookup(service.name, all=True)
 
-    def find(self, name: str) -> Node | None:
+    def find_instance(self, service: str, id: str) -> Instance | None:
+        """Return an instance, if there is one whose fields of Consul can be read."""
+        try:
+            found = self._registry.find(service, id)
+        except NotFound:
+            return None
+        return found if self.is_readable(found) else None
+
+    def is_readable(self, instance: Instance) -> bool:
+        """Whether the fields of Consul in an instance can be read; if not, it is set aside."""
+        try:
+            unpack(instance.foreign)
+        except ValueError as error:
+            self._registry.set_aside(instance, error, by="consul")
+            return False
+        return True
+
+    def is_own(self, instance: Instance) -> bool:
+        """Whether an instance was registered at this peer, and not for another host."""
+        is_own = instance.owner == self.own and instance.source != IMPORT and not instance.permanent
+        return is_own and "node" not in unpack(instance.foreign)
+
+    def find(self, namespace: str, name: str) -> Node | None:
         """Return a peer, or a host that `of` has returned."""
-        return self._peers.get(name) or self._hosts.get(name)
+        return self._peers.get(name) or self._hosts.get((namespace, name))
 
     def of(self, instance: Instance) -> Node:
         """Return the node of an instance."""
@@ -66,5 +86,5 @@ class Nodes:
         if found is None:
             since = round(instance.registered_at * 1000)
             found = show_host(kept or {"Node": name, "Address": instance.address}, since)
-            self._hosts.keep(name, found)
+            self._hosts.keep((split_name(instance.service)[0], name), found)
         return found

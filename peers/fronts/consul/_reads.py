@@ -4,18 +4,18 @@ from functools import partial
 
 import trio
 
-from gossamer.peers.catalog import Catalog
+from gossamer.peers.catalog import Reading
 from gossamer.peers.http import Answer, Headers, HttpError, Pending, Query, Request, Response
 
-from ._filter import read_filter
-from ._lists import FIELDS, Listed, Lists, Question
+from ._lists import Listed, Lists, Question
 from ._requests import read_flag, read_query, read_wait
 
 
 class Reads:
     """The handlers of requests for lists."""
 
-    def __init__(self, catalog: Catalog, lists: Lists) -> None:
+    def __init__(self, catalog: Reading, lists: Lists, peer: str) -> None:
+        self._peer = peer
         self._catalog = catalog
         self._lists = lists
 
@@ -26,14 +26,14 @@ class Reads:
             check_joined(self._catalog)
         question = Question(
             kind,
+            request.namespace,
             request.parameters.get("name", ""),
             tags=tuple(sorted({each.lower() for each in query.every("tag")})),
             meta=_read_meta(query),
             passing=read_flag(query, "passing"),
-            near=query.get("near", ""),
+            near=query.get("near") in {"_agent", self._peer},
             where=query.get("filter", ""),
         )
-        read_filter(question.where, FIELDS[kind])
         index, wait = read_wait(query)
         found = self._lists.at_once(question)
         if found is not None and found.index != index:
@@ -64,7 +64,7 @@ def show_index(index: int) -> Headers:
     )
 
 
-def check_joined(catalog: Catalog) -> None:
+def check_joined(catalog: Reading) -> None:
     """Raise 500 if this peer does not know the registry yet, so that clients ask another one."""
     if not catalog.condition().answers:
         raise HttpError(500, "No cluster leader: this peer has not joined its mesh yet")

@@ -1,20 +1,40 @@
 """Reads the queries and bodies of Consul's clients, whose values have many spellings."""
 
 import json
+from collections.abc import Callable, Generator, Iterator
+from functools import partial
 from urllib.parse import parse_qsl
 
-from gossamer.peers.consul import Fields, read_fields
-from gossamer.peers.http import HttpError, Query, Request, Response, shorten
+import trio
+
+from gossamer.peers.consul import Fields, namespaces_in, read_fields
+from gossamer.peers.http import (
+    Answer,
+    Handler,
+    HttpError,
+    Pending,
+    Query,
+    Request,
+    Response,
+    shorten,
+)
 from gossamer.peers.model import read_duration
 
 from ._mapping import DATACENTER
 
 _PARAMETERS_MOST = 64
+# For bodies in JSON. The output of a check may be longer, but is no work: it is cut off.
+_BODY_BYTES = 64 * 1024
+# The steps in one slice; none takes more than some 0.2 ms.
+_STEPS = 64
 _FLAGS = {"": True, "1": True, "t": True, "true": True, "0": False, "f": False, "false": False}
 _INDEX_MOST = (1 << 64) - 1
 # In seconds.
 _WAIT = 300.0
 _WAIT_MOST = 600.0
+
+Steps = Generator[None, None, Response]
+"""It yields after each small step, such as one instance, and returns the answer."""
 
 
 def read_query(request: Request) -> Query:
@@ -64,13 +84,50 @@ def read_wait(query: Query) -> tuple[int | None, float]:
 
 def read_body(request: Request) -> object:
     """Return the JSON value of a body, whatever its content type; raise 400 for anything else."""
+    if len(request.body) > _BODY_BYTES and request.segments[1:4] != ("agent", "check", "update"):
+        raise HttpError(413, f"The body has more than {_BODY_BYTES} bytes: send less", "body")
     try:
         return json.loads(request.body)
     except (ValueError, RecursionError) as error:
         raise HttpError(400, f"Request decode failed: {shorten(str(error))}") from None
 
 
+def read_namespaces(request: Request) -> Iterator[object]:
+    """Yield the namespaces that a body names."""
+    # Nearly no body names one; its names may have any case, underscores, escapes and UTF-16.
+    plain = request.body.lower().translate(None, b"_\0")
+    if b"namespace" in plain or b'"ns"' in plain or b"\\u" in plain:
+        yield from namespaces_in(read_body(request))
+
+
 def read_fields_of(request: Request, what: str) -> Fields:
     """Return the fields of a body, without those that are null."""
     fields = read_fields(read_body(request), what)
     return {name: value for name, value in fields.items() if value is not None}
+
+
+def in_slices(handler: Callable[[Request], Steps]) -> Handler:
+    """Return a handler that answers at once if it has few steps, and else lets others run too."""
+
+    def handle(request: Request) -> Answer:
+        steps = handler(request)
+        return _run_slice(steps) or Pending(partial(_finish, steps), abandoned=False)
+
+    return handle
+
+
+async def _finish(steps: Steps) -> Response:
+    while True:
+        await trio.lowlevel.checkpoint()
+        if (answer := _run_slice(steps)) is not None:
+            return answer
+
+
+def _run_slice(steps: Steps) -> Response | None:
+    try:
+        for _ in range(_STEPS):
+            next(steps)
+    except StopIteration as end:
+        answer: Response = end.value
+        return answer
+    return None

@@ -1,0 +1,187 @@
+"""Finds the services and checks of this peer by the ids that Consul's clients have for them.
+
+Within a namespace, an id belongs to the service that registered it first at this peer:
+
+- A service's id passes to another service only if the caller may change both. Consul's agent
+  renames a service in this way.
+- A check's id passes only to another instance of the same service.
+
+Any other use is refused before anything changes. Other interfaces do not know these rules, so two
+instances can still have one id. Then a caller gets the one that it may change.
+"""
+
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from typing import NoReturn
+
+from gossamer.peers.catalog import BoundedMap, Kind, Metric, Reading, Statistic
+from gossamer.peers.http import HttpError, current_caller, encode_json, shorten
+from gossamer.peers.model import ALL_NAMESPACES, Instance, NotFound, one_name, split_name
+
+from ._mapping import SentService, check_id, check_of, is_from_client, service_id
+from ._nodes import Nodes
+
+_log = logging.getLogger("gossamer.http")
+
+OWN_MOST = 20_000
+"""As many instances as a peer may own."""
+
+_CONFLICTS = Statistic(
+    "consul_id_conflicts",
+    "gossamer_consul_id_conflicts_total",
+    Kind.COUNTER,
+    "entries",
+    "Services and checks that were refused, or left out of a list, since another one has their id.",
+)
+
+_Places = BoundedMap[tuple[str, str], tuple[str, str]]
+"""By namespace and id of Consul: the full name of the service, and the id in the registry."""
+
+
+class Ids:
+    """The ids of services and checks at this peer, in all namespaces."""
+
+    def __init__(self, registry: Reading, nodes: Nodes) -> None:
+        self._registry = registry
+        self._nodes = nodes
+        self._services = _Places(OWN_MOST)
+        self._checks = _Places(OWN_MOST)
+        self._conflicts = 0
+        self._loading: Iterator[None] = iter(())
+        self._loaded_for: tuple[bool, bool] | None = None
+
+    def load(self) -> Iterator[None]:
+        """Learn the ids from before a restart, which come from the disk or the mesh, in steps."""
+        condition = self._registry.condition()
+        if self._loaded_for != (state := (condition.from_disk, condition.joined)):
+            self._loaded_for, self._loading = state, self._load()
+        # Requests share the work, and the end of one must not close it.
+        return (each for each in self._loading)
+
+    def _load(self) -> Iterator[None]:
+        for each in self._nodes.instances(ALL_NAMESPACES):
+            if is_from_client(each) and self._is_own(each):
+                key = split_name(each.service)[0], service_id(each)
+                first = self._recall(self._services, *key)
+                if first is None or each.registered_at < first.registered_at:
+                    self.keep(each, [check_id(state.name, each) for state in each.checks])
+            yield
+
+    def keep(self, instance: Instance, checks: Iterable[str]) -> None:
+        """Give an instance its id, and those of its checks."""
+        namespace, place = split_name(instance.service)[0], (instance.service, instance.id)
+        self._services.keep((namespace, service_id(instance)), place)
+        for each in checks:
+            self._checks.keep((namespace, each), place)
+
+    def replaced_by(self, sent: SentService) -> Instance | None:
+        """Return the instance that a registration replaces; raise 403 if it is another client's."""
+        service = one_name(sent.fields.full_name)
+        # It may have been at another address, or have had another name.
+        holder = self._recall(self._services, sent.fields.namespace or "", sent.id)
+        if holder is not None and may_change(holder):
+            return holder
+        present = self._at(service, str(sent.fields.id))
+        if present is None and holder is not None and service_id(holder) == sent.id:
+            self._refuse("ID", sent.id, service, holder)
+        return present
+
+    def check_free(self, sent: SentService, present: Instance | None) -> None:
+        """Raise 403 or 409 if another service has the id of one of these checks."""
+        service = one_name(sent.fields.full_name)
+        for each in sent.checks:
+            holder = self._recall(self._checks, sent.fields.namespace or "", each.id)
+            if holder is None or holder.service == service or check_of(holder, each.id) is None:
+                continue
+            if present is None or check_of(present, each.id) is None:
+                self._refuse("CheckID", each.id, service, holder)
+
+    def _refuse(self, field: str, id: str, service: str, holder: Instance) -> NoReturn:
+        self.report("refused", id, service, holder)
+        # The caller may have no right to the name of the other service.
+        sentence = f"Another service at this peer has the {field} {shorten(id)!r}: choose another"
+        if may_change(holder):
+            raise HttpError(409, sentence, field.lower())
+        raise current_caller().refuse(sentence)
+
+    def report(self, did: str, id: str, service: str, holder: Instance) -> None:
+        """Count and log an entry of a service whose id another instance has."""
+        self._conflicts += 1
+        extra = {
+            "peer": self._nodes.own,
+            "event": "IdConflict",
+            "kind": ("IdConflict", did),
+            "about": f"{shorten(service)}/{shorten(id)}",
+        }
+        said = "Consul's port %s the id %r of %r, since %s has it: give each its own id"
+        _log.warning(said, did, shorten(id), shorten(service), holder.service, extra=extra)
+
+    def metrics(self) -> Iterator[Metric]:
+        """Yield the counter of conflicts."""
+        yield Metric(_CONFLICTS, self._conflicts)
+
+    def find(self, namespace: str, id: str, *, to_change: bool = True) -> Instance:
+        """Return the service with an id; raises `NotFound`, or 409 if there are several."""
+        found = self._recall(self._services, namespace, id)
+        if found is not None and service_id(found) == id and (not to_change or may_change(found)):
+            return found
+        written = encode_json(id).decode()
+        every = self._search(
+            namespace,
+            lambda each: each.id == id or written in each.foreign,
+            lambda each: service_id(each) == id,
+        )
+        if not every:
+            raise NotFound(f'Unknown service ID "{shorten(id)}": it is not registered at this peer')
+        if len(every) > 1 and (not to_change or may_change(every[0])):
+            names = " and ".join(each.service for each in every)
+            raise HttpError(409, f"{shorten(names)} have a service with the ID {shorten(id)!r}")
+        return every[0]
+
+    def find_check(self, namespace: str, id: str) -> tuple[Instance, str]:
+        """Return the instance with a check, and the check's name there; raises `NotFound`."""
+        found = self._recall(self._checks, namespace, id)
+        name = None if found is None else check_of(found, id)
+        if found is not None and name is not None and may_change(found):
+            return found, name
+        written = encode_json(id).decode()
+        every = self._search(
+            namespace,
+            lambda each: written in each.foreign or any(id.endswith(e.name) for e in each.checks),
+            lambda each: check_of(each, id) is not None,
+        )
+        if not every:
+            raise NotFound(
+                f'Unknown check ID "{shorten(id)}": its service is not registered at this peer'
+            )
+        found = max(every, key=lambda each: each.registered_at)
+        if name is None:
+            self._checks.keep((namespace, id), (found.service, found.id))
+        return found, str(check_of(found, id))
+
+    def _search(
+        self, namespace: str, may_fit: Callable[[Instance], bool], fits: Callable[[Instance], bool]
+    ) -> list[Instance]:
+        """Return the best of the instances that fit; `may_fit` saves unpacking most of them."""
+        near = filter(may_fit, self._nodes.instances(namespace))
+        found = [each for each in near if self._is_own(each) and fits(each)]
+        for is_better in (may_change, is_from_client):
+            found = list(filter(is_better, found)) or found
+        return found
+
+    def _is_own(self, instance: Instance) -> bool:
+        is_here = instance.owner == self._nodes.own
+        return is_here and self._nodes.is_readable(instance) and self._nodes.is_own(instance)
+
+    def _recall(self, places: _Places, namespace: str, id: str) -> Instance | None:
+        place = places.get((namespace, id))
+        return None if place is None else self._at(*place)
+
+    def _at(self, service: str, id: str) -> Instance | None:
+        found = self._nodes.find_instance(service, id)
+        return found if found is not None and found.owner == self._nodes.own else None
+
+
+def may_change(instance: Instance) -> bool:
+    """Whether the caller of the present request may change an instance."""
+    return current_caller().scopes.allow("register", instance.service)

@@ -1,12 +1,16 @@
 """Checks the scopes of callers over HTTP, and logs their changes.
 
-The table of operations (`peers/catalog/_operations.py`) says which scope each one needs.
+The table of operations (`peers/catalog/_operations.py`) says which scope each one needs, and
+which services it concerns. The default namespace is checked like any other. An answer about
+several namespaces has only those that the caller may read.
 """
 
 import inspect
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Unpack
+from dataclasses import replace
+from functools import partial
+from typing import Any, Generic, Protocol, Self, TypeVar, Unpack
 
 from gossamer.peers.catalog import (
     KEY_VALUES,
@@ -15,21 +19,36 @@ from gossamer.peers.catalog import (
     Catalog,
     HistoryWatch,
     KeyValueAccess,
+    LookupWatch,
     Operation,
     Operations,
     Operator,
     Runs,
+    Subject,
 )
 from gossamer.peers.health import read_checks, stays_at
-from gossamer.peers.http import Caller, current_caller, current_caller_anew
+from gossamer.peers.http import (
+    EVERYTHING,
+    Caller,
+    Scopes,
+    current_caller,
+    current_caller_anew,
+    require_reading,
+)
 from gossamer.peers.model import (
     ALL_NAMESPACES,
+    TRAFFIC_KEYS,
     EventFields,
     HistoryEvent,
     Instance,
+    KeyValue,
+    MemberInfo,
+    PeerInfo,
     Registration,
     ServiceSummary,
     full_name,
+    holds_rules,
+    one_name,
     split_name,
 )
 
@@ -135,6 +154,7 @@ class GuardedCatalog(Guarded):
         peer: str,
     ) -> None:
         super().__init__(catalog, PEER, peer)
+        self.unguarded = catalog
         self._other_names = other_names
         self._register = self._guard(
             "register_or_replace", catalog.register_or_replace, PEER["register_or_replace"]
@@ -151,20 +171,36 @@ class GuardedCatalog(Guarded):
             _check_reach(caller, wanted)
 
     def __getattr__(self, name: str) -> Any:
+        row = PEER.get(name)
+        if row is None or row.subject in {None, Subject.SEVERAL}:
+            raise AttributeError(f"{name} is not for callers: see peers/catalog/_operations.py")
         found = super().__getattr__(name)
-        if name in _OF_SERVICES:
-            found = self.__dict__[name] = _in_readable_namespaces(found)
+        if not row.scope and row.subject is not Subject.NONE:
+            found = self.__dict__[name] = _in_readable_namespace(found, row.subject)
         return found
 
     def services(self, namespace: str | None = None) -> Sequence[ServiceSummary]:
         """As the catalog's."""
-        catalog: Catalog = self._target
-        found = catalog.services(namespace)
-        if namespace == ALL_NAMESPACES:
-            found = [each for each in found if _may_read_service(each.name)]
-        elif namespace:
-            current_caller().require("read", f"{namespace}/")
-        return found
+        require_reading(namespace or "")
+        found = self.unguarded.services(namespace)
+        if namespace != ALL_NAMESPACES or (scopes := _scopes()) is EVERYTHING:
+            return found
+        return [each for each in found if _may_read_service(scopes, each.name)]
+
+    def watch(self, service: str | None = None) -> LookupWatch:
+        """As the catalog's."""
+        namespace = split_name(service or "")[0]
+        require_reading(namespace)
+        watch = self.unguarded.watch(service)
+        if namespace != ALL_NAMESPACES or _scopes() is EVERYTHING:
+            return watch
+        return _Filtered(
+            watch, lambda found: _may_read_service(current_caller_anew().scopes, found.service)
+        )
+
+    def set_aside(self, what: Instance | MemberInfo, error: Exception, *, by: str) -> None:
+        """As the catalog's; it shows nothing to the caller."""
+        self.unguarded.set_aside(what, error, by=by)
 
     def register_or_replace(self, wanted: Registration) -> tuple[Instance, bool]:
         """As the catalog's."""
@@ -174,50 +210,92 @@ class GuardedCatalog(Guarded):
     def watch_events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
     ) -> HistoryWatch:
-        """As the catalog's, without the keys that the caller may not read."""
+        """As the catalog's, without the services and keys that the caller may not read."""
         where = filters.get("where")
 
         def is_wanted(event: HistoryEvent) -> bool:
             return _may_read(event) and (where is None or bool(where(event)))
 
         filters["where"] = is_wanted
-        catalog: Catalog = self._target
-        return catalog.watch_events(since=since, last=last, **filters)
+        return self.unguarded.watch_events(since=since, last=last, **filters)
 
 
-# What reads a service, whose name comes first, or what ended in a namespace.
-_OF_SERVICES = {
-    "lookup", "knows", "traffic", "find", "silence", "check_runs", "index", "changed",
-    "watch", "ended",
-}  # fmt: skip
-
-
-def _in_readable_namespaces(method: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap a method that reads, to refuse namespaces for which the caller has no scope."""
-    first = "namespace" if method.__name__ == "ended" else "service"
+def _in_readable_namespace(
+    method: Callable[..., Any], subject: Subject | None
+) -> Callable[..., Any]:
+    """Wrap a method that reads, to refuse a namespace for which the caller has no scope."""
+    first = "namespace" if subject is Subject.NAMESPACE else "service"
 
     def read(*args: Any, **fields: Any) -> Any:
         given = {**fields, first: args[0]} if args else fields
+        service, namespace = given.get("service") or "", given.get("namespace") or ""
         # A full name counts, also beside another namespace.
-        namespace = split_name(given.get("service") or "")[0] or given.get("namespace")
-        if namespace:
-            current_caller().require("read", f"{namespace}/")
+        if "/" in service:
+            namespace, service = split_name(service)
+        require_reading(namespace, f"{namespace}/{service}" if namespace and service else service)
         return method(*args, **fields)
 
     return read
 
 
-# The scope `read` covers instances and members; keys have scopes of their own, and so have
-# namespaces.
+def _scopes() -> Scopes:
+    """Return the scopes of the caller; outside of a request, the peer itself reads."""
+    try:
+        return current_caller().scopes
+    except LookupError:
+        return EVERYTHING
+
+
 def _may_read(event: HistoryEvent) -> bool:
-    if event.kind != "key":
-        return _may_read_service(event.service or "")
-    return current_caller_anew().scopes.allow("kv", f"read:{event.key or ''}")
+    if event.kind not in {"instance", "key"} or (scopes := _scopes()) is EVERYTHING:
+        return True
+    # The first check is cheap, and the second one sees a scope that was just taken away.
+    return _covers(scopes, event) and _covers(current_caller_anew().scopes, event)
 
 
-def _may_read_service(name: str) -> bool:
+def _covers(scopes: Scopes, event: HistoryEvent) -> bool:
+    if event.kind == "key" and scopes.allow_own_key(event.key or ""):
+        return True
+    namespace = event.namespace
+    return namespace is not None and scopes.allow("read", f"{namespace}/" if namespace else "")
+
+
+def _may_read_service(scopes: Scopes, name: str) -> bool:
+    # No scope for one namespace may pass for the one that means any.
     namespace, _ = split_name(name)
-    return not namespace or current_caller_anew().scopes.allow("read", f"{namespace}/")
+    return namespace != ALL_NAMESPACES and scopes.allow("read", name[: name.rfind("/") + 1])
+
+
+Item = TypeVar("Item")
+Item_co = TypeVar("Item_co", covariant=True)
+
+
+class _Watch(Protocol[Item_co]):
+    async def __anext__(self) -> Item_co: ...
+
+    def take(self) -> Item_co | None: ...
+
+    def close(self) -> None: ...
+
+
+class _Filtered(Generic[Item]):
+    """A watch without the items that the caller may not read."""
+
+    def __init__(self, watch: _Watch[Item], is_shown: Callable[[Item], bool]) -> None:
+        self._watch = watch
+        self._is_shown = is_shown
+        self.close = watch.close
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Item:
+        while not self._is_shown(found := await anext(self._watch)):
+            pass
+        return found
+
+    def take(self) -> Item | None:
+        return next(filter(self._is_shown, iter(self._watch.take, None)), None)
 
 
 def _check_reach(caller: Caller, wanted: Registration) -> None:
@@ -233,7 +311,11 @@ def _check_reach(caller: Caller, wanted: Registration) -> None:
 
 
 class GuardedKeyValues(Guarded):
-    """The key-value store."""
+    """The key-value store.
+
+    Under `gossamer/traffic/`, a caller without `kv:read` sees only traffic rules, and only those
+    of the namespaces that it may read.
+    """
 
     def __init__(self, kv: KeyValueAccess, peer: str) -> None:
         super().__init__(kv, KEY_VALUES, peer)
@@ -243,7 +325,66 @@ class GuardedKeyValues(Guarded):
         for key in given.get("values", ()):
             caller.require("kv", f"write:{key}")
         if given.get("instance") is not None:
-            caller.require("read")  # the answer says whether the instance exists
+            # The answer says whether the instance exists.
+            named = given["instance"]
+            service = named.service if isinstance(named, Instance) else split_name(str(named))[0]
+            caller.require("read", service[: service.rfind("/") + 1])
+
+    def __getattr__(self, name: str) -> Any:
+        found = super().__getattr__(name)
+        row = KEY_VALUES[name]
+        if (row.scope or "").startswith("kv:read:") and name != "changed":  # which has no values
+            found = self.__dict__[name] = partial(self._read, name, found)
+        return found
+
+    def _read(self, name: str, method: Callable[..., Any], path: str = "") -> Any:
+        found, scopes = method(path), current_caller().scopes
+        if not one_name(path).startswith(TRAFFIC_KEYS) or scopes.allow_own_key(path):
+            return found
+        shown = partial(_may_read_value, scopes)
+        match name:
+            case "get":
+                _require_value(path, found)
+                return found
+            case "keys":
+                return [each.key for each in filter(shown, self._target.each(path))]
+            case "each" | "each_conflict":
+                return filter(shown, found)
+            case "items" | "conflicts":
+                return list(filter(shown, found))
+            case "history":
+                has_rules = any(map(shown, found))
+                return [each for each in found if shown(each) or (each.is_deleted and has_rules)]
+            case "watch":
+                return _Filtered(found, partial(_is_change_shown, set()))
+        raise AttributeError(f"{name} cannot leave out the values that a caller may not read")
+
+
+def _may_read_value(scopes: Scopes, found: KeyValue) -> bool:
+    return scopes.allow_own_key(found.key) or (
+        not found.is_deleted
+        and holds_rules(found.key, found.value)
+        and _may_read_service(scopes, found.key.removeprefix(TRAFFIC_KEYS))
+    )
+
+
+def _require_value(key: str, found: KeyValue | None) -> None:
+    caller, service = current_caller(), key.removeprefix(TRAFFIC_KEYS)
+    caller.require("read", service[: service.rfind("/") + 1])
+    if found is not None and not _may_read_value(caller.scopes, found):
+        raise caller.refuse(f"This value is no traffic rule; it needs the scope kv:read:{key}.")
+
+
+def _is_change_shown(shown: set[str], found: KeyValue) -> bool:
+    """Whether a watch may show a change; `shown` are the keys whose deletion it may show."""
+    was_shown = found.key in shown
+    is_shown = _may_read_value(current_caller_anew().scopes, found)
+    if found.is_deleted:
+        shown.discard(found.key)
+        return is_shown or was_shown
+    if is_shown:
+        shown.add(found.key)
+    return is_shown
 
 
 # The rest of the table is for the guard of the registry, which checks more than scopes.
@@ -255,6 +396,24 @@ class GuardedOperator(Guarded):
 
     def __init__(self, operator: Operator, peer: str) -> None:
         super().__init__(operator, _OPERATOR, peer)
+
+    def info(self) -> PeerInfo:
+        """As the peer's, without the names of services that the caller may not read."""
+        caller = current_caller()
+        self._require(caller, PEER["info"].scope or "", {})
+        found: PeerInfo = self._target.info()
+        scopes = caller.scopes
+        if scopes is EVERYTHING:
+            return found
+        preserved = (each for each in found.preserved if _may_read_service(scopes, each.service))
+        found = replace(found, preserved=tuple(preserved))
+        if scopes.allow("read"):
+            return found
+        # These texts may name any service.
+        failing = (
+            replace(each, reason="the reason needs the scope read") for each in found.failing
+        )
+        return replace(found, set_aside=(), failing=tuple(failing))
 
     @property
     def keys(self) -> Guarded:

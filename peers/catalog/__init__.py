@@ -47,5 +47,6 @@ from ._operations import (
     Operation as Operation,
     Operations as Operations,
     Runs as Runs,
+    Subject as Subject,
 )
-from ._within import within as within
+from ._within import unguarded as unguarded, within as within

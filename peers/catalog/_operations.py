@@ -1,8 +1,9 @@
 """The operations of a peer, one row each.
 
-A row has the thread in which the operation runs, the scope that a caller over HTTP needs, and the
-line of the log for a change. The guard of HTTP (`peers/access`) and the forms for threads and
-asyncio (`peers/embedding`) read these rows. An operation without a row is refused.
+A row has the thread in which the operation runs, the scope that a caller over HTTP needs, the
+services that it concerns, and the line of the log for a change.
+The guard of HTTP (`peers/access`) and the forms for threads and asyncio (`peers/embedding`) read
+these rows. An operation without a row is refused.
 
 The docstring of an operation stands in the protocols of `_catalog.py`, or at `Peer` if only
 programs that embed a peer have it.
@@ -29,8 +30,22 @@ class Runs(Enum):
     """Asynchronous: it blocks in threads, and is awaited under asyncio. It has a `timeout`."""
 
 
+class Subject(Enum):
+    """The services that an operation concerns, and so the namespaces."""
+
+    NONE = auto()
+    """No service: it is about the peer or its mesh."""
+    SERVICE = auto()
+    """Its first argument, `service`. None is all of the default namespace, `staging/` all there."""
+    NAMESPACE = auto()
+    """All services of its argument `namespace`."""
+    SEVERAL = auto()
+    """The guard and `within` each need a method of their own for it, or they refuse it."""
+
+
 ANYONE = ""
-"""The scope of operations for every caller that the server has let in."""
+"""The scope of operations for every caller that the server has let in, and that may read their
+subject."""
 
 Sentence = str | Callable[..., str]
 """A text with the names of arguments in braces, or a function of the arguments."""
@@ -52,6 +67,8 @@ class Operation:
     after_end: bool = False
     """Whether it returns None once the peer has ended; others that change something then raise
     `Unavailable`."""
+    subject: Subject | None = None
+    """For the table `PEER`; without one, the guard and `within` refuse the operation."""
 
 
 _reads = partial(Operation, Runs.READS)
@@ -99,56 +116,73 @@ _NOT_LEFT = "this peer has not left"
 
 PEER: Operations = {
     # Reading the registry
-    "lookup": _reads(ANYONE),
+    "lookup": _reads(ANYONE, subject=Subject.SERVICE),
     "choose": _reads(),
-    "knows": _reads(ANYONE),
-    "traffic": _reads(ANYONE),
-    "find": _asks(ANYONE),
-    "own": _asks(ANYONE),
-    "silence": _asks(ANYONE),
-    "ended": _asks(ANYONE),
-    "services": _reads(ANYONE),
-    "members": _asks(ANYONE),
-    "each_member": _asks(ANYONE),
-    "check_runs": _asks(ANYONE),
-    "condition": _reads(ANYONE),
-    "convergence": _reads(ANYONE),
-    "metrics": _asks(ANYONE),
+    "knows": _reads(ANYONE, subject=Subject.SERVICE),
+    "traffic": _reads(ANYONE, subject=Subject.SERVICE),
+    "find": _asks(ANYONE, subject=Subject.SERVICE),
+    "own": _asks(),
+    "silence": _asks(ANYONE, subject=Subject.SERVICE),
+    "ended": _asks(ANYONE, subject=Subject.NAMESPACE),
+    "services": _reads(ANYONE, subject=Subject.SEVERAL),
+    "members": _asks(ANYONE, subject=Subject.NONE),
+    "each_member": _asks(ANYONE, subject=Subject.NONE),
+    "check_runs": _asks(ANYONE, subject=Subject.SERVICE),
+    "condition": _reads(ANYONE, subject=Subject.NONE),
+    "convergence": _reads(ANYONE, subject=Subject.NONE),
+    "metrics": _asks(ANYONE, subject=Subject.NONE),
     "statistics": _asks(),
-    "info": _asks("read"),
-    "index": _asks(ANYONE),
+    "info": _asks("read:*/", subject=Subject.SEVERAL),
+    "index": _asks(ANYONE, subject=Subject.SERVICE),
     "events": _reads(),
     # Following it
-    "watch": _acts(ANYONE),
-    "watch_events": _acts(ANYONE),
-    "changed": _waits(ANYONE, late=_unchanged),
+    "watch": _acts(ANYONE, subject=Subject.SERVICE),
+    "watch_events": _acts(ANYONE, subject=Subject.SEVERAL),
+    "changed": _waits(ANYONE, late=_unchanged, subject=Subject.SERVICE),
     "wait_for": _waits(late="service {service!r} has fewer than {count} instances"),
     # Changing it
     "register": _acts(),
-    "register_or_replace": _acts("register:{wanted.full_name}", _registered),
-    "heartbeat": _acts(_SERVICE),
-    "report": _acts(_SERVICE, "reported {result.id} of {result.service} as {status}"),
-    "report_check": _acts(_SERVICE),
-    "set_status": _acts(_SERVICE, "set the status of {result.id} of {result.service} to {status}"),
-    "clear_status": _acts(_SERVICE, "cleared the status of {result.id} of {result.service}"),
-    "deregister": _acts(_SERVICE, _deregistered),
+    "register_or_replace": _acts(
+        "register:{wanted.full_name}", _registered, subject=Subject.SEVERAL
+    ),
+    "heartbeat": _acts(_SERVICE, subject=Subject.SERVICE),
+    "report": _acts(
+        _SERVICE, "reported {result.id} of {result.service} as {status}", subject=Subject.SERVICE
+    ),
+    "report_check": _acts(_SERVICE, subject=Subject.SERVICE),
+    "set_status": _acts(
+        _SERVICE,
+        "set the status of {result.id} of {result.service} to {status}",
+        subject=Subject.SERVICE,
+    ),
+    "clear_status": _acts(
+        _SERVICE, "cleared the status of {result.id} of {result.service}", subject=Subject.SERVICE
+    ),
+    "deregister": _acts(_SERVICE, _deregistered, subject=Subject.SERVICE),
     "drain": _waits(late="this peer has not drained", after_end=True),
-    "set_aside": _acts(ANYONE),
+    "set_aside": _acts(ANYONE, subject=Subject.SEVERAL),
     # Waiting until a change is safe
-    "securing": _acts(ANYONE),
+    "securing": _acts(ANYONE, subject=Subject.NONE),
     "secure": _waits(late="the changes are not known to be secured"),
     "replicated": _waits(late="fewer than {peers} other peers have {instance.id!r}"),
     # Operating the peer and its mesh
-    "accept_loss": _acts("operate", _gave_up),
-    "forget": _acts("operate", _forgot),
-    "begin_maintenance": _acts("operate", "took this peer out of service"),
-    "end_maintenance": _acts("operate", "put this peer back into service"),
-    "part": _waits("operate", _parted, late="the members {members} are not known to have parted"),
-    "join": _waits("operate", _joined, late="the seeds {seeds} were not looked up"),
+    "accept_loss": _acts("operate", _gave_up, subject=Subject.SERVICE),
+    "forget": _acts("operate", _forgot, subject=Subject.NONE),
+    "begin_maintenance": _acts("operate", "took this peer out of service", subject=Subject.NONE),
+    "end_maintenance": _acts("operate", "put this peer back into service", subject=Subject.NONE),
+    "part": _waits(
+        "operate",
+        _parted,
+        late="the members {members} are not known to have parted",
+        subject=Subject.NONE,
+    ),
+    "join": _waits(
+        "operate", _joined, late="the seeds {seeds} were not looked up", subject=Subject.NONE
+    ),
     "joined": _waits(late=_NOT_JOINED),
     "settled": _waits(late=_NOT_JOINED),
     "reload": _acts(),
-    "request_leave": _acts("operate", "had this peer leave", after_end=True),
+    "request_leave": _acts("operate", "had this peer leave", after_end=True, subject=Subject.NONE),
     "leave": _waits(late=_NOT_LEFT, after_end=True),
     "left": _waits(late=_NOT_LEFT, after_end=True),
     "abort": _acts(after_end=True),

@@ -7,28 +7,26 @@ plain names beside a namespace, so this translates both ways.
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, Self, cast
+from typing import Any, Self, Unpack, cast
 
 from gossamer.peers.model import (
+    EventFields,
+    HistoryEvent,
     Instance,
     Lookup,
     MemberInfo,
     Registration,
     ServiceSummary,
     check_namespace,
-    full_name,
+    one_namespace,
     split_name,
 )
 
-from ._catalog import Catalog, LookupWatch
+from ._catalog import Catalog, HistoryWatch, LookupWatch
+from ._operations import PEER, Subject
 
 # Answers that are translated once; balancers and caches recognise an answer by its identity.
 _KEPT = 1024
-# The methods whose first argument is a service, besides those below.
-_OF_SERVICES = {
-    "find", "silence", "heartbeat", "report", "check_runs", "report_check", "set_status",
-    "clear_status", "deregister", "traffic",
-}  # fmt: skip
 
 
 def within(catalog: Catalog, namespace: str | None) -> Catalog:
@@ -42,29 +40,51 @@ def within(catalog: Catalog, namespace: str | None) -> Catalog:
     return cast(Catalog, _Within(catalog, check_namespace(namespace)))
 
 
+def unguarded(catalog: Catalog) -> Catalog:
+    """Return the catalog without checks of the caller, for a cache that all callers share.
+
+    Such a cache must not depend on the rights of the caller that happens to fill it. Answer from it
+    only in routes whose scope covers it.
+    """
+    return cast(Catalog, getattr(catalog, "unguarded", catalog))
+
+
 class _Within:
     """Has the methods of `Catalog`; those that name no service are the catalog's own."""
 
     def __init__(self, catalog: Catalog, namespace: str) -> None:
         self._catalog = catalog
         self._namespace = namespace
-        self._full = partial(full_name, namespace=namespace)
         self._kept: dict[tuple[str, bool], tuple[Lookup, Lookup]] = {}
 
     def __getattr__(self, name: str) -> Any:
-        found = getattr(self._catalog, name)
-        return partial(self._call, found) if name in _OF_SERVICES else found
+        subject = PEER[name].subject if name in PEER else None
+        if subject is Subject.SERVICE:
+            return partial(self._call, getattr(self._catalog, name))
+        if subject is Subject.NONE:
+            return getattr(self._catalog, name)
+        raise AttributeError(f"{name} is not for one namespace: see peers/catalog/_operations.py")
 
-    def _call(self, method: Callable[..., Any], service: str, *args: Any, **fields: Any) -> Any:
+    @property
+    def unguarded(self) -> Catalog:
+        return within(unguarded(self._catalog), self._namespace)
+
+    def _full(self, service: str | None) -> str:
+        """Return a full name, or that of all services; raises `BadInput` for another namespace."""
+        if service and "/" in service:
+            one_namespace([self._namespace], [service])
+            return service
+        return f"{self._namespace}/{service or ''}"
+
+    def _call(
+        self, method: Callable[..., Any], service: str | None, *args: Any, **fields: Any
+    ) -> Any:
         found = method(self._full(service), *args, **fields)
         return _show(found) if isinstance(found, Instance) else found
 
     def lookup(self, service: str, *, all: bool = False, **filters: Any) -> Lookup:
         found = self._catalog.lookup(self._full(service), all=all, **filters)
         return self._show_all(found, all=all)
-
-    def knows(self, service: str) -> bool:
-        return self._catalog.knows(self._full(service))
 
     def services(self) -> Sequence[ServiceSummary]:
         found = self._catalog.services(self._namespace)
@@ -78,16 +98,26 @@ class _Within:
     def ended(self) -> Sequence[tuple[float, Instance]]:
         return [(at, _show(each)) for at, each in self._catalog.ended(self._namespace)]
 
-    def index(self, service: str | None) -> int:
-        return self._catalog.index(None if service is None else self._full(service))
-
-    async def changed(self, service: str | None, index: int) -> int:
-        return await self._catalog.changed(None if service is None else self._full(service), index)
-
     def watch(self, service: str | None = None) -> LookupWatch:
-        return _Watch(self._catalog.watch(self._full(service or "")), self._show_all)
+        return _Watch(self._catalog.watch(self._full(service)), self._show_all)
+
+    def watch_events(
+        self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
+    ) -> HistoryWatch:
+        where = filters.get("where")
+
+        def is_wanted(event: HistoryEvent) -> bool:
+            return event.namespace in {None, self._namespace} and (
+                where is None or bool(where(event))
+            )
+
+        filters["where"] = is_wanted
+        if service := filters.get("service"):
+            filters["service"] = self._full(service)
+        return self._catalog.watch_events(since=since, last=last, **filters)
 
     def register_or_replace(self, wanted: Registration) -> tuple[Instance, bool]:
+        one_namespace([self._namespace, wanted.namespace])
         instance, is_new = self._catalog.register_or_replace(
             replace(wanted, namespace=self._namespace)
         )

@@ -43,7 +43,7 @@ from gossamer.gossip import (
     VersionRefused,
     format_address,
 )
-from gossamer.peers.model import EventLevel, Instance, KeyValue, Override, shorten
+from gossamer.peers.model import EventLevel, Instance, KeyValue, Override, holds_rules, shorten
 from gossamer.peers.registry import Contested, InstanceChange, Registry, Replication
 
 from ._log import EventLog
@@ -332,6 +332,7 @@ class Historian:
         # The changes of this turn.
         self._instances: list[InstanceChange | Contested] = []
         self._keys: dict[str, None] = {}
+        self._rules: set[str] = set()  # the keys that have traffic rules
         self._others: list[dict[str, Any]] = []
         registry.follow(self._instances.extend)
 
@@ -366,14 +367,26 @@ class Historian:
         yield from map(describe_instance, changes)
         keys, self._keys = self._keys, {}
         states = [] if self._kv is None else [self._kv.state(key) for key in keys]
+        ruled = {each.key for each in states if self._follow_rules(each)}
         found = [each for each in states if 0 < each.written_at < at - _FRESH]
         if len(found) > _FOUND_MOST:
             states = [each for each in states if not 0 < each.written_at < at - _FRESH]
             yield describe_found(len(found))
-        yield from map(describe_key, states)
+        for each in states:
+            yield describe_key(each) | ({"why": "traffic"} if each.key in ruled else {})
         others, self._others = self._others, []
         yield from others
         yield from self._compare_reasons()
+
+    def _follow_rules(self, state: KeyValue) -> bool:
+        """Return whether a key has traffic rules, or had some before its deletion."""
+        had_rules = state.key in self._rules
+        self._rules.discard(state.key)
+        if state.is_deleted:
+            return had_rules
+        if holds_rules(state.key, state.value):
+            self._rules.add(state.key)
+        return state.key in self._rules
 
     def _compare_reasons(self) -> Iterator[dict[str, Any]]:
         """Yield events for the reasons of degraded answers that have come or gone."""

@@ -11,6 +11,7 @@ from ._callers import (
     begin_request as begin_request,
     current_caller as current_caller,
     current_caller_anew as current_caller_anew,
+    require_reading as require_reading,
 )
 from ._handlers import (
     SECURING as SECURING,

@@ -5,11 +5,13 @@ import zlib
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 from ipaddress import ip_address
+from weakref import WeakValueDictionary
 
 import h11
+import trio
 
 from ._answering import Answering, RefusalWords
-from ._callers import AccessControl, Caller, RemoteEnd, Scopes, begin_request
+from ._callers import EVERYTHING, AccessControl, Caller, RemoteEnd, Scopes, begin_request
 from ._limits import HttpLimits
 from ._messages import Handler, HttpError, Request, Response, find_header
 from ._namespaces import READS
@@ -18,6 +20,11 @@ from ._plain import PlainRequest
 from ._router import Scope, reading
 
 _ANONYMOUS = Caller(None, Scopes())
+# Seconds between two checks of a caller whose answer lasts.
+_CHECK_AGAIN = 1.0
+# Of all lasting answers to one token, only the one that holds its lock wakes up for the checks.
+# A token file that is read again has new objects for all scopes.
+_CHECKING = WeakValueDictionary[Scopes, trio.Lock]()
 
 
 class RequestAdmission:
@@ -38,6 +45,8 @@ class RequestAdmission:
         self._access = access
         self._guarded: Request | None = None
         self._scope: Callable[[Request], Scope] = reading
+        self._scopes = EVERYTHING  # of the caller, at its last check
+        self._used: set[Scope] = set()
         # A mount may ask for the caller even if the request is refused before it is identified.
         begin_request(_ANONYMOUS)
 
@@ -77,7 +86,7 @@ class RequestAdmission:
         anyone = Caller(None, Scopes(), self._client.address) if found.is_open else _ANONYMOUS
         begin_request(anyone, self.check_caller)
         self._guarded = None if found.is_open else request
-        self._scope = found.scope
+        self._scope, self._scopes, self._used = found.scope, EVERYTHING, set()
         if found.namespace is not None and method in READS:
             request.namespace = found.namespace.read(request)
         if not found.by_body:
@@ -90,13 +99,33 @@ class RequestAdmission:
         if self._access is None or request is None:
             return
         caller = self._access.identify(request, self._client)
-        begin_request(caller, self.check_caller)
+        has_changed, is_change = caller.scopes is not self._scopes, request.method not in READS
+        begin_request(caller, self.check_caller, used=self._used, is_change=is_change)
         # The guarded catalog does not see requests that a mount answers from its cache.
-        if request.method in READS:
+        if not is_change:
             caller.require(*self._scope(request))
         elif not caller.scopes:
             # Refusals by the mount would reveal what the registry contains.
             raise caller.refuse("This needs a token; send one.")
+        if has_changed:
+            for each in tuple(self._used):
+                caller.require(*each)
+        self._scopes = caller.scopes
+
+    @property
+    def can_lose_rights(self) -> bool:
+        """Whether the present request depends on a token file."""
+        return self._scopes is not EVERYTHING
+
+    async def follow_caller(self) -> None:
+        """Raise 401 or 403 as soon as the caller has lost a right that the request has needed."""
+        while self.can_lose_rights:
+            scopes = self._scopes
+            async with _CHECKING.setdefault(scopes, trio.Lock()):
+                self.check_caller()
+                while self._scopes is scopes:
+                    await trio.sleep(_CHECK_AGAIN)
+                    self.check_caller()
 
 
 def _answer_for_all(request: Request) -> Response:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from gossamer.gossip import frozen
 from gossamer.peers.model import ALL_NAMESPACES, TRAFFIC_KEYS, one_name
@@ -75,6 +75,18 @@ class Scopes:
         needed = _of_traffic(verb, name)
         return self._has(*needed) or (needed[0] == "read" and self._has(verb, name))
 
+    def allow_own_key(self, key: str) -> bool:
+        """Whether they let a caller read a key, or all under a prefix, whatever the values are."""
+        return self._has("kv", f"read:{one_name(key)}")
+
+    def register_in(self, namespace: str) -> bool:
+        """Whether they let a caller register any service of a namespace."""
+        patterns = (each.rpartition("/") for each in self._patterns.get("register", ()))
+        return any(
+            bool(slash) == bool(namespace) and fnmatchcase(namespace, where)
+            for where, slash, _ in patterns
+        )
+
     def _has(self, verb: str, name: str) -> bool:
         patterns = self._patterns.get(verb, ())
         if (verb, name) == _READ_ANY:
@@ -88,12 +100,16 @@ def _of_traffic(verb: str, name: str) -> tuple[str, str]:
     """Return the scope that is needed in place of that for a key, if it has traffic rules.
 
     Who may write all keys may not direct the requests to a service; who may read services may read
-    their rules.
+    their rules. A name without a slash may be the beginning of any namespace: the guard of the keys
+    leaves out of each answer what the caller may not read.
     """
     action, _, key = name.partition(":")
     if verb != "kv" or not key.startswith(TRAFFIC_KEYS):
         return verb, name
-    return ("read", "") if action == "read" else ("traffic", key.removeprefix(TRAFFIC_KEYS))
+    service = key.removeprefix(TRAFFIC_KEYS)
+    if action != "read":
+        return "traffic", service
+    return ("read", service[: service.rindex("/") + 1]) if "/" in service else _READ_ANY
 
 
 class _Everything(Scopes):
@@ -101,6 +117,9 @@ class _Everything(Scopes):
         return True
 
     def allow(self, verb: str, name: str = "") -> bool:
+        return True
+
+    def allow_own_key(self, key: str) -> bool:
         return True
 
 
@@ -122,6 +141,8 @@ class Caller:
     def require(self, verb: str, name: str = "") -> None:
         """Raise 401 or 403, which names the missing scope, if this caller lacks a right."""
         if self.scopes.allow(verb, name):
+            if (request := _request.get(None)) is not None and request.used is not None:
+                request.used.add((verb, name))
             return
         verb, name = _of_traffic(verb, name)
         scope = f"{verb}:{name}" if name and (verb, name) != _READ_ANY else verb
@@ -171,13 +192,39 @@ class AccessControl(Protocol):
         ...
 
 
-_caller = ContextVar[Caller]("gossamer_http_caller")
-_check = ContextVar[Callable[[], None]]("gossamer_http_check")
+class _Request(NamedTuple):
+    caller: Caller
+    check: Callable[[], None]
+    used: set[tuple[str, str]] | None
+    is_change: bool
+
+
+_request = ContextVar[_Request]("gossamer_http_request")
 
 
 def current_caller() -> Caller:
     """Return the caller of the present request; raises `LookupError` outside of a request."""
-    return _caller.get()
+    return _request.get().caller
+
+
+def require_reading(namespace: str, service: str = "") -> None:
+    """Raise 401 or 403 if the caller may not read a namespace, or this service of it.
+
+    A change may look at a namespace in which its caller may register, to find what it replaces.
+    Outside of a request the peer itself reads, as in the follower of a mount.
+    """
+    request = _request.get(None)
+    if request is None or request.caller.scopes is EVERYTHING:
+        return
+    caller, name = request.caller, f"{namespace}/" if namespace else ""
+    if service and caller.scopes.allow("register", service):
+        return
+    if request.is_change and not caller.scopes.allow("read", name):
+        if caller.scopes.register_in(namespace):
+            return
+        if service:
+            caller.require("register", service)
+    caller.require("read", name)
 
 
 def current_caller_anew() -> Caller:
@@ -186,14 +233,20 @@ def current_caller_anew() -> Caller:
     Use it in answers that last long. Raises 401 or 403 if the caller has lost the right to the
     request.
     """
-    _check.get()()
-    return _caller.get()
+    _request.get().check()
+    return current_caller()
 
 
-def begin_request(caller: Caller, check: Callable[[], None] = lambda: None) -> None:
+def begin_request(
+    caller: Caller,
+    check: Callable[[], None] = lambda: None,
+    *,
+    used: set[tuple[str, str]] | None = None,
+    is_change: bool = False,
+) -> None:
     """Set the current caller, until the next request of this connection.
 
     `check` identifies the caller again, and calls this function with the result.
+    `used` collects the scopes that the request has needed.
     """
-    _caller.set(caller)
-    _check.set(check)
+    _request.set(_Request(caller, check, used, is_change))

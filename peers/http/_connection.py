@@ -301,12 +301,15 @@ class Connection:
             response = await self._wait_guarded(pending)
             await self._others.turns.begin()  # one write to the disk ends many waits
             return response
+        refusals: list[HttpError] = []
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._watch_client, nursery.cancel_scope)
+            if self._admission.can_lose_rights:
+                nursery.start_soon(self._watch_caller, nursery.cancel_scope, refusals)
             response = await self._wait_guarded(pending)
             await self._others.turns.take()
             nursery.cancel_scope.cancel()
-        return response
+        return self._refusals.answer(refusals[0]) if refusals else response
 
     async def _wait_guarded(self, pending: Pending) -> Response:
         try:
@@ -319,6 +322,14 @@ class Connection:
             return self._refusals.answer(error)
         except Exception:  # noqa: BLE001 - as above
             return self._failed("waiting")
+
+    async def _watch_caller(self, waiting: trio.CancelScope, refusals: list[HttpError]) -> None:
+        """Cancel `waiting` when the caller has lost its right, and add the reason to `refusals`."""
+        try:
+            await self._admission.follow_caller()
+        except HttpError as error:
+            refusals.append(error)
+            waiting.cancel()
 
     async def _watch_client(self, waiting: trio.CancelScope) -> None:
         """Cancel `waiting` when the client goes away."""
@@ -351,6 +362,8 @@ class Connection:
             completed = False
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._watch_client, nursery.cancel_scope)
+                if self._admission.can_lose_rights:
+                    nursery.start_soon(self._watch_caller, nursery.cancel_scope, [])
                 completed = await self._write_guarded(answer.write)
                 nursery.cancel_scope.cancel()
             if not completed:

@@ -229,4 +229,5 @@ from ._traffic import (
     Canary as Canary,
     Traffic as Traffic,
     clean_rules as clean_rules,
+    holds_rules as holds_rules,
 )

@@ -13,7 +13,9 @@ from ._documents import Moment
 from ._errors import BadInput, shorten
 from ._instance import read_moment, show_moment
 from ._limits import KV_KEY_BYTES, NAMESPACE_LENGTH, SERVICE_LENGTH
+from ._namespaces import split_name
 from ._registration import Copyable
+from ._traffic import TRAFFIC_KEYS
 
 EventKind = Literal["instance", "member", "key", "peer", "missed"]
 """`peer` means the peer itself; `missed` means that earlier events are lost."""
@@ -80,6 +82,13 @@ class HistoryEvent(Copyable):
     """How many instances or keys changed together."""
     changed: Mapping[str, tuple[str, str]] = field(default_factory=lambda: _NOTHING, hash=False)
     """The changed fields, each with its value before and after, shortened."""
+
+    @property
+    def namespace(self) -> str | None:
+        """The namespace of its service or its traffic rules; None if it is about neither."""
+        if self.kind == "key" and self.why == "traffic":
+            return split_name((self.key or "").removeprefix(TRAFFIC_KEYS))[0]
+        return None if self.service is None else split_name(self.service)[0]
 
     @classmethod
     def from_json(cls, shown: EventJson) -> Self:

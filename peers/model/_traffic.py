@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import lru_cache
 from typing import Any, Self
 
 from gossamer.gossip import late_dataclass, show_value
@@ -112,6 +113,21 @@ class Traffic:
 
 
 _NO_RULES = Traffic()
+
+
+def holds_rules(key: str, value: bytes) -> bool:
+    """Whether a key has traffic rules and nothing else; users may have other values there."""
+    return key.startswith(TRAFFIC_KEYS) and len(value) <= _BYTES_MOST and _are_rules(value)
+
+
+# Lists ask for each key, and most services have the same rules.
+@lru_cache(maxsize=256)
+def _are_rules(value: bytes) -> bool:
+    try:
+        rules = Traffic.read(value, strictly=True)
+    except BadInput:
+        return False
+    return bool(rules) or value.strip().strip(b"\"'").lower() in {b"", UNDONE.encode()}
 
 
 def _read_settings(value: bytes) -> Mapping[str, Any]:

@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 import trio
 
-from gossamer.peers.catalog import Catalog
+from gossamer.peers.catalog import Catalog, unguarded
 from gossamer.peers.model import Instance, NotFound, Unavailable
 
 from ._forms import Action, Form
@@ -79,7 +79,8 @@ class Applications:
     """The registry as clients of Eureka see it; it is current and consistent after `refresh`."""
 
     def __init__(self, catalog: Catalog, clock: Callable[[], float] = trio.current_time) -> None:
-        self._catalog = catalog
+        self._guarded = catalog
+        self._catalog = catalog = unguarded(catalog)
         self._clock = clock
         self._watch = catalog.watch()
         # The update in progress, which all callers of `refresh` continue.
@@ -147,6 +148,10 @@ class Applications:
                 self._work = None
         self._drop_old_changes()
 
+    def close(self) -> None:
+        """Stop following the registry."""
+        self._watch.close()
+
     def notice(self) -> None:
         """Process changes, but only one slice."""
         next(self.refresh(), None)
@@ -156,7 +161,7 @@ class Applications:
         usual = app.lower()
         for service in (usual, *sorted(self._names.get(app.upper(), set()) - {usual})):
             try:
-                return self._catalog.find(service, id)
+                return self._guarded.find(service, id)
             except NotFound:
                 continue
         raise NotFound(f"application {app.upper()} has no instance {id!r}", field="id")

@@ -56,11 +56,11 @@ class Writes:
         sent = read_instance(document, app)
         wanted = sent.registration
         name = str(wanted.id)
+        present = self._find(app, name)  # first, since it checks the caller
         if wanted.status == "DOWN":
             self._applications.notice()
             if self._applications.has_ended(app, name, within=LATE):
                 return Response(204)
-        present = self._find(app, name)
         if present is not None and 0 < sent.changed_at < changed_at(present):
             # This repeats an old registration; the later one remains valid.
             self._renew_lease(present)

@@ -33,6 +33,8 @@ class ListQuestion(NamedTuple):
     """Whether to include keys with a further slash."""
     conflicts: bool = False
     """Whether to list the values that lost to a later one, in place of the present ones."""
+    reader: object = None
+    """The scopes of the caller, for a list whose content depends on them."""
 
 
 @dataclass(slots=True, eq=False)

@@ -24,6 +24,7 @@ from gossamer.peers.http import (
     Route,
     Send,
     Streamed,
+    current_caller,
     is_excluded,
     json_response,
     next_event,
@@ -38,6 +39,7 @@ from gossamer.peers.model import (
     KV_KEY_BYTES,
     KV_VALUE_BYTES,
     TEXT_TYPE,
+    TRAFFIC_KEYS,
     BadInput,
     Changed,
     Conflict,
@@ -48,6 +50,7 @@ from gossamer.peers.model import (
     Reason,
     TooLarge,
     Unavailable,
+    one_name,
     read_duration,
 )
 
@@ -270,6 +273,9 @@ class KeyValueMount:
         return Response(200, value.value, value.content_type.encode("ascii"), headers)
 
     def _list(self, catalog: Catalog, question: ListQuestion, doubt: Headers) -> Response | Pending:
+        if one_name(question.path).startswith(TRAFFIC_KEYS):
+            question = question._replace(reader=current_caller().scopes)
+
         async def wait() -> Response:
             found = await self._lists.wait(question)
             # The list may be of a later moment than the request.

@@ -203,7 +203,7 @@ async def send_events(
     `encode` returns the event for a state, or a later one, with its index.
     It returns when the peer stops. After `keep_alive` seconds of silence it sends a comment.
     """
-    began = catalog.index(None)
+    began = catalog.index(service)
     # The index that was sent for each service, if it was newer than the watch's state.
     ahead: dict[str, int] = {}
     with closing(catalog.watch(service)) as watch:

@@ -7,7 +7,7 @@ from typing import Annotated, TypedDict
 
 import trio
 
-from gossamer.peers.catalog import Catalog, HistoryWatch
+from gossamer.peers.catalog import Catalog, HistoryWatch, within
 from gossamer.peers.http import (
     Answer,
     Contract,
@@ -23,16 +23,26 @@ from gossamer.peers.http import (
     encode_json,
     json_response,
     next_event,
+    reading,
+    reading_any,
 )
-from gossamer.peers.model import EventFields, EventJson, EventKind, HistoryEvent, SampleJson
+from gossamer.peers.model import (
+    ALL_NAMESPACES,
+    EventFields,
+    EventJson,
+    EventKind,
+    HistoryEvent,
+    SampleJson,
+)
 
-from ._shared import NativeLimits, read_wait, wait_parameter
+from ._shared import OF_LISTS, NativeLimits, read_wait, wait_parameter
 
 # Events that are encoded in one slice, which takes 1 to 2 ms.
 _TOGETHER = 100
 _WHOLE = re.compile(r"[0-9]{1,6}", re.ASCII)
 _FILTERS = (
     Parameter("service", "Return only events of this service's instances."),
+    Parameter("namespace", "Leave out the services of other namespaces."),
     Parameter("member", "Return only events of this member and its instances."),
     Parameter("key", "Return only events of keys that begin with this text."),
     Parameter("kind", "Return only events of this kind.", EventKind),
@@ -73,8 +83,14 @@ class EventRoutes:
         query = (*_FILTERS, *_PLACES, wait_parameter(self._limits.wait))
         contract = Contract(query=query, headers=(_LAST_ID,), answer=EventsJson)
         return [
-            Route("GET", "/v1/events", self._events, contract),
-            Route("GET", "/v1/convergence", self._convergence, Contract(answer=ConvergenceJson)),
+            Route("GET", "/v1/events", self._events, contract, scope=_scope, namespace=OF_LISTS),
+            Route(
+                "GET",
+                "/v1/convergence",
+                self._convergence,
+                Contract(answer=ConvergenceJson),
+                scope=reading_any,
+            ),
         ]
 
     def _convergence(self, _: Request) -> Response:
@@ -95,13 +111,21 @@ class EventRoutes:
         if again := request.header(b"last-event-id"):
             since = again.decode("latin-1")
         last = _read_last(query)
-        watch = self._catalog.watch_events(since=since, last=last, **_read_filters(query))
+        catalog = within(
+            self._catalog, None if request.namespace == ALL_NAMESPACES else request.namespace
+        )
+        watch = catalog.watch_events(since=since, last=last, **_read_filters(query))
         if b"text/event-stream" in (request.header(b"accept") or b""):
             # Otherwise a proxy may hold the answer back until its end, which never comes.
             headers = ((b"Cache-Control", b"no-store"), (b"X-Accel-Buffering", b"no"))
             write = partial(_send_all, watch, self._limits.keep_alive)
             return Streamed(b"text/event-stream; charset=utf-8", write, headers)
         return Pending(partial(_collect, watch, wait), abandoned=True)
+
+
+def _scope(request: Request) -> tuple[str, str]:
+    """Without a namespace, the events are those of all that the caller may read."""
+    return reading(request) if request.namespace else reading_any(request)
 
 
 async def _collect(watch: HistoryWatch, wait: float) -> Response:

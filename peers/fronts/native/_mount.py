@@ -19,6 +19,7 @@ from gossamer.peers.http import (
     describe,
     encode_json,
     json_response,
+    reading_any,
     translating,
 )
 from gossamer.peers.model import METADATA_VALUE_LENGTH, RECORD_BYTES, GossamerError
@@ -85,7 +86,8 @@ class ApiDescription:
 
     def routes(self) -> list[Route]:
         """Return the routes."""
-        return [Route("GET", "/v1/openapi.json", self._show, Contract(answer=dict[str, Any]))]
+        contract = Contract(answer=dict[str, Any])
+        return [Route("GET", "/v1/openapi.json", self._show, contract, scope=reading_any)]
 
     def _show(self, _: Request) -> Response:
         """Return this description."""

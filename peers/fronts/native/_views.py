@@ -23,6 +23,7 @@ from gossamer.peers.http import (
     encode_json,
     json_response,
     read_flag,
+    reading_any,
     shorten,
 )
 from gossamer.peers.model import (
@@ -96,8 +97,10 @@ class Views:
     def routes(self) -> list[Route]:
         """Return the routes."""
         return [
-            Route("GET", "/v1/info", self._info, Contract(answer=InfoJson)),
-            Route("GET", "/v1/members", self._members, Contract(answer=MembersJson)),
+            Route("GET", "/v1/info", self._info, Contract(answer=InfoJson), scope=reading_any),
+            Route(
+                "GET", "/v1/members", self._members, Contract(answer=MembersJson), scope=reading_any
+            ),
             Route(
                 "GET",
                 "/v1/services",
@@ -236,7 +239,7 @@ class Views:
         if service == "":
             raise HttpError(400, "service must not be empty; leave it out for all.", "service")
         if request.namespace:
-            service = full_name(service or "", request.namespace)
+            service = full_name(service, request.namespace) if service else f"{request.namespace}/"
         encode = partial(self._encode, read_flag(request.arguments, "all"))
         write = partial(
             send_events, self._catalog, service, self._limits.keep_alive, encode, self._pace

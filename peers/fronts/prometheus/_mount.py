@@ -7,16 +7,17 @@ is an empty list.
 
 import logging
 import re
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TypedDict
 
 import trio
 
-from gossamer.peers.catalog import Catalog, Metric, within
+from gossamer.peers.catalog import Catalog, Metric
 from gossamer.peers.http import (
     Contract,
     HttpError,
+    NamespaceNames,
     Parameter,
     Pending,
     Query,
@@ -27,9 +28,19 @@ from gossamer.peers.http import (
     encode_json,
     json_response,
     read_flag,
-    reading_in,
+    reading,
+    reading_any,
 )
-from gossamer.peers.model import BadInput, Filter, FilterFields, Instance
+from gossamer.peers.model import (
+    ALL_NAMESPACES,
+    BadInput,
+    Filter,
+    FilterFields,
+    Instance,
+    full_name,
+    one_namespace,
+    split_name,
+)
 
 # Instances that are encoded in one slice, which takes 2 ms.
 SLICE = 200
@@ -54,7 +65,9 @@ DISCOVERY = Contract(
         Parameter(_METADATA, "A value that the metadata must have, or with '!': must not have."),
         Parameter("zone", "Return only instances of this zone."),
         Parameter("all", "Whether to include instances that are not UP.", bool),
-        Parameter("namespace", "The namespace of the services; the default one without it."),
+        Parameter(
+            "namespace", "The namespace of the services; the default one without it, * for all."
+        ),
     ),
     answer=list[GroupJson],
     refusals={503: "The peer has not joined the mesh, and so lacks its services."},
@@ -82,31 +95,44 @@ class Discovery:
             )
         every = read_flag(query, "all")
         filters = _read_filters(query)
-        namespace = query.get("namespace", "")
-        catalog = within(self._catalog, namespace)
+        namespace, catalog = request.namespace, self._catalog
         named = query.every("service")
         if "" in named:
             raise HttpError(400, "service must not be empty; leave it out for all.", "service")
+        if namespace != ALL_NAMESPACES:
+            try:
+                one_namespace([namespace], named if namespace else ())
+            except BadInput as error:
+                raise HttpError(400, str(error), error.field) from None
+            named = tuple(full_name(each, namespace) for each in named)
 
         async def encode() -> Response:
-            services = named or [each.name for each in catalog.services()]
+            services: Sequence[str] = named
+            if not named or namespace == ALL_NAMESPACES:
+                services = [
+                    each.name
+                    for each in catalog.services(namespace)
+                    if not named or not {each.name, split_name(each.name)[1]}.isdisjoint(named)
+                ]
             groups: list[bytes] = []
             for service in dict.fromkeys(services):
                 found = catalog.lookup(service, all=every, **filters)
                 for number, instance in enumerate(found):
                     if number % SLICE == 0:
                         await trio.lowlevel.checkpoint()
-                    groups += self._encode(instance, namespace)
+                    groups += self._encode(instance, is_apart=bool(namespace))
             return Response(200, b"[%b]" % b",".join(groups))
 
         return Pending(encode, abandoned=False)
 
-    def _encode(self, instance: Instance, namespace: str) -> Iterator[bytes]:
+    def _encode(self, instance: Instance, *, is_apart: bool) -> Iterator[bytes]:
+        """`is_apart`: the namespace has its own label, and is not part of the service's name."""
         try:
             self._check_labels(instance)
             labels = labels_of(instance)
-            if namespace:
-                labels[f"{_LABEL}namespace"] = namespace
+            namespace, name = split_name(instance.service)
+            if namespace and is_apart:
+                labels |= {f"{_LABEL}service": name, f"{_LABEL}namespace": namespace}
             yield encode_json({"targets": [instance.netloc], "labels": labels})
         except Exception as error:  # noqa: BLE001 - one instance must not hide the others
             self._catalog.set_aside(instance, error, by="prometheus")
@@ -186,13 +212,19 @@ class PrometheusMount:
                 "/v1/sd/prometheus",
                 Discovery(catalog).answer,
                 DISCOVERY,
-                scope=reading_in("namespace"),
+                scope=_scope,
+                namespace=NamespaceNames(query=("namespace",), allows_all=True),
             ),
         ]
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error in the shape of the native interface."""
         return json_response({"error": str(error), "field": error.field}, error.status)
+
+
+def _scope(request: Request) -> tuple[str, str]:
+    """Services may have full names, of several namespaces; the catalog checks each one."""
+    return reading(request) if request.namespace else reading_any(request)
 
 
 def _metrics(catalog: Catalog, turn: trio.Lock, request: Request) -> Pending:

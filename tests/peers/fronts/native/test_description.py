@@ -101,8 +101,9 @@ async def test_handlers_read_what_is_described_and_nothing_else(peer: Peer) -> N
         )
         with suppress(HttpError):
             route.handler(request)
-        assert query.names == described, route.pattern
-        assert body.names | (IGNORED & fields) == fields, route.pattern
+        by_server = route.namespace.query if route.namespace else ()
+        assert query.names | {*by_server} == described, route.pattern
+        assert body.names | ({*IGNORED, *by_server} & fields) == fields, route.pattern
 
 
 # The registry checks more than the description says, such as the characters of a name.

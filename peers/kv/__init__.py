@@ -16,4 +16,4 @@ From `put` to the wire, and from a received record to `get`:
 """
 
 from ._store import FAMILIES as FAMILIES, KeyValueStore as KeyValueStore
-from ._writes import FAMILY as FAMILY
+from ._writes import FAMILY as FAMILY, records_tied_to_namespace as records_tied_to_namespace

@@ -56,7 +56,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.registry import FORM, RecordRefused, RecordUnknown, written_at
 
-from ._pieces import DIGEST_BYTES, PIECES_MOST, digests
+from ._pieces import DIGEST_BYTES, PIECES_MOST, digests, piece_key
 
 # The causal context of a write: the earlier writes of the key that its writer had seen.
 #
@@ -305,6 +305,15 @@ def read_write(id: str, data: bytes) -> Write:
         kept_conflicts=tuple(_split(items.kept_conflicts.hex(), 2 * _ID_BYTES)),
         instance=items.instance,
     )
+
+
+def records_tied_to_namespace(record: str, data: bytes) -> list[str]:
+    """Return the record of a write and its pieces, if it ends with an instance in a namespace.
+
+    Versions before 0.1.0 refuse such a write. Raises the errors of `read_write`.
+    """
+    write = read_write(split_record_key(record)[1], data)
+    return [record, *map(piece_key, write.needs)] if write.instance.count("/") == 2 else []
 
 
 # Cached, since most deletions by one peer have equal bytes.

@@ -24,6 +24,7 @@ When other things change:
     _permanent      takes over the instances that belong to no peer
     _preservation   keeps the instances of lost peers after a mass loss, and _losses ends that
     _former_life    restores this peer's instances after a restart
+    _versions       names the records that an earlier version would drop
     _memory         has tombstones, for other peers that restart with ended instances
     _repeats        remembers decisions that changed nothing, until an earlier change arrives
     _returns        hides the instances of an owner that is back, until its changes are here
@@ -77,4 +78,8 @@ from ._upkeep import (
     Outdated as Outdated,
     OwnChange as OwnChange,
     Withdrawn as Withdrawn,
+)
+from ._versions import (
+    is_of_later_version as is_of_later_version,
+    last_renewed_at as last_renewed_at,
 )

@@ -35,6 +35,9 @@ from gossamer.peers.process import when_forked
 _log = logging.getLogger("gossamer")
 
 _STATE = "peer.json"
+# The version of its format. Every release opens every version, and those since 0.1.0 keep the
+# fields that they do not know. So a later version may only add fields.
+_VERSION = 1
 _LOCK = "lock"
 # A peer's name and the ids of its mesh take less than a thousand bytes.
 _SIZE_LIMIT = 65_536
@@ -50,7 +53,8 @@ class DataDirectory:
 
     def __init__(self, directory: Path, name: str, lock: int, cluster: str | None) -> None:
         self._directory = directory
-        self._name = name
+        self.name = name
+        """The name of the peer."""
         self.extra = {"peer": name}
         """The `extra` for lines of the log about the directory."""
         self._cluster = cluster
@@ -172,7 +176,9 @@ class DataDirectory:
         self.is_behind = True
         if self.is_of_another:
             return
-        state = {**self._state, "name": self._name, "epoch": self.epoch}
+        state = {**self._state, "name": self.name, "epoch": self.epoch}
+        if type(state.get("version")) is not int:
+            state["version"] = _VERSION
         state["mesh"] = [format_mesh_id(each) for each in self.mesh] or None
         state["join"] = self.seeds
         state["parted"] = _show_parted(self.parted)
@@ -208,18 +214,19 @@ class DataDirectory:
         `mesh` has the ids of the mesh to which the records belong, if the file names another one.
         Raises `OSError`.
         """
+        least = {"name": self.name, "epoch": self.epoch, "version": _VERSION}
         try:
             text = read_file(self._directory / _STATE, _SIZE_LIMIT).decode()
         except FileNotFoundError:
-            text = json.dumps({"name": self._name, "epoch": self.epoch})
+            text = json.dumps(least)
         if mesh:
             ids = [format_mesh_id(each) for each in mesh]
-            text = json.dumps({"name": self._name, "epoch": self.epoch, "mesh": ids})
+            text = json.dumps({**least, "mesh": ids})
         write_whole(place / _STATE, text, mode=0o644)
         if self.signed is not None:
             write_whole(place / _LOCK, _format_sign(self.signed), mode=0o600)
         state = json.loads(text)
-        command = ["gossamer", "run", "--name", self._name, "--data-dir", str(place)]
+        command = ["gossamer", "run", "--name", self.name, "--data-dir", str(place)]
         if state.get("cluster") not in (None, "default"):
             command += ["--cluster", str(state["cluster"])]
         for seed in _read_seeds(state.get("join")) or ():
@@ -272,7 +279,7 @@ class DataDirectory:
                 aside,
             )
             return 0
-        if name != self._name:
+        if name != self.name:
             raise ConfigError(
                 "data_dir",
                 f"data directory {self._directory} belongs to peer {name!r}:"

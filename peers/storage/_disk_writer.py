@@ -14,6 +14,7 @@ If the disk is full or cannot be written to, the peer goes on, gives the `reason
 
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 
 import trio
@@ -47,7 +48,8 @@ from ._extra_parts import (
     UnplacedKeys,
     departed,
 )
-from ._file import PartChange, RegistryFile, WriteBatch
+from ._file import PartChange, WriteBatch
+from ._kept_file import KeptFile, marked_parts, renew_offers
 from ._opening import EarlierLife, open_file, places_of, set_mesh_aside, set_unread_aside
 from ._restored_mesh import Layers
 
@@ -122,7 +124,7 @@ _RETRY_LAST = 30.0
 _LAST_WRITE = 10.0
 
 # In a forked process: the files of the other process. A reference keeps Python from closing them.
-_of_others: list[RegistryFile] = []
+_of_others: list[object] = []
 
 
 class DiskWriter:
@@ -142,6 +144,9 @@ class DiskWriter:
         self._gossip = gossip
         self._storage = storage
         self._directory, self._file = earlier.directory, earlier.file
+        self._second = earlier.second or KeptFile(earlier.directory, gossip.name, earlier.kept)
+        # Their records are in the own part again, so its first write removes these parts.
+        self._marked = marked_parts(earlier.kept)
         self._is_read = earlier.is_read
         self._wall = wall
         # Epoch and version that the mesh has of the own part; None when this life has joined.
@@ -264,6 +269,7 @@ class DiskWriter:
             with trio.move_on_after(_LAST_WRITE, shield=True):
                 await self._write_own()
                 await self._write_view()
+                await self._worker.do(self._end_here)
             self._sign()
             self._is_over = True
             self._tried.set()
@@ -271,8 +277,16 @@ class DiskWriter:
 
     def close(self) -> None:
         """Close the file, unless a write hangs; may be called twice."""
-        if self._file is not None and not self._worker.is_busy:
-            self._file.close()
+        if not self._worker.is_busy:
+            self._second.close()
+            if self._file is not None:
+                self._file.close()
+
+    def _end_here(self) -> None:
+        with suppress(sqlite3.Error, OSError):  # leases then count from an earlier write
+            self._second.end(self._wall())
+        if self._file is not None and self.reason is None:
+            renew_offers(self._directory, self._gossip.name, self._file.read)
 
     def _note_own(self, owner: str, operations: Sequence[Operation]) -> None:
         self._unwritten.note(owner, operations)
@@ -387,7 +401,8 @@ class DiskWriter:
         taken = [self._unwritten.take(owner) for owner in self._own if owner in self._unwritten]
         changes = [self._with_known_version(change) for change in taken if change is not None]
         try:
-            if await self._write(WriteBatch(changes, synced=synced)):
+            if await self._write(WriteBatch(changes, self._marked, synced=synced)):
+                self._marked = []
                 self._synced = noted if synced else self._synced
         finally:
             tried.set()
@@ -462,6 +477,7 @@ class DiskWriter:
             if self._file is not None:
                 self._file.close()
                 self._file = None
+            self._second.close()
             set_mesh_aside(self._directory, self._storage)
         if self._file is None:
             if not self._is_read:
@@ -470,7 +486,7 @@ class DiskWriter:
             self._file, _ = open_file(self._directory)
         # Before the records: without the latest epoch, the next life could seem to be an older one.
         self._storage.catch_up()
-        self._file.write(batch)
+        self._second.write(batch, self._file.write, self._wall)
 
     def _doubt(self, error: Exception | None) -> None:
         before = self.reason
@@ -494,5 +510,4 @@ class DiskWriter:
             self.changed()
 
     def _after_fork(self) -> None:
-        if self._file is not None:
-            _of_others.append(self._file)
+        _of_others.extend((self._file, self._second))

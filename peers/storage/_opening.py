@@ -10,6 +10,7 @@ its own part from there when it is in that mesh again.
 import shutil
 import sqlite3
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -35,6 +36,7 @@ from ._file import (
     numbered,
     set_aside,
 )
+from ._kept_file import KEPT_NAME, KeptFile, renew_offers, with_dropped
 from ._restored_mesh import RestoredMesh
 
 T = TypeVar("T")
@@ -121,12 +123,25 @@ def offer_newer(directory: Path) -> None:
             path = found.rename(numbered(found)) if is_first else found
         except (Unusable, sqlite3.Error, OSError):
             continue
-        logger.warning(
-            "%s has this peer's records from before it went back to an earlier version: to replace"
-            " the present records with them, stop the peer and rename the file to %s",
-            path,
-            NAME,
-        )
+        _offer(path, "replace the present records with them")
+
+
+def _offer_dropped(directory: Path, name: str, second: KeptFile, kept: StoredState) -> None:
+    """Log the files with own records that an earlier version has dropped."""
+    with suppress(sqlite3.Error, OSError):  # the first write tries again, and reports the error
+        second.open()
+    for path in renew_offers(directory, name, lambda: kept):
+        _offer(path, "add those that the earlier version dropped to the present ones")
+
+
+def _offer(path: Path, purpose: str) -> None:
+    logger.warning(
+        "%s has this peer's records from before it went back to an earlier version: to %s, stop the"
+        " peer and rename the file to %s",
+        path,
+        purpose,
+        NAME,
+    )
 
 
 _PLACE = "earlier-mesh-"
@@ -152,7 +167,7 @@ def set_mesh_aside(directory: Path, storage: DataDirectory, mesh: Sequence[int] 
     place = directory / f"{_PLACE}{places[-1][0] + 1 if places else 1}"
     place.mkdir(mode=0o700)
     command = storage.set_aside(place.resolve(), mesh)
-    for path in companions(directory / NAME):
+    for path in (*companions(directory / NAME), *directory.glob(f"{KEPT_NAME}*")):
         if path.exists():
             path.replace(place / path.name)
     storage.is_of_another = False
@@ -193,6 +208,8 @@ class EarlierLife(NamedTuple):
     """The seconds since that life ended; infinity if unknown."""
     was_member: bool = False
     """Whether the directory has been in a mesh, even if its records are lost."""
+    second: KeptFile | None = None
+    """The copy of the records that an earlier version would drop, if it was opened."""
 
     @classmethod
     async def find(
@@ -227,9 +244,11 @@ class EarlierLife(NamedTuple):
                 )
                 return cls(directory, worker, None, False, StoredState(), inf, bool(storage.mesh))
         await worker.do(partial(offer_newer, directory))
-        return cls(
-            directory, worker, file, True, kept, age if age >= 0 else inf, bool(storage.mesh)
-        )
+        kept = with_dropped(kept, storage.name)
+        second = KeptFile(directory, storage.name, kept)
+        await worker.do(partial(_offer_dropped, directory, storage.name, second, kept))
+        age = age if age >= 0 else inf
+        return cls(directory, worker, file, True, kept, age, bool(storage.mesh), second)
 
     @classmethod
     def of_earlier_mesh(
@@ -304,5 +323,6 @@ class EarlierLife(NamedTuple):
 
     def close(self) -> None:
         """Close the file, if there is one."""
-        if self.file is not None:
-            self.file.close()
+        for file in (self.file, self.second):
+            if file is not None:
+                file.close()

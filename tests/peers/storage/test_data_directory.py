@@ -22,7 +22,8 @@ def test_an_epoch_is_read_again(tmp_path: Path) -> None:
     second = DataDirectory.open(directory, "a")
 
     assert second.epoch == 17
-    assert json.loads((directory / "peer.json").read_text()) == {"name": "a", "epoch": 17}
+    written = json.loads((directory / "peer.json").read_text())
+    assert written == {"name": "a", "epoch": 17, "version": 1}
     assert {path.name for path in directory.iterdir()} == {"lock", "peer.json"}
     second.close()
 

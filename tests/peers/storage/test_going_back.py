@@ -67,7 +67,7 @@ def test_the_later_version_offers_the_files(
 
 def test_fields_of_a_later_version_stay_in_the_file_of_the_peer(tmp_path: Path) -> None:
     """Unknown fields stay when the peer starts, changes its epoch and saves the ids of its mesh."""
-    further = {"hosts": [{"a": 1.5}], "größe": "later"}
+    further = {"hosts": [{"a": 1.5}], "größe": "later", "version": 7}
     state = {"name": "a", "epoch": 5, "mesh": ["0123456789abcdef"], **further}
     (tmp_path / "peer.json").write_text(json.dumps(state))
 

@@ -1,6 +1,7 @@
 """Nacos' names, fields and texts, which its front and the import share."""
 
 from ._instances import (
+    JSON_LENGTH as JSON_LENGTH,
     holder_of as holder_of,
     is_persistent as is_persistent,
     read_instance as read_instance,
@@ -11,6 +12,7 @@ from ._names import (
     DEFAULT_GROUP as DEFAULT_GROUP,
     PUBLIC as PUBLIC,
     as_flag as as_flag,
+    check_length as check_length,
     check_word as check_word,
     full_name as full_name,
     refused as refused,

@@ -10,6 +10,7 @@ from math import isfinite
 from typing import Any
 
 from gossamer.peers.model import (
+    METADATA_PAIRS,
     TTL_LEAST,
     TTL_MOST,
     BadInput,
@@ -18,13 +19,20 @@ from gossamer.peers.model import (
     split_name as split_namespace,
 )
 
-from ._names import DEFAULT_CLUSTER, as_flag, full_name, refused, split_name
+from ._names import DEFAULT_CLUSTER, as_flag, check_length, full_name, refused, split_name
+
+JSON_LENGTH = 128 * 1024
+"""The longest metadata or beat in a parameter, far above what the registry stores."""
 
 _WEIGHT_MOST = 10_000
+# Pairs of metadata that are looked at; those with null do not count for the registry.
+_PAIRS_MOST = 16 * METADATA_PAIRS
 # In seconds: the lease of an instance that lives with a connection.
 _LEASE = 30.0
 # Other interfaces store other texts in `Registration.foreign`.
 _MARK = "nacos"
+_KEPT = {"cluster": (str,), "weight": (int, float), "holder": (str,)}
+_BROKEN: Mapping[str, Any] = {}
 # In milliseconds: Nacos' defaults, and the metadata with which a client sets others.
 _TIMES = {
     "instanceHeartBeatInterval": ("preserved.heart.beat.interval", 5000),
@@ -46,7 +54,7 @@ def read_instance(
     Raises `BadInput` with Nacos' own sentence.
     """
     namespace, name = split_namespace(service)
-    ip, port = str(fields.get("ip") or ""), _read_port(fields.get("port"))
+    ip, port = check_length("ip", str(fields.get("ip") or "")), _read_port(fields.get("port"))
     if not ip:
         raise BadInput("ip", "Param 'ip' is required.")
     if any(each.isspace() for each in ip):
@@ -54,7 +62,7 @@ def read_instance(
     metadata = _read_metadata(fields.get("metadata"))
     weight = _read_weight(fields.get("weight"))
     cluster = str(fields.get("clusterName") or fields.get("cluster") or DEFAULT_CLUSTER)
-    if "," in cluster or any(each.isspace() for each in cluster):
+    if "," in check_length("cluster", cluster) or any(each.isspace() for each in cluster):
         raise refused("cluster")
     is_ephemeral = as_flag(fields.get("ephemeral"))
     enabled = as_flag(fields.get("enabled", fields.get("enable")))
@@ -93,7 +101,7 @@ def _read_port(value: object) -> int:
     if value is None or value == "":
         raise BadInput("port", "Param 'port' is required.")
     text = str(value)
-    if not (text.isascii() and text.isdigit() and int(text[:6]) <= 65_535):
+    if not (text.isascii() and text.isdigit() and len(text) < 10 and int(text) <= 65_535):
         raise BadInput("port", "Param 'port' is illegal, the value should be between 0 and 65535.")
     return int(text)
 
@@ -118,6 +126,7 @@ def _whole(weight: float) -> int:
 def _read_metadata(value: object) -> dict[str, str]:
     """Return metadata, which is a map, JSON, or a text such as `a=1,b=2`; raises `BadInput`."""
     if isinstance(value, str) and value.strip():
+        check_length("metadata", value, JSON_LENGTH)
         try:
             value = json.loads(value)
         except (ValueError, RecursionError):
@@ -129,6 +138,8 @@ def _read_metadata(value: object) -> dict[str, str]:
         return {}
     if not isinstance(value, Mapping):
         raise BadInput("metadata", f"metadata format incorrect:{str(value)[:80]}")
+    if len(value) > _PAIRS_MOST:
+        raise BadInput("metadata", f"metadata may have {METADATA_PAIRS} pairs; send fewer")
     return {name: _as_text(each) for name, each in value.items() if each is not None}
 
 
@@ -146,13 +157,15 @@ def _times(metadata: Mapping[str, str]) -> dict[str, int]:
 
 @lru_cache(maxsize=4096)
 def _unpack(foreign: str) -> Mapping[str, Any]:
-    if not foreign.startswith(_MARK):
-        return {}
+    """Return the kept fields; `_BROKEN` if they are damaged, since any client can write them."""
+    if not foreign.startswith(_MARK + "{"):
+        return {}  # of another interface, or another version has another form
     try:
-        kept = json.loads(foreign.removeprefix(_MARK))
+        kept: dict[str, Any] = json.loads(foreign.removeprefix(_MARK))
     except (ValueError, RecursionError):
-        kept = None  # another version has another form
-    return kept if isinstance(kept, dict) else {}
+        return _BROKEN
+    is_right = all(type(kept[name]) in kinds for name, kinds in _KEPT.items() if name in kept)
+    return kept if is_right else _BROKEN
 
 
 def is_persistent(instance: Instance) -> bool:
@@ -171,8 +184,10 @@ def silence_of(instance: Instance) -> float:
 
 
 def show_host(instance: Instance) -> dict[str, Any]:
-    """Return an instance of any interface as a host of Nacos."""
+    """Return an instance of any interface as a host of Nacos; raises for a damaged one."""
     kept, name = _unpack(instance.foreign), split_namespace(instance.service)[1]
+    if kept is _BROKEN:
+        raise BadInput("foreign", "its field foreign is damaged; register it again")
     name = full_name(*split_name(name))
     cluster = kept.get("cluster", DEFAULT_CLUSTER)
     is_own = instance.foreign.startswith(_MARK)

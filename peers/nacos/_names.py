@@ -13,6 +13,9 @@ DEFAULT_CLUSTER = "DEFAULT"
 PUBLIC = "public"
 """The default namespace; an empty name means the same."""
 
+NAME_LENGTH = 512
+"""The longest name of anything in a request; Nacos has this limit for services."""
+
 _MARK = "@@"
 # Nacos has the same characters for the names of groups and namespaces, and of configurations.
 _WORD = re.compile(r"[A-Za-z0-9_.:-]+", re.ASCII)
@@ -36,8 +39,17 @@ def split_name(name: str) -> tuple[str, str]:
 
 def check_word(field: str, value: str) -> str:
     """Return the name of a group, a namespace or a configuration; raises `BadInput`."""
-    if not _WORD.fullmatch(value):
+    if not _WORD.fullmatch(check_length(field, value)):
         raise refused(field)
+    return value
+
+
+def check_length(field: str, value: str, most: int = NAME_LENGTH) -> str:
+    """Return a text of a client; raises `BadInput` with Nacos' sentence if it is too long."""
+    if len(value) > most:
+        raise BadInput(
+            field, f"Param '{field}' is illegal, the param length should not exceed {most}."
+        )
     return value
 
 

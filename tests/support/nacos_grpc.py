@@ -12,7 +12,7 @@ from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.nacos import NacosFront
 from gossamer.peers.fronts.nacos._grpc_payload import read_payload
 from gossamer.peers.grpc import GrpcCall, GrpcStream
-from gossamer.peers.http import RemoteEnd
+from gossamer.peers.http import HttpError, RemoteEnd
 
 
 class Said(NamedTuple):
@@ -69,6 +69,8 @@ class GrpcClient:
         self._sent = _Sent()
         self._stream = GrpcStream(self._call, self._sent)
         self.headers: dict[str, str] = {}
+        self.refusal = ""
+        """The sentence with which the peer has ended the stream."""
 
     async def ask(self, type_: str, body: bytes | None = None, /, **fields: Any) -> Said:
         """Send a request, and return the answer."""
@@ -79,7 +81,14 @@ class GrpcClient:
     async def connect(self, **fields: Any) -> None:
         """Begin the stream."""
         serve = self._front.grpc.streams["/BiRequestStream/requestBiStream"]
-        self._nursery.start_soon(serve, self._stream)
+
+        async def converse() -> None:
+            try:
+                await serve(self._stream)
+            except HttpError as error:
+                self.refusal = str(error)
+
+        self._nursery.start_soon(converse)
         said = {"clientVersion": "Nacos-Java-Client:v3.2.1", "labels": {"module": "naming"}}
         await self.say("ConnectionSetupRequest", **said, **fields)
 

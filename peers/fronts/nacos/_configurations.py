@@ -1,29 +1,43 @@
 """Requests about configurations, with those that are held until one changes."""
 
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from email.utils import formatdate
-from fnmatch import fnmatchcase
+from fnmatch import translate
 from functools import partial
-from typing import NamedTuple
-from urllib.parse import quote
+from typing import NamedTuple, TypeVar
 
 import trio
 
-from gossamer.peers.http import HttpError, Pending, Request, Response
+from gossamer.peers.http import (
+    HttpError,
+    Pending,
+    Request,
+    Response,
+    current_caller,
+    current_caller_anew,
+    encode_json,
+)
 from gossamer.peers.model import BadInput, NotFound, show_moment
-from gossamer.peers.nacos import setting_key
+from gossamer.peers.nacos import check_length, setting_key
 
-from ._requests import Fields, need, read_namespace, read_number
+from ._pacing import Pacer
+from ._requests import Fields, agreed_namespace, need, read_namespace, read_number
 from ._settings import Past, Setting, Settings
 
 # In seconds: the shortest and the longest time for which a request is held, and by how much the
 # answer comes earlier than the client expects it.
 _HELD_LEAST, _HELD_MOST, _EARLIER = 10.0, 600.0, 0.5
-_LISTENED_MOST = 3000
+# In seconds: how often the token of a request that is held is checked.
+_CHECK_EVERY = 2.0
+# Java's client divides its configurations into requests of 3,000.
+_LISTENED_MOST = 10_000
 _WORD, _LINE = "\x02", "\x01"
 # What marks a text for some clients alone.
 _FOR_SOME = ("betaIps", "beta", "tag")
 
+T = TypeVar("T")
 Place = tuple[str, str, str]
 """Tenant, group and name of a configuration."""
 
@@ -47,7 +61,7 @@ class ConfigurationRequests:
     def get(self, _: Request, fields: Fields) -> object:
         """Return a configuration, or search for some."""
         if "search" in fields:
-            return self._search(fields)
+            return Pending(partial(self._search, fields), abandoned=False)
         place = _read_place(fields)
         found = self._settings.get(*place)
         if found is None:
@@ -80,16 +94,22 @@ class ConfigurationRequests:
             "success": True,
         }
 
-    def _search(self, fields: Fields) -> object:
-        tenant = read_namespace(fields)
-        group, data_id = (fields.get(name) or "*" for name in ("group", "dataId"))
-        places = [
-            (tenant, *names)
-            for names in self._settings.names(tenant)
-            if fnmatchcase(names[0], group) and fnmatchcase(names[1], data_id)
-        ]
-        found = ((place, self._settings.get(*place)) for place in places)
-        return _page(fields, [_describe(place, each) for place, each in found if each is not None])
+    async def _search(self, fields: Fields) -> Response:
+        tenant, pacer = read_namespace(fields), Pacer()
+        is_group, is_name = (_matcher(fields, name) for name in ("group", "dataId"))
+        places = []
+        for group, name in self._settings.names(tenant):
+            if is_group(group) and is_name(name):
+                places.append((tenant, group, name))
+            await pacer.step()
+        frame, shown = _page(fields, places)
+        items = []
+        for place in shown:
+            with suppress(BadInput):  # a key of another program, which no client could ask for
+                if found := self._settings.get(*place):
+                    items.append(encode_json(_describe(place, found)))
+            await pacer.step()
+        return Response(200, b'%b,"pageItems":[%b]}' % (encode_json(frame)[:-1], b",".join(items)))
 
     def publish(self, request: Request, fields: Fields) -> bool:
         """Write a configuration."""
@@ -116,7 +136,11 @@ class ConfigurationRequests:
         past = enumerate(self._settings.past(*place))
         found = [_show_past(place, number, each) for number, each in past]
         if "nid" not in fields:
-            return _page(fields, [{**each, "content": None, "md5": None} for each in found])
+            frame, shown = _page(fields, found)
+            return {
+                **frame,
+                "pageItems": [{**each, "content": None, "md5": None} for each in shown],
+            }
         number = read_number(fields, "nid")
         if number >= len(found):
             raise NotFound("there is no such text in the history")
@@ -128,31 +152,57 @@ class ConfigurationRequests:
         """Return which configurations differ from what the client has, as soon as one does."""
         if "Listening-Configs" not in fields:
             raise BadInput("Listening-Configs", "invalid probeModify")
-        known = list(_read_known(fields["Listening-Configs"]))
-        changed = self._changed(known)
-        wait = request.header(b"long-pulling-timeout")
-        is_first = request.header(b"long-pulling-timeout-no-hangup") == b"true"
-        if changed or wait is None or is_first:
-            return _show_changed(changed)
-        seconds = int(wait[:9]) / 1000 - _EARLIER if wait.isdigit() else _HELD_LEAST
-        held = min(max(seconds, _HELD_LEAST), _HELD_MOST)
-        return Pending(partial(self._wait, known, held), abandoned=True)
+        text = fields["Listening-Configs"]
+        if text.count(_LINE) + (not text.endswith(_LINE)) > _LISTENED_MOST:
+            raise BadInput(
+                "Listening-Configs",
+                f"a request may listen to {_LISTENED_MOST} configurations; divide it into several",
+            )
+        wait, held = request.header(b"long-pulling-timeout"), 0.0
+        if wait is not None and request.header(b"long-pulling-timeout-no-hangup") != b"true":
+            seconds = int(wait[:9]) / 1000 - _EARLIER if wait.isdigit() else _HELD_LEAST
+            held = min(max(seconds, _HELD_LEAST), _HELD_MOST)
+        return Pending(partial(self._wait, text, read_namespace(fields), held), abandoned=held > 0)
 
-    async def _wait(self, known: "list[_Known]", seconds: float) -> Response:
-        changed: list[_Known] = []
-        with trio.move_on_after(seconds):
-            while not (changed := self._changed(known)):
-                woken = trio.Event()
-                ends = [self._settings.subscribe(*each.place, woken.set) for each in known]
-                try:
-                    await woken.wait()
-                finally:
-                    for end in ends:
-                        end()
+    async def _wait(self, text: str, namespace: str, seconds: float) -> Response:
+        until, known = trio.current_time() + seconds, await _read_known(text, namespace)
+        news = trio.Event()
+        ends = []
+
+        def wake() -> None:
+            news.set()
+
+        try:
+            pacer = Pacer()
+            for each in known if seconds else ():
+                ends.append(self._settings.subscribe(*each.place, wake))
+                await pacer.step()
+            while not (changed := await self._changed(known)) and trio.current_time() < until:
+                await _wait_for(news, until)
+                news = trio.Event()
+        finally:
+            for end in ends:
+                end()
         return _show_changed(changed)
 
-    def _changed(self, known: "list[_Known]") -> "list[_Known]":
-        return [each for each in known if self._settings.digest(*each.place) != each.md5]
+    async def _changed(self, known: "list[_Known]") -> "list[_Known]":
+        """Return those that differ; raises 401 or 403 if the caller may not read one."""
+        changed, pacer = [], Pacer()
+        for each in known:
+            if self._settings.digest(*each.place) != each.md5:
+                changed.append(each)
+            await pacer.step()
+        return changed
+
+
+async def _wait_for(news: trio.Event, until: float) -> None:
+    """Wait for news, or until the caller has other scopes; raises 401 for a revoked token."""
+    scopes = current_caller().scopes
+    while not news.is_set() and trio.current_time() < until:
+        with trio.move_on_at(min(until, trio.current_time() + _CHECK_EVERY)):
+            await news.wait()
+        if current_caller_anew().scopes is not scopes:
+            return
 
 
 class _Known(NamedTuple):
@@ -164,19 +214,30 @@ class _Known(NamedTuple):
     """The name that the client expects in the answer."""
 
 
-def _read_known(text: str) -> Iterator[_Known]:
-    for line in text.split(_LINE)[:_LISTENED_MOST]:
-        words = line.split(_WORD)
+async def _read_known(text: str, namespace: str) -> list[_Known]:
+    known, pacer = [], Pacer()
+    for line in text.split(_LINE):
+        words = line.split(_WORD, 4)
         if len(words) >= 3:
             data_id, group, digest, tenant = (*words, "")[:4]
             # The answer has a tenant only if the client wrote one, else it finds no match.
             name = _WORD.join((data_id, group, *([tenant] if tenant else []))) + _LINE
-            yield _Known((tenant, group, data_id), digest, name)
+            place = agreed_namespace((tenant,), namespace), group, data_id
+            known.append(_Known(place, digest, name))
+        await pacer.step()
+    return known
 
 
 def _show_changed(changed: list[_Known]) -> Response:
-    text = quote("".join(each.name for each in changed), safe="")
+    text = "".join(each.name for each in changed)
+    for each in (_WORD, _LINE, ":"):  # names have nothing else to escape, and `quote` is slow
+        text = text.replace(each, f"%{ord(each):02X}")
     return Response(200, f"{text}\n".encode() if text else b"", b"text/plain;charset=UTF-8")
+
+
+def _matcher(fields: Fields, name: str) -> Callable[[str], object]:
+    # `fnmatchcase` would keep 32,768 patterns of clients.
+    return re.compile(translate(check_length(name, fields.get(name) or "*"))).match
 
 
 def _read_place(fields: Fields) -> Place:
@@ -185,15 +246,15 @@ def _read_place(fields: Fields) -> Place:
     return read_namespace(fields), need(fields, group), need(fields, "dataId")
 
 
-def _page(fields: Fields, items: list[dict[str, object]]) -> object:
-    """Return the page of a list that the client asks for."""
+def _page(fields: Fields, items: Sequence[T]) -> tuple[dict[str, int], Sequence[T]]:
+    """Return the numbers of the page that the client asks for, and its items."""
     page, size = read_number(fields, "pageNo", 1), read_number(fields, "pageSize", 100)
-    return {
+    frame = {
         "totalCount": len(items),
         "pageNumber": page,
         "pagesAvailable": -(-len(items) // max(size, 1)),
-        "pageItems": items[max(page - 1, 0) * size :][:size],
     }
+    return frame, items[max(page - 1, 0) * size :][:size]
 
 
 def _describe(place: Place, found: Setting) -> dict[str, object]:

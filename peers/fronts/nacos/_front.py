@@ -1,16 +1,18 @@
 """The front for clients of Nacos: HTTP at its own address, and gRPC at the port plus 1,000."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 import trio
 
 from gossamer.peers.catalog import Address, Catalog, KeyValueAccess, Metric
-from gossamer.peers.grpc import GrpcHost
+from gossamer.peers.grpc import GrpcHost, GrpcLimits
 from gossamer.peers.http import AccessControl, HttpFront
 from gossamer.peers.model import ConfigError, format_address
 from gossamer.peers.process import Supervisor, open_listeners
 
 from ._grpc_clients import Clients
+from ._grpc_payload import MESSAGE_BYTES
 from ._grpc_requests import Requests
 from ._login import NacosAccess
 from ._mount import NacosMount
@@ -55,6 +57,7 @@ class NacosFront:
             {"/BiRequestStream/requestBiStream": self.clients.converse},
             name=self.name,
             extra="nacos",
+            limits=replace(GrpcLimits.of_process(), message_bytes=MESSAGE_BYTES),
             access=access,
         )
 

@@ -4,20 +4,26 @@ A client has one stream for each connection, and sends its calls beside it. Its 
 long as the stream. A peer pushes each change of what the client follows, and repeats a push that
 is not answered. A client that is silent is asked whether it is there, and loses its connection
 otherwise: its process may be frozen, while its system keeps the connection.
+
+A connection also ends when one of its tokens is revoked, or loses a scope that a subscription or
+an instance of the connection needs.
 """
 
-from collections.abc import Callable, Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping, Set as AbstractSet
+from contextvars import copy_context
 from itertools import count
 from math import inf
+from typing import NamedTuple
 
 import trio
 
 from gossamer.peers.grpc import GrpcCall, GrpcStream
-from gossamer.peers.http import HttpError, Turns
+from gossamer.peers.http import EVERYTHING, HttpError, Scopes
 from gossamer.peers.model import BadInput, GossamerError
 
-from ._grpc_payload import Malformed, Payload, read_payload, write_payload
+from ._grpc_payload import SMALL_BYTES, Malformed, Oversized, Payload, read_payload, write_payload
 from ._naming import Naming
+from ._pacing import Pacer, take_turn
 
 # In seconds.
 _SETUP_TIME = 1.0
@@ -27,8 +33,6 @@ _ANSWER_TIME = 5.0
 _TICK = 1.0
 # Services and configurations that one client may follow.
 _FOLLOWED_MOST = 4096
-# Pushes that are sent in one pass of the event loop, which takes a few milliseconds.
-_AT_ONCE = 32
 _ABILITIES = {"supportPersistentInstanceByGrpc": True}
 
 Made = dict[Hashable, bytes]
@@ -38,16 +42,30 @@ Made = dict[Hashable, bytes]
 class Unregistered(GossamerError):
     """The client of a call has no stream."""
 
+    def __init__(self) -> None:
+        super().__init__("Connection is unregistered.")
+
+
+class Right(NamedTuple):
+    """A scope that something of a connection needs, and the token that came with it."""
+
+    token: str
+    verb: str
+    name: str
+
 
 class Followed:
     """A service or a configuration that a client follows."""
 
-    def __init__(self, client: "Client", kind: str, make: Callable[[Made], bytes | None]) -> None:
+    def __init__(
+        self, client: "Client", kind: str, right: Right, make: Callable[[Made], bytes | None]
+    ) -> None:
         """`make` returns the JSON of a push, or None if there is no need for one."""
         self.client = client
         self.kind = kind
+        self.right = right
         self.make = make
-        self.end: Callable[[], None] = lambda: None
+        self.end: Callable[[], None] = _nothing
         self.number = ""
         """The id of the last push."""
         self.sent_at = 0.0
@@ -68,7 +86,13 @@ class Client:
         self.call = stream.call
         self.heard_at = trio.current_time()
         self.asked_at = inf
-        self.token = ""
+        self.is_over = False
+        self.refusal: HttpError | None = None
+        """Why it has lost its connection, if that is for lack of a right."""
+        self.registered: dict[str, Right] = {}
+        """What its instances need, by the names of their services."""
+        # The scopes of each token that it has used, when they were last checked.
+        self._scopes: dict[str, Scopes] = {}
         self._stream = stream
         self._followed: dict[Hashable, Followed] = {}
         self._unanswered: dict[str, Followed] = {}
@@ -80,12 +104,48 @@ class Client:
         if one := self._unanswered.pop(str(payload.fields.get("requestId", "")), None):
             one.is_answered = True
 
+    def identify(self, token: str) -> None:
+        """Act with the rights of a token from now on; raises `HttpError` for an unknown one."""
+        scopes = self.call.identify(token).scopes
+        if scopes is not EVERYTHING:  # without a token file, any text would be kept
+            self._scopes.setdefault(token, scopes)
+
+    async def check_rights(self, pacer: Pacer) -> None:
+        """End the connection if it has lost a right."""
+        try:
+            for token, known in list(self._scopes.items()):
+                caller = copy_context().run(self.call.identify, token)
+                if caller.scopes is known:
+                    continue
+                self._scopes[token] = caller.scopes
+                rights = (each.right for each in self._followed.values())
+                for each in {*rights, *self.registered.values()}:
+                    if each.token == token:
+                        caller.require(each.verb, each.name)
+                        await pacer.step()
+        except HttpError as error:
+            self.refusal = error
+            self._stream.finish()
+
+    def check_open(self) -> None:
+        """Raise `Unregistered` if the stream has ended."""
+        if self.is_over:
+            raise Unregistered
+
+    def check_room(self, keys: AbstractSet[Hashable]) -> None:
+        """Raise `BadInput` if the client cannot follow all of these too."""
+        if len(self._followed) + sum(each not in self._followed for each in keys) > _FOLLOWED_MOST:
+            raise BadInput(
+                "subscribe",
+                f"a client may follow {_FOLLOWED_MOST} services and configurations at most",
+            )
+
     def follow(
         self, key: Hashable, one: Followed, subscribe: Callable[[], Callable[[], None]]
     ) -> None:
         """Send changes from now on; `subscribe` returns the function that ends that."""
-        if key not in self._followed and len(self._followed) >= _FOLLOWED_MOST:
-            raise BadInput("subscribe", f"a client may follow {_FOLLOWED_MOST} services at most")
+        self.check_open()
+        self.check_room({key})
         self.leave(key)
         one.end = subscribe()
         self._followed[key] = one
@@ -95,15 +155,22 @@ class Client:
         if one := self._followed.pop(key, None):
             one.end()
             one.is_over = True
+            # It refers to itself by these, and would wait for the garbage collector.
+            one.end, one.make = _nothing, _nothing
             self._unanswered.pop(one.number, None)
 
     def push(self, one: Followed, made: Made) -> None:
         """Send the present state of something that the client follows, if it may know it."""
-        if one.is_over:
+        if one.is_over or self._stream.dropped:
             return
+
+        def make() -> bytes | None:
+            self.call.identify(one.right.token).require(one.right.verb, one.right.name)
+            return one.make(made)
+
         try:
-            self.call.identify(self.token)
-            fields = one.make(made)
+            # The task that pushes to all clients must not keep the rights of one.
+            fields = copy_context().run(make)
         except (GossamerError, HttpError):
             return
         self._unanswered.pop(one.number, None)
@@ -136,6 +203,7 @@ class Client:
 
     def close(self) -> None:
         """Follow nothing more."""
+        self.is_over = True
         for key in list(self._followed):
             self.leave(key)
 
@@ -160,10 +228,11 @@ class Pushes:
             await trio.sleep(self._delay)
             changed, self._changed, self._some = self._changed, {}, trio.Event()
             made: Made = {}
-            for number, one in enumerate(changed, 1):
+            pacer = Pacer()
+            for one in changed:
                 one.client.push(one, made)
-                if number % _AT_ONCE == 0:
-                    await trio.lowlevel.checkpoint()
+                await pacer.step()
+            del changed, made  # the next change may be hours away
 
 
 class Clients:
@@ -173,7 +242,8 @@ class Clients:
         self._naming = naming
         self._clients: dict[str, Client] = {}
         self._arrived = trio.Event()
-        self._turns = Turns()
+        # Also those before their setup, and those beside a later stream of their connection.
+        self._streaming: dict[Client, None] = {}
         self.services = Pushes(0.3)
         self.settings = Pushes(0.05)
 
@@ -186,15 +256,20 @@ class Clients:
             while call.connection not in self._clients:
                 await self._arrived.wait()
         if call.connection not in self._clients:
-            raise Unregistered("Connection is unregistered.")
-        return self._clients[call.connection]
+            raise Unregistered
+        client = self._clients[call.connection]
+        client.check_open()
+        return client
 
     async def converse(self, stream: GrpcStream) -> None:
         """Serve the stream of a client until it ends, and with it the client's instances."""
         client = Client(stream)
+        self._streaming[client] = None
         try:
             async for message in stream:
                 try:
+                    if len(message) > SMALL_BYTES:  # its sender is not known
+                        raise Oversized(f"a message in a stream may have {SMALL_BYTES} bytes")
                     payload = read_payload(message)
                 except Malformed as error:
                     stream.drop(f"This message cannot be read: {error}")
@@ -207,9 +282,10 @@ class Clients:
                     if payload.fields.get("abilityTable") is not None:
                         said = {"abilityTable": _ABILITIES, "module": "internal"}
                         client.send("SetupAckRequest", said)
+            client.close()
             # The end of one client takes some milliseconds, and hundreds may end together.
-            await self._turns.take()
-            self._naming.release(client.holder)
+            await take_turn()
+            await Pacer().run(self._naming.releasing(client.holder))
         except trio.Cancelled:
             # The peer stops: clients in Java then go to the next one of their list at once.
             client.send("ConnectResetRequest", {"connectionId": client.id, "module": "internal"})
@@ -217,8 +293,11 @@ class Clients:
             raise
         finally:
             client.close()
+            del self._streaming[client]
             if self._clients.get(stream.call.connection) is client:
                 del self._clients[stream.call.connection]
+        if client.refusal is not None:
+            raise client.refusal
 
     async def follow(self) -> None:
         """Send pushes, and look for silent clients, until cancelled."""
@@ -233,12 +312,19 @@ class Clients:
             await trio.sleep(_TICK)
             before, last = last, trio.current_time()
             was_stopped = last - before > 3 * _TICK
-            for client in list(self._clients.values()):
+            pacer = Pacer()
+            for client in list(self._streaming):
                 if was_stopped:  # this process, and not the clients
                     client.heard_at, client.asked_at = last, inf
                 client.check()
                 for one in client.unanswered():
                     self.services.add(one)
+                await client.check_rights(pacer)
+                await pacer.step()
+
+
+def _nothing(*_: object) -> None:
+    pass
 
 
 def connection_id(call: GrpcCall) -> str:

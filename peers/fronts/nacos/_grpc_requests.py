@@ -1,29 +1,46 @@
 """The requests of Nacos' clients over gRPC: each type has one answer."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from gossamer.peers.catalog import Catalog
 from gossamer.peers.grpc import GrpcCall
-from gossamer.peers.http import HttpError, current_caller, encode_json
+from gossamer.peers.http import HttpError, current_caller, encode_json, shorten
 from gossamer.peers.model import BadInput, GossamerError, TooLarge
-from gossamer.peers.nacos import DEFAULT_GROUP, PUBLIC, refused
+from gossamer.peers.nacos import DEFAULT_GROUP, refused, setting_key
 
 from ._configurations import check_kept
-from ._grpc_clients import Client, Clients, Followed, Made, Unregistered, connection_id
-from ._grpc_payload import Malformed, read_payload, write_payload
+from ._grpc_clients import Client, Clients, Followed, Made, Right, Unregistered, connection_id
+from ._grpc_payload import SMALL_BYTES, Malformed, Oversized, read_envelope, write_payload
 from ._naming import Naming, Service
-from ._requests import read_service
+from ._pacing import Pacer, take_turn
+from ._requests import agreed_namespace, read_clusters, read_service, reading
 from ._settings import Settings
 
 Fields = Mapping[str, Any]
 Answer = dict[str, object]
 
+
+class _Request(NamedTuple):
+    client: Client
+    fields: Fields
+    token: str
+
+    def require(self, verb: str, name: str) -> Right:
+        """Raise 401 or 403 if the caller lacks a scope; the result is for later checks."""
+        current_caller().require(verb, name)
+        return Right(self.token, verb, name)
+
+    def reading(self, namespace: str) -> Right:
+        return self.require(*reading(namespace))
+
+
 _NO_CONFIGURATION = {
     "resultCode": 500, "errorCode": 300, "message": "config data not exist",
     "lastModified": 0, "beta": False, "success": False,
 }  # fmt: skip
+_NAMESPACE_FIELDS = ("namespace", "tenant", "namespaceId")
 _STARTING = 300, "Server is starting,please try later."
 # Requests whose answers clients would put in place of their copies.
 _READS = frozenset({
@@ -42,8 +59,7 @@ class Requests:
         self._naming = naming
         self._settings = settings
         self._clients = clients
-        self._table: dict[str, tuple[str, Callable[[Client, Fields], Answer]]] = {
-            "HealthCheckRequest": ("HealthCheckResponse", lambda _, __: {}),
+        self._table: dict[str, tuple[str, Callable[[_Request], Awaitable[Answer]]]] = {
             "InstanceRequest": ("InstanceResponse", self._register),
             "BatchInstanceRequest": ("BatchInstanceResponse", self._replace),
             "PersistentInstanceRequest": ("InstanceResponse", self._persist),
@@ -60,25 +76,35 @@ class Requests:
         """Return the answer to a request; errors are answers too."""
         kind = "ErrorResponse"
         try:
-            payload = read_payload(message)
+            envelope = read_envelope(message)
+            if len(envelope.body) > SMALL_BYTES:
+                kind = self._table.get(envelope.type, (kind,))[0]
+                caller = call.identify(envelope.token())
+                if not caller.scopes:
+                    raise caller.refuse("This needs a token; send one.")
+                await take_turn()
+                kind = "ErrorResponse"
+            payload = envelope.open()
             if payload.type == "ServerCheckRequest":
                 kind, fields = self._check(call)
                 return write_payload(kind, _success(fields))
             client = await self._clients.find(call)
             client.hear(payload)
+            if payload.type == "HealthCheckRequest":
+                return write_payload("HealthCheckResponse", _success({}))
             if payload.type not in self._table:
                 return write_payload(kind, _error(302, "RequestHandler Not Found"))
             if payload.type in _READS and not self._catalog.condition().answers:
                 return write_payload(kind, _error(*_STARTING))
             kind, act = self._table[payload.type]
-            if payload.type != "HealthCheckRequest":
-                client.token = _token(payload.headers) or _token(payload.fields.get("headers"))
-                call.identify(client.token)
-            return write_payload(kind, _success(act(client, payload.fields)))
+            client.identify(token := payload.token())
+            return write_payload(kind, _success(await act(_Request(client, payload.fields, token))))
+        except Oversized as error:
+            return write_payload(kind, _error(400, str(error)))
         except Malformed:
             return write_payload(kind, _error(502, "Nacos deserialize failed."))
         except Unregistered as error:
-            return write_payload(kind, _error(301, str(error)))
+            return write_payload("ErrorResponse", _error(301, str(error)))
         except HttpError as error:
             return write_payload(kind, _error(403, str(error)))
         except (BadInput, TooLarge) as error:
@@ -99,35 +125,49 @@ class Requests:
 
     # Services
 
-    def _register(self, client: Client, fields: Fields) -> Answer:
+    async def _register(self, request: _Request) -> Answer:
+        fields = request.fields
         service, wanted = _service(fields), _object(fields, "instance")
-        if fields.get("type") == "registerInstance":
-            self._naming.register(service, {**wanted, "ephemeral": True}, holder=client.holder)
-        elif fields.get("type") == "deregisterInstance":
-            self._naming.deregister(service, wanted, holder=client.holder)
-        else:
-            raise BadInput("type", f"Unsupported request type {fields.get('type')}")
+        if fields.get("type") not in ("registerInstance", "deregisterInstance"):
+            raise BadInput("type", f"Unsupported request type {shorten(_text(fields, 'type'))}")
+        await self._hold(request, service, [wanted] if fields["type"] == "registerInstance" else [])
         return {"type": fields["type"]}
 
-    def _persist(self, _: Client, fields: Fields) -> Answer:
+    async def _persist(self, request: _Request) -> Answer:
+        fields = request.fields
         service, wanted = _service(fields), {**_object(fields, "instance"), "ephemeral": False}
+        request.require("register", service.in_registry())
         if fields.get("type") == "registerInstance":
             self._naming.register(service, wanted, holder=None)
         else:
             self._naming.deregister(service, wanted, holder=None)
-        return {"type": fields.get("type")}
+        return {"type": _text(fields, "type") or None}
 
-    def _replace(self, client: Client, fields: Fields) -> Answer:
-        found = [{**each, "ephemeral": True} for each in _objects(fields, "instances")]
-        self._naming.replace(_service(fields), found, holder=client.holder)
-        return {"type": fields.get("type")}
+    async def _replace(self, request: _Request) -> Answer:
+        fields = request.fields
+        await self._hold(request, _service(fields), _objects(fields, "instances"))
+        return {"type": _text(fields, "type") or None}
 
-    def _subscribe(self, client: Client, fields: Fields) -> Answer:
-        service, clusters = _service(fields), _text(fields, "clusters")
-        _check_reading(service.namespace)
-        key, found = (service, clusters), self._naming.show(service, clusters=clusters)
+    async def _hold(self, request: _Request, service: Service, wanted: list[Fields]) -> None:
+        """Register instances in place of all others that the connection has of a service."""
+        client, name, pacer = request.client, service.in_registry(), Pacer()
+        client.registered[name] = request.require("register", name)
+        found = ({**each, "ephemeral": True} for each in wanted)
+        try:
+            for _ in self._naming.replacing(service, found, holder=client.holder):
+                await pacer.step()
+                client.check_open()  # else nothing would end the further ones
+        finally:
+            if not self._naming.holds(client.holder, service):
+                client.registered.pop(name, None)
+
+    async def _subscribe(self, request: _Request) -> Answer:
+        client, fields, _ = request
+        service, clusters = _service(fields), read_clusters(_text(fields, "clusters"))
+        right, key = request.reading(service.namespace), (service, clusters)
+        found = self._naming.show(service, clusters=clusters)
         if fields.get("subscribe"):
-            one = Followed(client, "NotifySubscriberRequest", partial(self._notify, *key))
+            one = Followed(client, "NotifySubscriberRequest", right, partial(self._notify, *key))
             changed = partial(self._clients.services.add, one)
             client.follow(key, one, partial(self._naming.subscribe, service, changed))
             if found["hosts"]:
@@ -137,30 +177,31 @@ class Requests:
         return {"message": "success", "serviceInfo": found}
 
     def _notify(self, service: Service, clusters: str, made: Made) -> bytes:
-        _check_reading(service.namespace)
         key = service, clusters
         if key not in made:
             found = self._naming.show(service, clusters=clusters)
             made[key] = encode_json({"serviceInfo": found, "module": "naming"})
         return made[key]
 
-    def _show(self, _: Client, fields: Fields) -> Answer:
-        clusters, healthy = _text(fields, "cluster"), bool(fields.get("healthyOnly"))
-        service = _service(fields)
-        _check_reading(service.namespace)
+    async def _show(self, request: _Request) -> Answer:
+        fields = request.fields
+        service, clusters = _service(fields), read_clusters(_text(fields, "cluster"))
+        request.reading(service.namespace)
+        healthy = bool(fields.get("healthyOnly"))
         return {"serviceInfo": self._naming.show(service, clusters=clusters, healthy_only=healthy)}
 
-    def _list(self, _: Client, fields: Fields) -> Answer:
-        namespace, group = _text(fields, "namespace"), _text(fields, "groupName") or DEFAULT_GROUP
-        _check_reading(namespace)
+    async def _list(self, request: _Request) -> Answer:
+        fields = request.fields
+        namespace, group = _namespace(fields), _text(fields, "groupName") or DEFAULT_GROUP
+        request.reading(namespace)
         page, size = _number(fields, "pageNo"), _number(fields, "pageSize")
         total, names = self._naming.names(namespace, group, page=page, size=size)
         return {"count": total, "serviceNames": names}
 
     # Configurations
 
-    def _get(self, _: Client, fields: Fields) -> Answer:
-        found = self._settings.get(*_place(fields))
+    async def _get(self, request: _Request) -> Answer:
+        found = self._settings.get(*_place(request.fields))
         if found is None:
             return _NO_CONFIGURATION
         return {
@@ -172,7 +213,8 @@ class Requests:
             "beta": False,
         }
 
-    def _publish(self, _: Client, fields: Fields) -> Answer:
+    async def _publish(self, request: _Request) -> Answer:
+        fields = request.fields
         more = _object(fields, "additionMap") if fields.get("additionMap") else {}
         check_kept(more)
         self._settings.publish(
@@ -183,31 +225,42 @@ class Requests:
         )
         return {}
 
-    def _remove(self, _: Client, fields: Fields) -> Answer:
-        self._settings.remove(*_place(fields))
+    async def _remove(self, request: _Request) -> Answer:
+        self._settings.remove(*_place(request.fields))
         return {}
 
-    def _listen(self, client: Client, fields: Fields) -> Answer:
-        changed = []
+    async def _listen(self, request: _Request) -> Answer:
+        client, fields, _ = request
+        pacer, namespace = Pacer(), _namespace(fields)
+        # All are checked before the first one is followed.
+        wanted = []
         for each in _objects(fields, "configListenContexts"):
-            place = _place(each)
-            key = (place[0] or PUBLIC, *place[1:])
-            if not fields.get("listen"):
+            place = _place(each, namespace)
+            key = setting_key(*place)
+            if fields.get("listen"):
+                wanted.append((key, place, request.require("kv", f"read:{key}"), each))
+            else:
                 client.leave(key)
-                continue
-            one = _Setting(client, self._settings, place)
+            await pacer.step()
+        client.check_room({key for key, *_ in wanted})
+        changed = []
+        for key, place, right, each in wanted:
+            one = _Setting(client, right, self._settings, place)
             follow = partial(self._clients.settings.add, one)
             client.follow(key, one, partial(self._settings.subscribe, *place, follow))
             if one.known != each.get("md5"):
                 changed.append({name: each.get(name) for name in ("group", "dataId", "tenant")})
+            await pacer.step()
         return {"changedConfigs": changed}
 
 
 class _Setting(Followed):
     """A configuration that a client follows."""
 
-    def __init__(self, client: Client, settings: Settings, place: tuple[str, str, str]) -> None:
-        super().__init__(client, "ConfigChangeNotifyRequest", self._notify)
+    def __init__(
+        self, client: Client, right: Right, settings: Settings, place: tuple[str, str, str]
+    ) -> None:
+        super().__init__(client, "ConfigChangeNotifyRequest", right, self._notify)
         self._settings = settings
         self._place = place
         self.known = settings.digest(*place)
@@ -224,11 +277,6 @@ class _Setting(Followed):
         return encode_json(found)
 
 
-def _check_reading(namespace: str) -> None:
-    """Raise 401 or 403 if the present caller may not read the services of a namespace."""
-    current_caller().require("read", "" if namespace in {"", PUBLIC} else f"{namespace}/")
-
-
 def _success(fields: Answer) -> Answer:
     return {"resultCode": 200, "errorCode": 0, "success": True, **fields}
 
@@ -240,11 +288,14 @@ def _error(code: int, sentence: str) -> Answer:
 def _text(fields: Fields, name: str) -> str:
     """Return a text; clients also write null for an empty one."""
     value = fields.get(name)
+    if isinstance(value, list | dict):
+        raise BadInput(name, f"Param '{name}' is illegal, it should be a text.")
     return "" if value is None else str(value)
 
 
-def _token(headers: object) -> str:
-    return _text(headers, "accessToken") if isinstance(headers, Mapping) else ""
+def _namespace(fields: Fields, outer: str = "") -> str:
+    """Return the one namespace of a request, or of a part of a request that has `outer`."""
+    return agreed_namespace([_text(fields, name) for name in _NAMESPACE_FIELDS], outer)
 
 
 def _number(fields: Fields, name: str) -> int:
@@ -257,8 +308,8 @@ def _number(fields: Fields, name: str) -> int:
 def _service(fields: Fields) -> Service:
     if "@@" in _text(fields, "serviceName"):
         raise refused("serviceName")
-    names = {"namespaceId": "namespace", "groupName": "groupName", "serviceName": "serviceName"}
-    return read_service({to: _text(fields, name) for to, name in names.items()})
+    names = {name: _text(fields, name) for name in ("groupName", "serviceName")}
+    return read_service({**names, "namespaceId": _namespace(fields)})
 
 
 def _object(fields: Fields, name: str) -> Fields:
@@ -275,5 +326,5 @@ def _objects(fields: Fields, name: str) -> list[Fields]:
     return found
 
 
-def _place(fields: Fields) -> tuple[str, str, str]:
-    return _text(fields, "tenant"), _text(fields, "group"), _text(fields, "dataId")
+def _place(fields: Fields, outer: str = "") -> tuple[str, str, str]:
+    return _namespace(fields, outer), _text(fields, "group"), _text(fields, "dataId")

@@ -6,11 +6,26 @@ from typing import Any
 
 from gossamer.peers.http import HttpError, Request
 from gossamer.peers.model import BadInput, NotFound
-from gossamer.peers.nacos import DEFAULT_GROUP, PUBLIC, as_flag, full_name
+from gossamer.peers.nacos import (
+    DEFAULT_GROUP,
+    JSON_LENGTH,
+    PUBLIC,
+    as_flag,
+    check_length,
+    full_name,
+)
 
 from ._naming import Naming
 from ._push import Pushes
-from ._requests import Fields, need, read_namespace, read_number, read_service
+from ._requests import (
+    Fields,
+    need,
+    read_changed_service,
+    read_clusters,
+    read_namespace,
+    read_number,
+    read_service,
+)
 from ._services import Services
 
 _TAKEN, _UNKNOWN = 10200, 20404
@@ -30,31 +45,32 @@ class InstanceRequests:
 
     def register(self, _: Request, fields: Fields) -> str:
         """Register an instance."""
-        self._naming.register(read_service(fields), _read_host(fields), holder=None)
+        self._naming.register(read_changed_service(fields), _read_host(fields), holder=None)
         return "ok"
 
     def register_or_beat(self, request: Request, fields: Fields) -> object:
         """Register an instance, or renew it, as clients of version 3 do."""
         if not as_flag(fields.get("heartBeat"), False):
             return self.register(request, fields)
-        if self._naming.beat(read_service(fields), fields, is_full=False) is None:
+        if self._naming.beat(read_changed_service(fields), fields, is_full=False) is None:
             document = {"code": 21003, "message": "instance not found", "data": None}
             raise HttpError(200, "instance not found", document=document)
         return "ok"
 
     def change(self, _: Request, fields: Fields) -> str:
         """Change an instance: metadata is merged, and a missing weight becomes 1."""
-        self._naming.change(read_service(fields), _read_host(fields))
+        self._naming.change(read_changed_service(fields), _read_host(fields))
         return "ok"
 
     def deregister(self, _: Request, fields: Fields) -> str:
         """End an instance; it is no error if there is none."""
-        self._naming.deregister(read_service(fields), _read_host(fields), holder=None)
+        self._naming.deregister(read_changed_service(fields), _read_host(fields), holder=None)
         return "ok"
 
     def beat(self, _: Request, fields: Fields) -> object:
         """Renew an instance; a full beat registers an unknown one."""
-        service, text = read_service(fields), fields.get("beat", "")
+        service = read_changed_service(fields)
+        text = check_length("beat", fields.get("beat", ""), JSON_LENGTH)
         sent: Mapping[str, Any] = fields
         if text:
             try:
@@ -72,7 +88,10 @@ class InstanceRequests:
 
     def show(self, _: Request, fields: Fields) -> object:
         """Return one instance."""
-        service, cluster = read_service(fields), fields.get("clusterName") or "DEFAULT"
+        service, cluster = (
+            read_service(fields),
+            read_clusters(fields.get("clusterName") or "DEFAULT"),
+        )
         ip, port = need(fields, "ip"), need(fields, "port")
         name = full_name(service.group, service.name)
         hosts = [each for each in self._naming.hosts(service) if each["clusterName"] == cluster]
@@ -88,7 +107,7 @@ class InstanceRequests:
 
     def lists(self, request: Request, fields: Fields) -> dict[str, object]:
         """Return the instances of a service; with `udpPort`, the client also gets changes."""
-        service, clusters = read_service(fields), fields.get("clusters", "")
+        service, clusters = read_service(fields), read_clusters(fields.get("clusters", ""))
         found = self._naming.show(
             service, clusters=clusters, healthy_only=as_flag(fields.get("healthyOnly"), False)
         )
@@ -99,7 +118,7 @@ class InstanceRequests:
         """Return the instances of a service without the fields around them, as version 3 does."""
         found = self._naming.show(
             read_service(fields),
-            clusters=fields.get("clusterName", ""),
+            clusters=read_clusters(fields.get("clusterName", "")),
             healthy_only=as_flag(fields.get("healthyOnly"), False),
         )
         return found["hosts"]

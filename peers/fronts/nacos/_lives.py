@@ -8,6 +8,7 @@ its client has registered it anew through another connection, perhaps at another
 end of the old connection changes nothing.
 """
 
+from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
 from secrets import token_hex
@@ -34,7 +35,8 @@ class Lives:
         """`catalog` is for work between requests."""
         self._catalog = catalog
         self._marks: dict[str, str] = {}
-        self._places: dict[str, dict[Place, None]] = {}
+        # By connection and service.
+        self._places: dict[str, dict[str, dict[Place, None]]] = {}
         # Several connections may have registered one instance: the last one counts.
         self._wanted: dict[Place, dict[str, Registration]] = {}
         # When each was renewed, the longest ago first.
@@ -46,11 +48,11 @@ class Lives:
 
     def of(self, holder: str, service: str) -> set[Place]:
         """Return the instances of a service that a connection has."""
-        return {place for place in self._places.get(holder, ()) if place[0] == service}
+        return set(self._places.get(holder, {}).get(service, ()))
 
     def keep(self, holder: str, place: Place, wanted: Registration) -> None:
         """Keep an instance alive, which was just registered."""
-        self._places.setdefault(holder, {})[place] = None
+        self._places.setdefault(holder, {}).setdefault(place[0], {})[place] = None
         others = self._wanted.setdefault(place, {})
         others.pop(holder, None)
         others[holder] = wanted
@@ -60,7 +62,7 @@ class Lives:
         """End an instance, unless another connection has it."""
         others, mark = self._forget(holder, place), self._marks.get(holder)
         with suppress(NotFound):
-            found = catalog.find(*place)
+            found = self._catalog.find(*place)  # the caller needs no right to read
             if holder_of(found) != mark:
                 return
             if others:
@@ -68,23 +70,30 @@ class Lives:
             else:
                 catalog.deregister(*place, owner=found.owner, stamp=found.stamp)
 
-    def release(self, holder: str) -> None:
-        """End the instances of a connection that has ended."""
-        for place in list(self._places.get(holder, ())):
+    def releasing(self, holder: str) -> Iterator[None]:
+        """End the instances of a connection that has ended, one in each step."""
+        for place in self._all_of(holder):
             with suppress(GossamerError):  # the lease ends soon
                 self.end(holder, place, self._catalog)
+            yield
         self.abandon(holder)
+
+    def _all_of(self, holder: str) -> list[Place]:
+        return [place for each in self._places.get(holder, {}).values() for place in each]
 
     def abandon(self, holder: str) -> None:
         """Renew the instances of a connection no more."""
-        for place in list(self._places.get(holder, ())):
+        for place in self._all_of(holder):
             self._forget(holder, place)
         self._places.pop(holder, None)
         self._marks.pop(holder, None)
 
     def _forget(self, holder: str, place: Place) -> dict[str, Registration]:
         """Return the registrations of the instance through other connections."""
-        self._places.get(holder, {}).pop(place, None)
+        services = self._places.get(holder, {})
+        services.get(place[0], {}).pop(place, None)
+        if not services.get(place[0]):
+            services.pop(place[0], None)
         others = self._wanted.get(place, {})
         others.pop(holder, None)
         if not others:

@@ -4,7 +4,9 @@ Every peer with the same token file accepts it, so a client can change its serve
 """
 
 from collections.abc import Callable, Iterable
+from contextvars import ContextVar
 from dataclasses import replace
+from functools import partial
 
 from gossamer.peers.catalog import Catalog
 from gossamer.peers.http import (
@@ -23,6 +25,11 @@ from ._requests import Fields, read_fields
 
 # In seconds: clients log in again before.
 _LASTS = 18_000
+_CREDENTIALS = (b"authorization", b"x-consul-token")
+# In bytes: more than any valid credentials have.
+_CREDENTIALS_MOST = 4096
+
+_identified = ContextVar[tuple[Request, RemoteEnd]]("gossamer_nacos_identified")
 
 
 class NacosAccess:
@@ -38,9 +45,21 @@ class NacosAccess:
         secret = request.header(b"accesstoken")
         sent = request.query.encode(), request.body
         if not secret and any(b"accessToken=" in each or b"password=" in each for each in sent):
-            fields = read_fields(request)
+            fields = read_fields(request, ("accessToken", "password"))
             secret = (fields.get("accessToken") or fields.get("password") or "").encode()
-        return self._access.identify(_with_token(request, secret) if secret else request, client)
+        # Without the body, which must not stay in memory for as long as the connection.
+        head = Request(request.method, (), "", request.headers)
+        head = _with_token(head, secret) if secret else head
+        _identified.set((head, client))
+        return self._access.identify(head, client)
+
+    def remember(self) -> Callable[[], Caller]:
+        """Return a function that identifies the present caller again, after its request."""
+        head, client = _identified.get()
+        kept = [(name, (head.header(name) or b"")[:_CREDENTIALS_MOST]) for name in _CREDENTIALS]
+        names = client.certificate()
+        client = replace(client, certificate=lambda: names)
+        return partial(self._access.identify, Request("GET", (), "", kept), client)
 
     def guard(
         self, catalog: Catalog, other_names: Callable[[Registration], Iterable[str]]

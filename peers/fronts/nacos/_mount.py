@@ -8,6 +8,8 @@ import trio
 
 from gossamer.peers.catalog import Catalog
 from gossamer.peers.http import (
+    Answer,
+    Handler,
     HttpError,
     Remedies,
     Request,
@@ -15,7 +17,7 @@ from gossamer.peers.http import (
     Route,
     current_caller_anew,
     json_response,
-    reading_in,
+    reading,
 )
 from gossamer.peers.model import KV_VALUE_BYTES, Unavailable, format_address
 from gossamer.peers.nacos import PUBLIC, SETTINGS
@@ -25,7 +27,15 @@ from ._instances import InstanceRequests
 from ._login import NacosAccess
 from ._naming import Naming
 from ._push import Pushes
-from ._requests import Fields, Operation, plain, read_fields, read_service, wrapped
+from ._requests import (
+    NAMESPACE,
+    Fields,
+    Operation,
+    plain,
+    read_changed_service,
+    read_fields,
+    wrapped,
+)
 from ._services import Services
 from ._settings import Settings
 
@@ -59,10 +69,11 @@ class NacosMount:
         self._settings = settings
         self._services = services
         self._access = access
+        self._pushes = Pushes(naming, access)
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
-        instances = InstanceRequests(self._naming, self._services, Pushes(self._naming))
+        instances = InstanceRequests(self._naming, self._services, self._pushes)
         settings = ConfigurationRequests(self._settings)
         found: tuple[tuple[str, str, Operation], ...] = (
             ("POST", "/v1/ns/instance", instances.register),
@@ -115,7 +126,9 @@ class NacosMount:
             return operation
 
         def change(request: Request, fields: Fields) -> object:
-            if catalog.condition().answers or self._naming.has(read_service(fields), fields):
+            if catalog.condition().answers or self._naming.has(
+                read_changed_service(fields), fields
+            ):
                 return operation(request, fields)
             raise Unavailable(_STARTING)
 
@@ -126,6 +139,7 @@ class NacosMount:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._naming.follow)
             nursery.start_soon(self._settings.follow)
+            nursery.start_soon(self._pushes.send)
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error as Nacos does; clients only know 403 for a missing or wrong token."""
@@ -136,10 +150,10 @@ class NacosMount:
 
 
 def _route(method: str, path: str, operation: Operation, **rules: Any) -> Route:
-    answered = plain if path.startswith("/v1") else wrapped
+    handler = (plain if path.startswith("/v1") else wrapped)(operation)
     if rules.get("by_body"):
-        operation = partial(_identified, operation)
-    return Route(method, f"/nacos{path}", answered(operation), **rules)
+        handler = partial(_identified, handler)
+    return Route(method, f"/nacos{path}", handler, **rules)
 
 
 def _when_ready(catalog: Catalog, operation: Operation, request: Request, fields: Fields) -> object:
@@ -148,21 +162,21 @@ def _when_ready(catalog: Catalog, operation: Operation, request: Request, fields
     return operation(request, fields)
 
 
-def _identified(operation: Operation, request: Request, fields: Fields) -> object:
-    current_caller_anew()
-    return operation(request, fields)
+def _identified(handler: Handler, request: Request) -> Answer:
+    current_caller_anew()  # before all of the form is decoded
+    return handler(request)
 
 
 def _rules(method: str, path: str) -> dict[str, Any]:
-    scope = _key_scope if "/cs/" in path else reading_in("namespaceId", PUBLIC)
+    scope = _key_scope if "/cs/" in path else reading
     # The client for Node.js sends its password there.
-    return {"scope": scope, "by_body": method == "POST"}
+    return {"scope": scope, "by_body": method == "POST", "namespace": NAMESPACE}
 
 
 def _key_scope(request: Request) -> tuple[str, str]:
     """Return the scope that reading a configuration needs."""
-    fields = read_fields(request)
-    tenant = fields.get("tenant") or fields.get("namespaceId") or PUBLIC
+    fields = read_fields(request, ("group", "groupName", "dataId"))
+    tenant = request.namespace or PUBLIC
     group = fields.get("group") or fields.get("groupName") or ""
     return "kv", f"read:{SETTINGS}{tenant}/{group}/{fields.get('dataId', '')}"
 

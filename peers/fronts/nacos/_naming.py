@@ -3,7 +3,7 @@
 An instance lives with the connection of its client, or with its beats, or it is persistent.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -12,6 +12,7 @@ import trio
 
 from gossamer.peers.catalog import BoundedMap, Catalog, register_lasting
 from gossamer.peers.model import (
+    ALL_NAMESPACES,
     IMPORT,
     BadInput,
     GossamerError,
@@ -60,6 +61,11 @@ class Service(NamedTuple):
     """`DEFAULT_GROUP` if the client gave none."""
     name: str
 
+    def in_registry(self) -> str:
+        """Return its full name in the registry, with its namespace."""
+        namespace = "" if self.namespace == PUBLIC else self.namespace
+        return name_in_registry(registry_name(self.group, self.name), namespace)
+
 
 class _Listed(NamedTuple):
     """The hosts of a service, as they were at one index of the registry."""
@@ -70,12 +76,6 @@ class _Listed(NamedTuple):
     """The protect threshold."""
     time_ms: int
     """`lastRefTime` of this state."""
-
-
-def _full(service: Service) -> str:
-    """Return the full name of a service in the registry, with its namespace."""
-    namespace = "" if service.namespace == PUBLIC else service.namespace
-    return name_in_registry(registry_name(service.group, service.name), namespace)
 
 
 class Naming:
@@ -98,8 +98,6 @@ class Naming:
         self._lives = Lives(self._own)
         self._listed = BoundedMap[str, _Listed](_LISTS)
         self._subscribers = Subscribers[str]()
-        # The same by namespace, each of which is watched as a whole.
-        self._followed = Subscribers[str]()
         # The namespaces with instances that send their beats to this peer.
         self._beaten = {""}
 
@@ -123,20 +121,36 @@ class Naming:
         self, service: Service, wanted: Sequence[Mapping[str, object]], *, holder: str
     ) -> None:
         """Register instances in place of all others that the connection has of this service."""
-        name, mark = _full(service), self._lives.mark(holder)
+        for _ in self.replacing(service, wanted, holder=holder):
+            pass
+
+    def replacing(
+        self, service: Service, wanted: Iterable[Mapping[str, object]], *, holder: str
+    ) -> Iterator[None]:
+        """As `replace`, with a step for each instance."""
+        name, mark = service.in_registry(), self._lives.mark(holder)
         # All are checked before the first one changes anything.
-        found = [self._read(service, each, mark) for each in wanted]
+        found = []
+        for each in wanted:
+            found.append(self._read(service, each, mark))
+            yield
         former = self._lives.of(holder, name)
         for registration in found:
             place = name, self._store(registration).id
             former.discard(place)
             if registration.ttl is not None:
                 self._lives.keep(holder, place, registration)
+            yield
         for place in former:
             self._lives.end(holder, place, self._catalog)
+            yield
+
+    def holds(self, holder: str, service: Service) -> bool:
+        """Whether a connection has instances of a service."""
+        return bool(self._lives.of(holder, service.in_registry()))
 
     def _read(self, service: Service, wanted: Mapping[str, object], mark: str) -> Registration:
-        found = read_instance(_full(service), wanted, holder=mark)
+        found = read_instance(service.in_registry(), wanted, holder=mark)
         # As in Nacos, a service is ephemeral or persistent as a whole.
         others = self._own.lookup(found.full_name, all=True)
         other = next((each for each in others if each.source == "nacos"), None)
@@ -163,10 +177,9 @@ class Naming:
 
         A connection ends what it has of this service, whatever address is given, and nothing else.
         """
-        name = _full(service)
+        name = service.in_registry()
         if holder is not None:
-            for place in self._lives.of(holder, name):
-                self._lives.end(holder, place, self._catalog)
+            self.replace(service, (), holder=holder)
             return
         sent = read_instance(name, wanted)
         try:
@@ -180,7 +193,7 @@ class Naming:
 
     def change(self, service: Service, wanted: Mapping[str, object]) -> None:
         """Change an instance, if there is one: its metadata is merged, and the rest replaced."""
-        name = _full(service)
+        name = service.in_registry()
         sent = read_instance(name, wanted)
         with suppress(NotFound):
             found = self._own.find(name, str(sent.id))
@@ -193,7 +206,7 @@ class Naming:
 
     def has(self, service: Service, wanted: Mapping[str, object]) -> bool:
         """Whether this peer knows an instance."""
-        name = _full(service)
+        name = service.in_registry()
         with suppress(NotFound):
             self._own.find(name, str(read_instance(name, wanted).id))
             return True
@@ -207,7 +220,7 @@ class Naming:
         """
         if not beat.get("ip"):
             return None
-        name = _full(service)
+        name = service.in_registry()
         sent = read_instance(name, beat)
         try:
             found = self._own.find(name, str(sent.id))
@@ -228,7 +241,12 @@ class Naming:
 
         Do not call it because this peer stops, but `abandon`.
         """
-        self._lives.release(holder)
+        for _ in self.releasing(holder):
+            pass
+
+    def releasing(self, holder: str) -> Iterator[None]:
+        """As `release`, with a step for each instance."""
+        return self._lives.releasing(holder)
 
     def abandon(self, holder: str) -> None:
         """Renew the instances of a connection no more, so that they stay for their lease."""
@@ -310,7 +328,7 @@ class Naming:
         return [each for each in self._list(service).hosts if each is not _HIDDEN]
 
     def _list(self, service: Service) -> _Listed:
-        name = _full(service)
+        name = service.in_registry()
         found, last = self._catalog.lookup(name, all=True), self._listed.get(name)
         protect = self._protect(service)
         if last is not None and (last.found.index, last.protect) == (found.index, protect):
@@ -344,35 +362,28 @@ class Naming:
 
     def subscribe(self, service: Service, changed: Callable[[], None]) -> Callable[[], None]:
         """Call `changed` after each change of a service; the result ends that."""
-        name = _full(service)
-        namespace, _ = split_namespace(name)
-        ends = self._subscribers.add(name, changed), self._followed.add(namespace, changed)
-
-        def end() -> None:
-            for each in ends:
-                each()
-
-        return end
+        return self._subscribers.add(service.in_registry(), changed)
 
     async def follow(self) -> None:
         """Tell subscribers of changes, and keep instances alive, until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._keep_alive)
-            following = dict[str, trio.CancelScope]()
             while True:
-                wanted = set(self._followed)
-                for namespace in wanted - following.keys():
-                    following[namespace] = scope = trio.CancelScope()
-                    nursery.start_soon(self._follow, namespace, scope)
-                for namespace in following.keys() - wanted:
-                    following.pop(namespace).cancel()
-                await self._followed.changed()
+                await self._subscribers.wait(until_some=True)
+                async with trio.open_nursery() as following:
+                    following.start_soon(self._follow)
+                    await self._subscribers.wait(until_some=False)
+                    following.cancel_scope.cancel()
 
-    async def _follow(self, namespace: str, scope: trio.CancelScope) -> None:
-        with scope:
-            # It begins with the present state, so that nothing is missed.
-            async for found in self._own.watch(f"{namespace}/" if namespace else None):
+    async def _follow(self) -> None:
+        # One watch, however many namespaces clients name. It begins with the present state, so
+        # that nothing is missed.
+        watch = self._own.watch(f"{ALL_NAMESPACES}/")
+        try:
+            async for found in watch:
                 self._subscribers.tell(found.service)
+        finally:
+            watch.close()
 
     async def _keep_alive(self) -> None:
         look_at = trio.current_time() + _LOOK_EVERY

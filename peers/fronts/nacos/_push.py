@@ -2,6 +2,7 @@
 
 A client gives a port with its requests for a list. The datagram goes to the address from which the
 request came, and never to the one that the client names: else anyone could aim it at others.
+Each datagram needs the right that the client's token has at that moment.
 """
 
 import gzip
@@ -10,15 +11,18 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
+from math import inf
 from typing import NamedTuple
 
 import trio
 
-from gossamer.peers.catalog import BoundedMap
-from gossamer.peers.http import current_caller, encode_json
+from gossamer.peers.http import Caller, HttpError, begin_request, current_caller, encode_json
 from gossamer.peers.nacos import full_name
 
+from ._login import NacosAccess
 from ._naming import Naming, Service
+from ._pacing import Pacer
+from ._requests import reading
 
 # In seconds; clients that still listen ask again within 10.
 _FORGET_AFTER = 15.0
@@ -35,37 +39,66 @@ class _Client(NamedTuple):
     clusters: str
 
 
+class _Subscription(NamedTuple):
+    asked_at: float
+    identify: Callable[[], Caller]
+    end: Callable[[], None]
+
+
 class Pushes:
     """The clients that want datagrams."""
 
-    def __init__(self, naming: Naming) -> None:
+    def __init__(self, naming: Naming, access: NacosAccess) -> None:
         self._naming = naming
-        # When each last asked, and the function that ends its subscription.
-        self._clients = BoundedMap[_Client, tuple[float, Callable[[], None]]](_CLIENTS)
+        self._access = access
+        self._clients: dict[_Client, _Subscription] = {}  # the longest silent one first
+        self._changed: dict[_Client, None] = {}
+        self._news = trio.Event()
 
     def note(self, service: Service, clusters: str, port: str) -> None:
         """Note that the present caller asks for a list, and listens at this port."""
         address = current_caller().address
-        if not address or not (port.isascii() and port.isdigit() and 0 < int(port[:6]) <= 65_535):
+        if not address or not (
+            port.isascii() and port.isdigit() and len(port) < 6 and 0 < int(port) <= 65_535
+        ):
             return
         client = _Client(address, int(port), service, clusters)
-        if client in self._clients:
-            _, end = self._clients[client]
-        else:
-            # The list is that which this caller may see.
-            send = partial(copy_context().run, self._send, client)
-            end = self._naming.subscribe(service, send)
-        dropped = self._clients.keep(client, (trio.current_time(), end))
-        if dropped is not None:
-            dropped[1][1]()
+        if not self._clients:
+            self._news.set()
+        known = self._clients.pop(client, None)
+        end = known.end if known else self._naming.subscribe(service, partial(self._add, client))
+        self._clients[client] = _Subscription(trio.current_time(), self._access.remember(), end)
+        if len(self._clients) > _CLIENTS:
+            self._forget(next(iter(self._clients)))
+
+    def _add(self, client: _Client) -> None:
+        self._changed[client] = None
+        self._news.set()
+
+    def _forget(self, client: _Client) -> None:
+        self._clients.pop(client).end()
+
+    async def send(self) -> None:
+        """Send the datagrams, and forget clients that ask no more, until cancelled."""
+        while True:
+            with trio.move_on_after(_FORGET_AFTER if self._clients else inf):
+                await self._news.wait()
+            changed, self._changed, self._news = self._changed, {}, trio.Event()
+            before, pacer = trio.current_time() - _FORGET_AFTER, Pacer()
+            while self._clients and next(iter(self._clients.values())).asked_at < before:
+                self._forget(next(iter(self._clients)))
+            for client in changed:
+                if client in self._clients:
+                    try:
+                        copy_context().run(self._send, client)  # this task keeps nobody's rights
+                    except HttpError:
+                        self._forget(client)
+                await pacer.step()
 
     def _send(self, client: _Client) -> None:
-        asked, end = self._clients[client]
-        if trio.current_time() - asked > _FORGET_AFTER:
-            del self._clients[client]
-            end()
-            return
-        service = client.service
+        service, caller = client.service, self._clients[client].identify()
+        caller.require(*reading(service.namespace))
+        begin_request(caller)
         found = self._naming.show(service, clusters=client.clusters)
         listed = {**found, "name": full_name(service.group, service.name)}
         del listed["groupName"]

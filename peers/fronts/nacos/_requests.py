@@ -1,15 +1,17 @@
 """Reads the parameters of Nacos' clients, which are in the query, in a form, or in both."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
-from urllib.parse import parse_qsl
+from urllib.parse import unquote_to_bytes
 
 from gossamer.peers.http import (
     Answer,
     Handler,
     HttpError,
+    NamespaceNames,
     Request,
     Response,
+    current_caller,
     json_response,
     shorten,
     translating,
@@ -21,12 +23,26 @@ from gossamer.peers.model import (
     NotFound,
     TooLarge,
     Unavailable,
+    one_namespace,
 )
-from gossamer.peers.nacos import DEFAULT_GROUP, check_word, refused, split_name
+from gossamer.peers.nacos import (
+    DEFAULT_GROUP,
+    PUBLIC,
+    check_length,
+    check_word,
+    refused,
+    split_name,
+)
 
 from ._naming import Service
 
 _PARAMETERS_MOST = 64
+_NAME_BYTES = 1024
+# Escapes in a value from which on the library's way would take too long.
+_MANY_ESCAPES = 20_000
+# Nacos allows 64 characters for the name of a cluster.
+_CLUSTERS_LENGTH = 1024
+_NAMESPACE_FIELDS = ("namespaceId", "tenant")
 # The statuses of errors, with the codes of version 2 and 3 of the interface.
 _STATUSES: tuple[tuple[type[GossamerError], int, int, str], ...] = (
     (NotFound, 404, 20004, "resource not found"),
@@ -43,21 +59,65 @@ Operation = Callable[[Request, Fields], object]
 """Carries out a request; a text is answered as such by version 1, and anything else as JSON."""
 
 
-def read_fields(request: Request) -> Fields:
-    """Return the parameters of a request; the query wins over the body."""
+def read_fields(request: Request, only: Collection[str] | None = None) -> Fields:
+    """Return the parameters of a request, or `only` some; the query wins over the body.
+
+    `namespaceId` is the request's one namespace, however the client has named it.
+    """
     found: dict[str, str] = {}
-    for text in (request.query, request.body.decode("utf-8", "replace")):
-        try:
-            pairs = parse_qsl(
-                text, keep_blank_values=True, errors="strict", max_num_fields=_PARAMETERS_MOST
-            )
-        except ValueError:
-            raise HttpError(
-                400, "The parameters are not UTF-8, or there are too many of them"
-            ) from None
-        for name, value in pairs:
+    for text in (request.query.encode(), request.body):
+        for name, value in _read_form(text, only):
             found.setdefault(name, value)
+    named = [found.pop(name, "") for name in _NAMESPACE_FIELDS]
+    found["namespaceId"] = request.namespace or (PUBLIC if PUBLIC in named else "")
     return found
+
+
+def _read_form(text: bytes, only: Collection[str] | None) -> Iterator[tuple[str, str]]:
+    if text.count(b"&") >= _PARAMETERS_MOST:
+        raise HttpError(400, f"A request may have {_PARAMETERS_MOST} parameters; send fewer")
+    for pair in filter(None, text.split(b"&")):
+        written, _, value = pair.partition(b"=")
+        if len(written) > _NAME_BYTES:
+            raise HttpError(400, f"The name of a parameter may have {_NAME_BYTES} bytes")
+        name = _decode(written)
+        if only is None or name in only:
+            yield name, _decode(value)
+
+
+def _decode(text: bytes) -> str:
+    text = text.replace(b"+", b" ")
+    try:
+        if text.count(b"%") < _MANY_ESCAPES:
+            return unquote_to_bytes(text).decode()
+        escaped = text.replace(b"\\", b"\\\\").replace(b"%", b"\\x")
+        return escaped.decode("unicode_escape").encode("latin-1").decode()
+    except UnicodeError:
+        raise HttpError(400, "The parameters are not percent-encoded UTF-8") from None
+
+
+def _check_namespace(value: object) -> str:
+    # Configurations may be in a namespace whose name is too long for services.
+    return check_word("namespaceId/tenant", str(value))
+
+
+NAMESPACE = NamespaceNames(
+    query=_NAMESPACE_FIELDS,
+    header=b"tenant",
+    body=lambda request: [value for _, value in _read_form(request.body, _NAMESPACE_FIELDS)],
+    default=PUBLIC,
+    check=_check_namespace,
+)
+"""Where requests over HTTP name their namespace."""
+
+
+def agreed_namespace(named: Sequence[str], outer: str = "") -> str:
+    """Return the namespace that these values and `outer` mean; raises `BadInput` for two.
+
+    The default one is spelled as in `named`, since clients look for their own spelling in answers.
+    """
+    found = one_namespace((*named, outer), default=PUBLIC, check=_check_namespace)
+    return found or (PUBLIC if PUBLIC in named else "")
 
 
 def need(fields: Fields, name: str) -> str:
@@ -81,6 +141,7 @@ def read_service(fields: Fields) -> Service:
     name, group = need(fields, "serviceName"), fields.get("groupName") or DEFAULT_GROUP
     if "@@" in name:
         group, name = split_name(name)
+    check_length("serviceName", name)
     if not group or not name:
         raise BadInput("serviceName", "Param 'serviceName' is illegal, groupName can't be empty")
     if "/" in name or any(each.isspace() for each in name):
@@ -88,10 +149,26 @@ def read_service(fields: Fields) -> Service:
     return Service(read_namespace(fields), check_word("groupName", group), name)
 
 
+def read_changed_service(fields: Fields) -> Service:
+    """As `read_service`, for a change: without the scope, no answer may tell what exists."""
+    service = read_service(fields)
+    current_caller().require("register", service.in_registry())
+    return service
+
+
 def read_namespace(fields: Fields) -> str:
-    """Return the namespace in a request; empty for the default one."""
-    namespace = fields.get("namespaceId") or fields.get("tenant") or ""
-    return check_word("namespaceId/tenant", namespace) if namespace else ""
+    """Return the namespace in a request; empty or `public` for the default one."""
+    return fields["namespaceId"]
+
+
+def reading(namespace: str) -> tuple[str, str]:
+    """Return the scope that reading the services of a namespace needs."""
+    return "read", "" if namespace in {"", PUBLIC} else f"{namespace}/"
+
+
+def read_clusters(text: str) -> str:
+    """Return the names of the clusters that a client wants, with commas between them."""
+    return check_length("clusters", text, _CLUSTERS_LENGTH)
 
 
 def plain(operation: Operation) -> Handler:

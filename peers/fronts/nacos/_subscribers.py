@@ -1,6 +1,6 @@
 """Functions to call after a change of a service or a configuration."""
 
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable
 from functools import partial
 from typing import Generic, TypeVar
 
@@ -17,19 +17,16 @@ class Subscribers(Generic[K]):
         self._last = 0
         self._news = trio.Event()
 
-    def __iter__(self) -> Iterator[K]:
-        """Iterate over the keys that have subscribers."""
-        return iter(self._by_key)
-
-    async def changed(self) -> None:
-        """Wait until another key has subscribers, or one has none any more."""
-        self._news = trio.Event()
-        await self._news.wait()
+    async def wait(self, *, until_some: bool) -> None:
+        """Wait until there are subscribers, or until there are none."""
+        while bool(self._by_key) != until_some:
+            self._news = trio.Event()
+            await self._news.wait()
 
     def add(self, key: K, changed: Callable[[], None]) -> Callable[[], None]:
         """Add a function; the result removes it."""
         self._last += 1
-        if key not in self._by_key:
+        if not self._by_key:
             self._news.set()
         self._by_key.setdefault(key, {})[self._last] = changed
         return partial(self._remove, key, self._last)
@@ -37,7 +34,9 @@ class Subscribers(Generic[K]):
     def _remove(self, key: K, number: int) -> None:
         others = self._by_key.get(key, {})
         others.pop(number, None)
-        if not others and self._by_key.pop(key, None) is not None:
+        if not others:
+            self._by_key.pop(key, None)
+        if not self._by_key:
             self._news.set()
 
     def tell(self, key: K) -> None:

@@ -8,6 +8,7 @@ from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
+from urllib.parse import unquote_to_bytes
 
 from gossamer.peers.catalog import Catalog, KeyValueAccess, Operator
 from gossamer.peers.http import (
@@ -32,8 +33,12 @@ if TYPE_CHECKING:
 class Gatekeeper:
     """The access control of one peer's HTTP interface."""
 
-    def __init__(self, config: "PeerConfig") -> None:
-        """Read the files of tokens and certificates; raises `ConfigError` for a damaged one."""
+    def __init__(self, config: "PeerConfig", *, token_parameter: str = "") -> None:
+        """Read the files of tokens and certificates; raises `ConfigError` for a damaged one.
+
+        `token_parameter` is a parameter of queries that may have the token; it wins over headers.
+        """
+        self._token_parameter = token_parameter
         self._peer = peer = str(config.name)
         self._tokens = None
         if (tokens := _path(config.http_token_file)) is not None:
@@ -63,6 +68,8 @@ class Gatekeeper:
         tokens = self._tokens.get()
         authorization = request.header(b"authorization")
         if not authorization and (secret := request.header(b"x-consul-token")):
+            authorization = b"Bearer " + secret
+        if self._token_parameter and (secret := _in_query(request.query, self._token_parameter)):
             authorization = b"Bearer " + secret
         if authorization:
             given = _credentials(authorization)
@@ -117,6 +124,11 @@ def _printable(name: str) -> str:
 def _path(given: str | PathLike[str] | None) -> Path | None:
     # The process may change its working directory.
     return None if given is None else Path(given).absolute()
+
+
+def _in_query(query: str, name: str) -> bytes:
+    _, _, rest = f"&{query}".partition(f"&{name}=")
+    return unquote_to_bytes(rest.partition("&")[0]) if rest else b""
 
 
 def _credentials(authorization: bytes) -> tuple[bytes, str | None] | None:

@@ -229,4 +229,6 @@ class HttpFront:
 
     def metrics(self) -> Iterator[Metric]:
         """Return the metrics of all addresses together."""
-        return server_metrics(self.name, self._counts)
+        yield from server_metrics(self.name, self._counts)
+        for mount in self._mounts:  # a mount may have metrics of its own
+            yield from getattr(mount, "metrics", tuple)()

@@ -66,7 +66,7 @@ def _consul(peer: Peer) -> Front:
     from gossamer.peers.fronts.consul import ConsulMount
     from gossamer.peers.http import HttpFront
 
-    access = Gatekeeper(peer.config)
+    access = Gatekeeper(peer.config, token_parameter="token")
     mount = ConsulMount(
         access.guard_keys(peer.kv),
         access.guard_operator(peer),

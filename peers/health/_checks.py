@@ -24,11 +24,14 @@ from gossamer.peers.model import (
     InstanceStatus,
     Known,
     KnownStatus,
+    Lookup,
     NotFound,
     Plan,
     Registration,
+    full_name,
     one_name,
     shorten,
+    split_name,
 )
 from gossamer.peers.process import Supervisor
 
@@ -354,6 +357,19 @@ def _hand_over(earlier: Check, later: Check) -> None:
         later.succeed(earlier)
 
 
+class _KnownIn(NamedTuple):
+    """The registry for the checks of a namespace, where an alias means a service of that one."""
+
+    known: Known
+    namespace: str
+
+    def lookup(self, service: str) -> Lookup:
+        return self.known.lookup(full_name(service, self.namespace))
+
+    def look_at(self, service: str, id: str) -> Instance | None:
+        return self.known.look_at(full_name(service, self.namespace), id)
+
+
 class _OwnInstance:
     """An instance that this peer has registered."""
 
@@ -375,7 +391,9 @@ class _OwnInstance:
     def _place(self, instance: Instance) -> CheckTarget:
         # A host whose address is translated may not reach itself there, and knows its own names.
         ip = None if instance.ip == self._owner.host else instance.ip
-        return CheckTarget(instance.address, instance.port, self._owner, ip)
+        namespace, _ = split_name(instance.service)
+        known = _KnownIn(self._owner, namespace) if namespace else self._owner
+        return CheckTarget(instance.address, instance.port, known, ip)
 
     async def report(self, status: KnownStatus, checks: Sequence[CheckState]) -> None:
         """Set the status; if this peer refuses that, its log says why."""

@@ -34,7 +34,7 @@ async def access(tmp_path: Path) -> Gatekeeper:
         "".join(f'[{name}]\ntoken = "{name * 24}"\nscopes = {v}\n' for name, v in SCOPES.items())
     )
     file.chmod(0o600)
-    return Gatekeeper(PeerConfig(name="p1", http_token_file=file))
+    return Gatekeeper(PeerConfig(name="p1", http_token_file=file), token_parameter="token")
 
 
 @pytest.fixture
@@ -68,6 +68,30 @@ async def test_the_id_of_another_client_is_refused_before_anything_changes(
         assert (await client.put(REGISTER, ORDERS, **A)).status == 200
     assert len(peer.lookup("orders")) == 1
     assert "of 'mine', since orders has it" in caplog.text
+
+
+async def test_a_token_may_be_in_the_query_and_is_shown_nowhere(
+    guarded: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("DEBUG")
+    for path, token, status in (
+        (REGISTER, "a", 200), (REGISTER, "b", 403), (REGISTER, "z", 401), ("none", "a", 404),
+    ):  # fmt: skip
+        reply = await guarded.put(f"{path}?dc=dc1&token={token * 24}", ORDERS)
+        assert reply.status == status
+        assert token * 24 not in caplog.text + reply.body.decode()
+
+
+async def test_an_alias_means_a_service_of_its_own_namespace(
+    peer: Peer, client: Client, autojump_clock: MockClock
+) -> None:
+    await client.register(**DB)
+    await client.register(Name="web", Port=2, Namespace="staging", Check={"AliasService": "db"})
+    await trio.sleep(3)
+    assert not peer.lookup("staging/web")
+    await client.register(**DB, Namespace="staging")
+    await trio.sleep(3)
+    assert peer.lookup("staging/web")
 
 
 async def test_without_tokens_a_check_keeps_its_id_too(

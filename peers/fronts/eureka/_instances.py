@@ -324,7 +324,7 @@ def changed_at(instance: Instance) -> int:
 def sent_ip(instance: Instance) -> str | None:
     """Return `ipAddr` of the client; None if it is missing, or not the address of a host."""
     kept = unpack(instance.foreign)
-    return None if kept is None else _read_ip(kept["ipAddr"])
+    return None if kept is None else _read_ip(kept.get("ipAddr", ""))
 
 
 def vip_addresses(instance: Instance | Registration) -> tuple[list[str], list[str]]:
@@ -388,7 +388,7 @@ def _show_ports(instance: Instance, own: Document) -> Document:
             "port": {**own["port"], "$": instance.port},
             "securePort": {**own["securePort"], "@enabled": "false"},
         }
-    if not instance.foreign:
+    if unpack(instance.foreign) is None:
         return {"port": {**called, "@enabled": "false"}, "securePort": called}
     return {"port": own["port"], "securePort": called}
 

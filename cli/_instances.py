@@ -452,7 +452,8 @@ def register_file(
     found = []
     for each in services:
         fields = asdict(each)
-        body = _given(**{name: fields[name] for name in _FIELDS}, permanent=permanent or None)
+        names = (*_FIELDS, "status", "foreign")  # the files of Consul may have these too
+        body = _given(**{name: fields[name] for name in names}, permanent=permanent or None)
         found.append(_register(client, each.service, each.id, body, securing))
     if as_json:
         print_json({"instances": found})

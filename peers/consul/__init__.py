@@ -2,11 +2,14 @@
 
 from ._fields import (
     DEFAULT_NAMESPACE as DEFAULT_NAMESPACE,
+    FOREIGN_MARK as FOREIGN_MARK,
     Fields as Fields,
     as_list as as_list,
     check_texts as check_texts,
     namespaces_in as namespaces_in,
+    pack_foreign as pack_foreign,
     read_check as read_check,
     read_fields as read_fields,
+    split_tags as split_tags,
 )
 from ._values import flags_of as flags_of, value_type as value_type

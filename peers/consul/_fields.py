@@ -3,17 +3,21 @@
 Letter case and underscores of fields do not matter, as in Consul.
 """
 
+import json
 from collections.abc import Iterator, Mapping
 from typing import Any
+from urllib.parse import urlsplit
 
 from gossamer.gossip import show_value
-from gossamer.peers.model import BadInput, shorten
+from gossamer.peers.model import FOREIGN_BYTES, TAG_COUNT, TAG_LENGTH, BadInput, numeric, shorten
 
 Fields = dict[str, Any]
 """The fields of an object, with their names in lower case and without underscores."""
 
 DEFAULT_NAMESPACE = "default"
 """Consul's name for the default namespace."""
+FOREIGN_MARK = "consul"
+"""The beginning of `Registration.foreign`, in which other interfaces store other texts."""
 
 # Consul's names of fields of checks, and the names here.
 _CHECK: Mapping[str, str] = {
@@ -67,11 +71,38 @@ def read_check(fields: Fields, names: Mapping[Any, Any]) -> Fields:
         elif field == "aliasservice":
             service = names.get(value, value)
             check["alias"] = service if service == value else f"{service}/{value}"
-        else:
+        elif field != "tlsservername":
             raise BadInput("checks", f"peers cannot run a check with {shorten(field)!r}")
+    if name := check_texts(fields, "tlsservername").get("tlsservername"):
+        _name_server(check, name)
     if _TIMED & check.keys():
         check.setdefault("timeout", _TIMEOUT)
     return check
+
+
+def _name_server(check: Fields, name: str) -> None:
+    """Have a check expect a name in TLS, which is its host, or `Host` beside an IP address."""
+    target = str(check.get("http") or f"//{check.get('tcp') or check.get('grpc')}")
+    try:
+        url = urlsplit(target)
+    except ValueError:
+        return  # the registry refuses it
+    if url.hostname == name.lower() or not (url.scheme == "https" or check.get("tls")):
+        return
+    headers = check.get("headers", {})
+    hosts = [value.partition(":")[0] for each, value in headers.items() if each.lower() == "host"]
+    is_address = url.hostname == "localhost" or numeric(url.hostname or "") is not None
+    if "http" not in check or not is_address or hosts not in ([], [name]):
+        raise BadInput(
+            "checks",
+            "tls_server_name works with an https: URL of an IP address or of localhost, and no"
+            " other Host: write the name as the host of the check instead",
+        )
+    if url.hostname == "localhost":
+        user, at, place = url.netloc.rpartition("@")
+        place = place.lower().replace("localhost", "127.0.0.1")
+        check["http"] = url._replace(netloc=user + at + place).geturl()
+    check["headers"] = headers if hosts else {**headers, "Host": name}
 
 
 def _seconds(value: object) -> object:
@@ -84,6 +115,27 @@ def _headers(value: object) -> dict[str, str]:
         if all(isinstance(each, str) for texts in lists.values() for each in texts):
             return {name: ", ".join(texts) for name, texts in lists.items()}
     raise BadInput("checks", 'header must be names with lists of texts, as in {"Accept": ["a"]}')
+
+
+def split_tags(tags: Any) -> tuple[Any, list[str]]:
+    """Return the tags that the registry can take, and the others: routers read rules from tags."""
+    if not isinstance(tags, list) or not all(isinstance(each, str) for each in tags):
+        return tags, []  # the registry refuses them
+    fitting = [each for each in tags if len(each) <= TAG_LENGTH][:TAG_COUNT]
+    taken = set(fitting)
+    return fitting, [each for each in tags if each not in taken]
+
+
+def pack_foreign(kept: Mapping[str, Any]) -> str:
+    """Return the fields that the registry lacks as `Registration.foreign`; raises `BadInput`."""
+    text = FOREIGN_MARK + json.dumps(kept, ensure_ascii=False, separators=(",", ":"))
+    if (size := len(text.encode("utf-8", "replace"))) > FOREIGN_BYTES:
+        raise BadInput(
+            "checks",
+            f"The checks' names and notes, the tagged addresses, the long tags and the node have"
+            f" {size} bytes together, and the limit is {FOREIGN_BYTES}: shorten them",
+        )
+    return text
 
 
 def namespaces_in(document: object, depth: int = 3) -> Iterator[object]:

@@ -19,13 +19,19 @@ from hashlib import sha256
 from typing import Any, NamedTuple
 from uuid import UUID
 
-from gossamer.peers.consul import Fields, as_list, check_texts, read_check, read_fields
+from gossamer.peers.consul import (
+    FOREIGN_MARK,
+    Fields,
+    as_list,
+    check_texts,
+    pack_foreign,
+    read_check,
+    read_fields,
+    split_tags,
+)
 from gossamer.peers.http import HttpError, shorten
 from gossamer.peers.model import (
     CHECK_NAME_LENGTH,
-    FOREIGN_BYTES,
-    TAG_COUNT,
-    TAG_LENGTH,
     CheckDefinition,
     CheckState,
     CheckStatus,
@@ -43,8 +49,6 @@ Document = Mapping[str, Any]
 DATACENTER = "dc1"
 """The whole mesh is one datacenter; `dc1` is Consul's default, and means the same in DNS."""
 
-# Other interfaces store other texts in `Registration.foreign`.
-_MARK = "consul"
 _KINDS = ("http", "tcp", "udp", "grpc", "ttl", "script", "alias")
 _TIMED = {"http", "tcp", "udp", "grpc", "script"}
 # The least values of Consul, in seconds, to which it raises lower ones.
@@ -107,7 +111,7 @@ class SentService(NamedTuple):
             self.fields,
             status="UP" if is_up else None,
             checks=[each.definition for each in self.checks],
-            foreign=_pack({**self.kept, **({"checks": said} if said else {})}),
+            foreign=pack_foreign({**self.kept, **({"checks": said} if said else {})}),
         )
 
     def over(self, present: Instance) -> Registration:
@@ -116,7 +120,7 @@ class SentService(NamedTuple):
         return replace(
             self.fields,
             status=present.own_status,
-            foreign=_pack({**self.kept, "checks": said}),
+            foreign=pack_foreign({**self.kept, "checks": said}),
             is_change=True,
         )
 
@@ -163,13 +167,9 @@ def read_service(
         kept["override"] = True
     if fields.get("taggedaddresses"):
         kept["tagged"] = _read_map(fields, "taggedaddresses", _PLACE)
-    tags = fields.get("tags", ())
-    if isinstance(tags, list) and all(isinstance(each, str) for each in tags):
-        # Routers read whole rules from tags.
-        fitting = [each for each in tags if len(each) <= TAG_LENGTH][:TAG_COUNT]
-        if len(fitting) < len(tags):
-            kept["tags"] = [each for each in tags if each not in fitting]
-            tags = fitting
+    tags, others = split_tags(fields.get("tags", ()))
+    if others:
+        kept["tags"] = others
     if node is not None:
         kept["node"] = node
         address = address or node["Address"]
@@ -240,7 +240,7 @@ def read_host_service(
     return replace(
         sent.fields,
         status="UP" if is_up else "DOWN",
-        foreign=_pack({**sent.kept, "stated": list(stated.values())}),
+        foreign=pack_foreign({**sent.kept, "stated": list(stated.values())}),
     )
 
 
@@ -307,25 +307,13 @@ def _raise(given: Fields, field: str, least: float) -> None:
         given[field] = least
 
 
-def _pack(kept: Document) -> str:
-    text = _MARK + json.dumps(kept, ensure_ascii=False, separators=(",", ":"))
-    if (size := len(text.encode("utf-8", "replace"))) > FOREIGN_BYTES:
-        raise HttpError(
-            400,
-            f"The checks' names and notes, the tagged addresses, the long tags and the node have"
-            f" {size} bytes together, and the limit is {FOREIGN_BYTES}: shorten them",
-            "checks",
-        )
-    return text
-
-
 @lru_cache(maxsize=4096)
 def unpack(foreign: str) -> Document:
     """Return the fields of Consul's clients that the registry lacks; raises `ValueError`."""
-    if not foreign.startswith(_MARK):
+    if not foreign.startswith(FOREIGN_MARK):
         return {}
     with suppress(ValueError, RecursionError):
-        kept: Document = json.loads(foreign.removeprefix(_MARK))
+        kept: Document = json.loads(foreign.removeprefix(FOREIGN_MARK))
         if _has_form(kept, _KEPT):
             return kept
     raise ValueError("its field foreign begins with 'consul', but has another form")
@@ -350,7 +338,7 @@ def _has_form(value: object, form: Any) -> bool:
 
 def is_from_client(instance: Instance) -> bool:
     """Whether a client of Consul has registered an instance."""
-    return instance.foreign.startswith(_MARK)
+    return instance.foreign.startswith(FOREIGN_MARK) and instance.source != "file"
 
 
 # From the registry to Consul
@@ -449,7 +437,7 @@ def show_service(instance: Instance, node: Node) -> dict[str, Any]:
     tagged = {
         name: {"Address": instance.address, "Port": port} for name, port in instance.ports.items()
     }
-    if not kept:
+    if "id" not in kept:
         if instance.zone is not None:
             metadata.setdefault("zone", instance.zone)
         if instance.scheme == "https":

@@ -4,53 +4,82 @@
 
 It returns them in the form of `[[service]]` tables. Letter case and underscores of fields do not
 matter, as in Consul. Fields for Consul's own proxies are ignored; unknown fields of a check are
-refused.
+refused. A service and its checks may name one namespace.
 """
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from gossamer.peers.consul import Fields, as_list, check_texts, read_check, read_fields
-from gossamer.peers.model import BadInput, shorten
+from gossamer.peers.consul import (
+    DEFAULT_NAMESPACE,
+    Fields,
+    as_list,
+    check_texts,
+    namespaces_in,
+    pack_foreign,
+    read_check,
+    read_fields,
+    split_tags,
+)
+from gossamer.peers.model import BadInput, one_namespace, shorten
 
 # Fields about Consul itself, and not about the service.
 _IGNORED = {
-    "connect", "enabletagoverride", "kind", "locality", "namespace", "ns", "partition", "proxy",
-    "socketpath", "taggedaddresses", "token",
+    "connect", "enabletagoverride", "kind", "locality", "partition", "proxy", "socketpath",
+    "taggedaddresses", "token",
 }  # fmt: skip
-_SAME = ("name", "id", "port", "address", "tags")
+_SAME = ("name", "id", "port", "address")
 
 
-def read_definitions(document: object) -> Iterator[Fields]:
-    """Return the services of a file as tables; raises `BadInput` when it comes to a faulty one.
+def read_definitions(document: object) -> Iterator[tuple[Fields, Fields]]:
+    """Return the services of a file; raises `BadInput` when it comes to a faulty one.
 
+    Each is a table, with the fields of its registration that no table has.
     A file with other settings of Consul has none.
     """
     top = read_fields(document, "the file")
     tables = [*as_list(top.get("service")), *as_list(top.get("services"))]
-    services = [read_fields(each, "a service") for each in tables]
-    for each in services:
-        check_texts(each, "id", "name")
-    names = {each.get("id") or each.get("name"): each.get("name") for each in services}
+    services = []
+    # By namespace: the name of the service with each id.
+    names = defaultdict[str, dict[Any, Any]](dict)
+    for table in tables:
+        each = check_texts(read_fields(table, "a service"), "id", "name")
+        each["namespace"] = namespace = _namespace(table)
+        names[namespace][each.get("id") or each.get("name")] = each.get("name")
+        services.append(each)
     for check in [*as_list(top.get("check")), *as_list(top.get("checks"))]:
         wanted = check_texts(read_fields(check, "a check"), "serviceid").get("serviceid")
         if wanted is None:
             continue  # a check of the host; here peers watch each other
-        if wanted not in names:
+        found = [each for each in services if wanted == (each.get("id") or each.get("name"))]
+        if len({each["namespace"] for each in found}) > 1 or any(namespaces_in(check)):
+            found = [each for each in found if each["namespace"] == _namespace(check)]
+        if not found:
             raise BadInput(
                 "checks", f"a check is for the service {wanted!r}: move it to that service"
             )
-        service = next(each for each in services if wanted in (each.get("id"), each.get("name")))
-        service["checks"] = [*as_list(service.get("checks")), check]
-    return (_service(each, names) for each in services)
+        found[0]["checks"] = [*as_list(found[0].get("checks")), check]
+    return (_service(each, names[each["namespace"]]) for each in services)
 
 
-def _service(given: Fields, names: Mapping[Any, Any]) -> Fields:
+def _namespace(document: object) -> str:
+    return one_namespace(namespaces_in(document), default=DEFAULT_NAMESPACE)
+
+
+def _service(given: Fields, names: Mapping[Any, Any]) -> tuple[Fields, Fields]:
     table: Fields = {}
+    more: Fields = {}
     checks = [*as_list(given.pop("check", None)), *as_list(given.pop("checks", None))]
     for field, value in given.items():
         if field in _SAME:
             table[field] = value
+        elif field in {"namespace", "ns"}:
+            table["namespace"] = given["namespace"]
+        elif field == "tags":
+            table["tags"], others = split_tags(value)
+            if others:
+                more["foreign"] = pack_foreign({"tags": others})
         elif field in {"meta", "metadata"}:
             table["metadata"] = value
         elif field == "weights":
@@ -62,7 +91,10 @@ def _service(given: Fields, names: Mapping[Any, Any]) -> Fields:
         table.pop("id", None)
     if checks:
         table["checks"] = list(_checks(checks, names))
-    return {field: value for field, value in table.items() if value not in (None, "")}
+        first = (read_fields(each, "a check").get("status") for each in checks)
+        if all(each in ("passing", "warning") for each in first):
+            more["status"] = "UP"  # until the checks have a result
+    return {field: value for field, value in table.items() if value not in (None, "")}, more
 
 
 def _checks(given: list[object], names: Mapping[Any, Any]) -> Iterator[Fields]:

@@ -94,7 +94,7 @@ def parse_services(path: Path, data: bytes, *, alone: bool) -> tuple[Registratio
         if path.suffix.lower() == ".json":
             return _registrations(read_definitions(parse_json(data)))
         text = decode_text(data)
-        return _registrations(_tables(parse_toml(text), alone))
+        return _registrations((each, {}) for each in _tables(parse_toml(text), alone))
     except BadText as error:
         raise ConfigError("services", f"{path} {error}") from None
     except BadInput as error:
@@ -123,17 +123,20 @@ def _tables(document: Mapping[str, Any], alone: bool) -> list[dict[str, Any]]:
     return tables
 
 
-def _registrations(tables: Iterable[Mapping[str, Any]]) -> tuple[Registration, ...]:
+def _registrations(
+    tables: Iterable[tuple[dict[str, Any], dict[str, Any]]],
+) -> tuple[Registration, ...]:
+    """Return the registrations of tables; each comes with fields that users cannot write."""
     found: dict[tuple[str, object], Registration] = {}
     try:
-        for table in tables:
+        for table, more in tables:
             _check(table)
             name = full_name(table["name"], table.get("namespace"))
             subject = one_name(name), one_name(table.get("id")) or table["port"]
             if subject in found:
                 number = list(found).index(subject) + 1
                 raise BadInput("id", f"service {number} has the same: give each its own id")
-            found[subject] = _registration(table)
+            found[subject] = _registration(table | more)
     except BadInput as error:
         field, _, item = (error.field or "").partition("[")
         place = (field, int(item.partition("]")[0])) if item else (field,)

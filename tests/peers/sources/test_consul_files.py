@@ -100,6 +100,11 @@ def test_a_definition_means_what_it_means_to_consul(tmp_path: Path) -> None:
         ({"service": {"name": "a", "port": 1, "check": "x"}}, "a check must be fields and"),
         ({"service": {"name": "a", "port": 1, "tags": "x"}}, "service 1: tags must be a list"),
         ({"check": {"service_id": "x", "ttl": "5s"}}, "for the service 'x': move it"),
+        ({"service": {"namespace": "a", "check": {"namespace": "b"}}}, "'a' and 'b' are both"),
+        (
+            {"service": {"check": {"grpc": "a:1", "grpc_use_tls": True, "tls_server_name": "b"}}},
+            "tls_server_name works with",
+        ),
         ([], "the file must be fields and values"),
     ],
 )
@@ -115,3 +120,25 @@ def test_a_comma_at_the_end_is_named_with_its_line(tmp_path: Path) -> None:
     path.write_text('{"service": {\n  "name": "a",\n  "port": 80,\n}}\n')
     with pytest.raises(ConfigError, match=r"comma after the last item, remove it \(at line 3\)"):
         read_services(path)
+
+
+def test_a_service_and_its_checks_keep_their_namespace(tmp_path: Path) -> None:
+    """`default` is Consul's name for the default one."""
+    services = [{"name": "db", "port": 1, "namespace": each} for each in ("default", "staging")]
+    check = {"service_id": "db", "namespace": "staging", "ttl": "5s"}
+    found = read(tmp_path / "a.json", {"services": services, "check": check})
+    assert [(each.full_name, len(each.checks or ())) for each in found] == [
+        ("db", 0), ("staging/db", 1),
+    ]  # fmt: skip
+
+
+def test_long_tags_a_first_status_and_a_server_name_are_kept(tmp_path: Path) -> None:
+    """They mean what they mean at Consul's port."""
+    check = {"http": "https://localhost:8443/", "tls_server_name": "db.test", "status": "passing"}
+    service = {"name": "db", "port": 1, "tags": ["a", "x" * 140], "check": check}
+    (found,) = read(tmp_path / "a.json", {"service": service})
+    assert (found.tags, found.foreign) == (("a",), f'consul{{"tags":["{"x" * 140}"]}}')
+    assert found.status == "UP"
+    assert [(each["http"], each["headers"]) for each in found.checks or ()] == [
+        ("https://127.0.0.1:8443/", {"Host": "db.test"})
+    ]

@@ -80,7 +80,8 @@ def import_command(
 
     If the registry has several servers, give all addresses: the next one takes over if one fails.
     CONSUL_HTTP_TOKEN, CONSUL_CACERT, CONSUL_CLIENT_CERT and CONSUL_CLIENT_KEY have the same meaning
-    as for Consul's own commands.
+    as for Consul's own commands. So has CONSUL_NAMESPACE: its services get the same namespace in
+    the mesh, unless you give --namespace.
     NACOS_USERNAME and NACOS_PASSWORD are for Nacos with accounts. The namespace is the same there
     and in the mesh.
     Copies expire 2 minutes after this command has stopped, unless you start it again.
@@ -97,6 +98,11 @@ def import_command(
     kind = addresses[0].partition("://")[0].partition("+")[0]
     if kind == "nacos" and peer.namespace == "public":  # Nacos' name of the default one
         peer = peer._replace(namespace="")
+    of_consul = os.environ.get("CONSUL_NAMESPACE", "") if kind == "consul" else ""
+    if of_consul not in {"", "default"}:  # Consul's name of the default one
+        if kv:
+            raise click.UsageError("Keys have no namespaces: leave out --kv or CONSUL_NAMESPACE.")
+        peer = peer._replace(namespace=peer.namespace or of_consul)
     client, output = PeerClient(peer), ImportOutput(as_json, LEASE)
     try:
         report = output.show if kv else None
@@ -107,7 +113,7 @@ def import_command(
         if kind == "nacos":
             source = _open_nacos(addresses, peer.namespace, groups, client, report)
         elif kind == "consul":
-            source = _open_consul(addresses, datacenter, client, report)
+            source = _open_consul(addresses, datacenter, of_consul, client, report)
         elif kv:
             raise ValueError("--kv is for Consul and Nacos: Eureka has no keys.")
         else:
@@ -173,6 +179,7 @@ def _open_eureka(addresses: Sequence[str], client: PeerClient, keep: float) -> _
 def _open_consul(
     addresses: Sequence[str],
     datacenter: str | None,
+    namespace: str,
     client: PeerClient,
     report: Callable[[ImportEvent], None] | None,
 ) -> _Source:
@@ -183,7 +190,7 @@ def _open_consul(
     from .importing._several import UntimedCopies
 
     access = Credentials(*(os.environ.get(name) for name in _CONSUL_ACCESS))
-    agents = ConsulAgents(addresses, access, datacenter)
+    agents = ConsulAgents(addresses, access, datacenter, namespace)
     peers = [each["name"] for each in client.get(path_of("members"))["members"]]
     keys = None if report is None else ConsulKeys(agents, KeyCopies(client, report))
     return _Source(ConsulRegistry(agents, peers), UntimedCopies(), keys, 1.0)

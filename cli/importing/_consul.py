@@ -3,6 +3,9 @@
 Two blocking queries wait for a change: one of the catalog, and one of all checks.
 After a change of the catalog, the instances of each service are read again. A blocking query for
 each service would need as many connections, and an agent accepts 100 to 200 from one host.
+
+One namespace of Consul is read. An answer from another one, which Consul may choose by the token,
+is refused: its services would be called as if they were those of this one.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from urllib.parse import quote
 
 import trio
 
-from gossamer.peers.consul import read_fields
+from gossamer.peers.consul import DEFAULT_NAMESPACE, read_fields
 from gossamer.peers.fronts.consul import node_id, read_host_service
 from gossamer.peers.http import HttpError
 from gossamer.peers.inputs import Credentials, query_of
@@ -61,7 +64,11 @@ class ConsulAgents:
     """Calls the agents of one cluster, beginning with the one that answered last."""
 
     def __init__(
-        self, addresses: Iterable[str], access: Credentials, datacenter: str | None = None
+        self,
+        addresses: Iterable[str],
+        access: Credentials,
+        datacenter: str | None = None,
+        namespace: str = "",
     ) -> None:
         """`addresses` are such as `consul://10.0.0.5:8500`.
 
@@ -76,6 +83,7 @@ class ConsulAgents:
             example="consul://10.0.0.5:8500",
         )
         self._datacenter = datacenter
+        self._namespace = namespace
 
     @property
     def url(self) -> str:
@@ -86,8 +94,20 @@ class ConsulAgents:
         """Return the state at a path, with `index` as soon as it has changed; raises `Away`."""
         wait = _WAIT if index else 0
         blocking = {"index": index, "wait": f"{wait}s"} if index else {}
-        whole = f"/v1/{path}{query_of({'dc': self._datacenter, **blocking, **query})}"
-        return await self._apis.ask(partial(_read, path=whole), _LATE + wait)
+        # Consul's free edition refuses every namespace, even the default one.
+        place = {"dc": self._datacenter, "ns": self._namespace or None}
+        whole = f"/v1/{path}{query_of({**place, **blocking, **query})}"
+        answer = await self._apis.ask(partial(_read, path=whole), _LATE + wait)
+        wanted = self._namespace or DEFAULT_NAMESPACE
+        # Checks of nodes are in the answers for every namespace.
+        is_own = path.startswith(("catalog/service/", "kv/"))
+        for each in (answer.document or ()) if is_own else ():
+            if (each.get("Namespace") or wanted) != wanted:
+                raise Away(
+                    f"{self.url} answers from its namespace {each['Namespace']!r}: name that one,"
+                    f" or {DEFAULT_NAMESPACE}, in CONSUL_NAMESPACE"
+                )
+        return answer
 
 
 async def _read(api: Api, path: str) -> Answer:
@@ -219,7 +239,7 @@ def _read_registration(document: Mapping[str, Any]) -> Registration:
     fields = read_fields({**document, "Service": service, "Checks": checks}, "an instance")
     try:
         return read_host_service(fields)
-    except HttpError:  # its checks may need too much room: one is enough for the status
+    except (HttpError, BadInput):  # its checks may need too much room: one is enough for the status
         checks.sort(key=lambda each: each["Status"] != "critical")
         short = [{name: each[name] for name in ("CheckID", "Status")} for each in checks[:1]]
         return read_host_service({**fields, "checks": short})

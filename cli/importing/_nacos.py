@@ -158,6 +158,10 @@ class NacosRegistry:
 
     def read(self, entry: ForeignEntry) -> tuple[Registration, KnownStatus | None]:
         """Return the registration of an instance; Nacos does not list those that are disabled."""
+        if "/" in entry.key[0]:
+            raise BadInput(
+                "service", "the slash in its name would move it into another namespace; rename it"
+            )
         return read_instance(entry.key[0], entry.document, source=IMPORT), None
 
     async def weigh(self) -> None:

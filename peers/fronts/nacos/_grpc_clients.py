@@ -58,9 +58,18 @@ class Followed:
     """A service or a configuration that a client follows."""
 
     def __init__(
-        self, client: "Client", kind: str, right: Right, make: Callable[[Made], bytes | None]
+        self,
+        client: "Client",
+        kind: str,
+        right: Right,
+        make: Callable[[], Mapping[str, object] | None],
+        shared: Hashable = None,
     ) -> None:
-        """`make` returns the JSON of a push, or None if there is no need for one."""
+        """`make` returns the fields of a push, or None if there is no need for one.
+
+        Those with an equal `shared` get the same push.
+        """
+        self.shared = shared
         self.client = client
         self.kind = kind
         self.right = right
@@ -159,22 +168,26 @@ class Client:
             one.end, one.make = _nothing, _nothing
             self._unanswered.pop(one.number, None)
 
-    def push(self, one: Followed, made: Made) -> None:
+    async def push(self, one: Followed, made: Made, pacer: Pacer) -> None:
         """Send the present state of something that the client follows, if it may know it."""
         if one.is_over or self._stream.dropped:
             return
 
-        def make() -> bytes | None:
+        def make() -> Mapping[str, object] | bytes | None:
             self.call.identify(one.right.token).require(one.right.verb, one.right.name)
-            return one.make(made)
+            return made.get(one.shared) or one.make()
 
         try:
             # The task that pushes to all clients must not keep the rights of one.
             fields = copy_context().run(make)
         except (GossamerError, HttpError):
             return
+        if isinstance(fields, Mapping):
+            fields = await pacer.encode(fields)
+            if one.shared is not None:
+                made[one.shared] = fields
         self._unanswered.pop(one.number, None)
-        if fields is not None:
+        if fields is not None and not one.is_over:
             one.number, one.sent_at = str(next(self._numbers)), trio.current_time()
             self._unanswered[one.number], one.is_answered = one, False
             self.send(one.kind, b'{"requestId":"%b",%b' % (one.number.encode(), fields[1:]))
@@ -230,7 +243,7 @@ class Pushes:
             made: Made = {}
             pacer = Pacer()
             for one in changed:
-                one.client.push(one, made)
+                await one.client.push(one, made, pacer)
                 await pacer.step()
             del changed, made  # the next change may be hours away
 
@@ -323,7 +336,7 @@ class Clients:
                 await pacer.step()
 
 
-def _nothing(*_: object) -> None:
+def _nothing() -> None:
     pass
 
 

@@ -6,12 +6,12 @@ from typing import Any, NamedTuple
 
 from gossamer.peers.catalog import Catalog
 from gossamer.peers.grpc import GrpcCall
-from gossamer.peers.http import HttpError, current_caller, encode_json, shorten
+from gossamer.peers.http import HttpError, current_caller, shorten
 from gossamer.peers.model import BadInput, GossamerError, TooLarge
 from gossamer.peers.nacos import DEFAULT_GROUP, refused, setting_key
 
 from ._configurations import check_kept
-from ._grpc_clients import Client, Clients, Followed, Made, Right, Unregistered, connection_id
+from ._grpc_clients import Client, Clients, Followed, Right, Unregistered, connection_id
 from ._grpc_payload import SMALL_BYTES, Malformed, Oversized, read_envelope, write_payload
 from ._naming import Naming, Service
 from ._pacing import Pacer, take_turn
@@ -98,7 +98,8 @@ class Requests:
                 return write_payload(kind, _error(*_STARTING))
             kind, act = self._table[payload.type]
             client.identify(token := payload.token())
-            return write_payload(kind, _success(await act(_Request(client, payload.fields, token))))
+            answer = _success(await act(_Request(client, payload.fields, token)))
+            return write_payload(kind, await Pacer().encode(answer))
         except Oversized as error:
             return write_payload(kind, _error(400, str(error)))
         except Malformed:
@@ -167,7 +168,8 @@ class Requests:
         right, key = request.reading(service.namespace), (service, clusters)
         found = self._naming.show(service, clusters=clusters)
         if fields.get("subscribe"):
-            one = Followed(client, "NotifySubscriberRequest", right, partial(self._notify, *key))
+            notify = partial(self._notify, *key)
+            one = Followed(client, "NotifySubscriberRequest", right, notify, key)
             changed = partial(self._clients.services.add, one)
             client.follow(key, one, partial(self._naming.subscribe, service, changed))
             if found["hosts"]:
@@ -176,12 +178,8 @@ class Requests:
             client.leave(key)
         return {"message": "success", "serviceInfo": found}
 
-    def _notify(self, service: Service, clusters: str, made: Made) -> bytes:
-        key = service, clusters
-        if key not in made:
-            found = self._naming.show(service, clusters=clusters)
-            made[key] = encode_json({"serviceInfo": found, "module": "naming"})
-        return made[key]
+    def _notify(self, service: Service, clusters: str) -> Answer:
+        return {"serviceInfo": self._naming.show(service, clusters=clusters), "module": "naming"}
 
     async def _show(self, request: _Request) -> Answer:
         fields = request.fields
@@ -266,15 +264,14 @@ class _Setting(Followed):
         self.known = settings.digest(*place)
         """The md5 of the text that the client has, or has been told to fetch."""
 
-    def _notify(self, _: Made) -> bytes | None:
+    def _notify(self) -> Answer | None:
         """Return a push without the content, for which the client then asks."""
         digest = self._settings.digest(*self._place)
         if digest == self.known and self.is_answered:
             return None  # the same text again
         self.known = digest
         tenant, group, data_id = self._place
-        found = {"dataId": data_id, "group": group, "tenant": tenant, "module": "config"}
-        return encode_json(found)
+        return {"dataId": data_id, "group": group, "tenant": tenant, "module": "config"}
 
 
 def _success(fields: Answer) -> Answer:

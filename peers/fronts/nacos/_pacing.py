@@ -5,10 +5,12 @@ from time import perf_counter
 
 import trio
 
-from gossamer.peers.http import Turns
+from gossamer.peers.http import Turns, encode_json
 
 # In seconds.
 _SLICE = 0.005
+# Items of a list that are encoded at once; an instance may have 8 KiB.
+_ITEMS = 200
 
 # Shared by all long work of a loop: a hundred requests must not take a slice each in one pass.
 _turns = trio.lowlevel.RunVar[Turns]("gossamer_nacos_turns")
@@ -19,6 +21,13 @@ async def take_turn() -> None:
     if (turns := _turns.get(None)) is None:
         _turns.set(turns := Turns())
     await turns.take()
+
+
+def is_long(document: object) -> bool:
+    """Whether a document has a list that is too long to encode at once."""
+    if isinstance(document, dict):
+        return any(is_long(each) for each in document.values() if isinstance(each, (dict, list)))
+    return isinstance(document, list) and len(document) > _ITEMS
 
 
 class Pacer:
@@ -32,6 +41,20 @@ class Pacer:
         if perf_counter() > self._until:
             await take_turn()
             self._until = perf_counter() + _SLICE
+
+    async def encode(self, document: object) -> bytes:
+        """As `encode_json`."""
+        if not is_long(document):
+            return encode_json(document)
+        if isinstance(document, dict):
+            members = [(encode_json(key), await self.encode(it)) for key, it in document.items()]
+            return b"{%b}" % b",".join(map(b":".join, members))
+        assert isinstance(document, list), "nothing else is long"
+        parts = []
+        for first in range(0, len(document), _ITEMS):
+            parts.append(encode_json(document[first : first + _ITEMS])[1:-1])
+            await self.step()
+        return b"[%b]" % b",".join(parts)
 
     async def run(self, steps: Iterable[object]) -> None:
         """Do all steps of a generator."""

@@ -27,6 +27,8 @@ from ._requests import reading
 # In seconds; clients that still listen ask again within 10.
 _FORGET_AFTER = 15.0
 _CLIENTS = 4096
+# A longer list hardly fits into a datagram, and takes long to compress.
+_HOSTS = 1000
 # In bytes: what one datagram can carry, and what is sent without compression.
 _DATAGRAM = 60_000
 _PLAIN = 1024
@@ -99,6 +101,8 @@ class Pushes:
         service, caller = client.service, self._clients[client].identify()
         caller.require(*reading(service.namespace))
         begin_request(caller)
+        if len(self._naming.hosts(service)) > _HOSTS:
+            return
         found = self._naming.show(service, clusters=client.clusters)
         listed = {**found, "name": full_name(service.group, service.name)}
         del listed["groupName"]

@@ -9,6 +9,7 @@ from gossamer.peers.http import (
     Handler,
     HttpError,
     NamespaceNames,
+    Pending,
     Request,
     Response,
     current_caller,
@@ -35,11 +36,12 @@ from gossamer.peers.nacos import (
 )
 
 from ._naming import Service
+from ._pacing import Pacer, is_long
 
 _PARAMETERS_MOST = 64
 _NAME_BYTES = 1024
-# Escapes in a value from which on the library's way would take too long.
-_MANY_ESCAPES = 20_000
+# Escapes in a form from which on the library's way takes too long; it forgives a lone `%`.
+_MANY_ESCAPES = 10_000
 # Nacos allows 64 characters for the name of a cluster.
 _CLUSTERS_LENGTH = 1024
 _NAMESPACE_FIELDS = ("namespaceId", "tenant")
@@ -76,19 +78,20 @@ def read_fields(request: Request, only: Collection[str] | None = None) -> Fields
 def _read_form(text: bytes, only: Collection[str] | None) -> Iterator[tuple[str, str]]:
     if text.count(b"&") >= _PARAMETERS_MOST:
         raise HttpError(400, f"A request may have {_PARAMETERS_MOST} parameters; send fewer")
+    is_strict = text.count(b"%") >= _MANY_ESCAPES
     for pair in filter(None, text.split(b"&")):
         written, _, value = pair.partition(b"=")
         if len(written) > _NAME_BYTES:
             raise HttpError(400, f"The name of a parameter may have {_NAME_BYTES} bytes")
-        name = _decode(written)
+        name = _decode(written, is_strict)
         if only is None or name in only:
-            yield name, _decode(value)
+            yield name, _decode(value, is_strict)
 
 
-def _decode(text: bytes) -> str:
+def _decode(text: bytes, is_strict: bool) -> str:
     text = text.replace(b"+", b" ")
     try:
-        if text.count(b"%") < _MANY_ESCAPES:
+        if not is_strict:
             return unquote_to_bytes(text).decode()
         escaped = text.replace(b"\\", b"\\\\").replace(b"%", b"\\x")
         return escaped.decode("unicode_escape").encode("latin-1").decode()
@@ -180,7 +183,17 @@ def _answer_plain(operation: Operation, request: Request) -> Answer:
     found = operation(request, read_fields(request))
     if isinstance(found, str):
         return Response(200, found.encode(), b"text/plain;charset=UTF-8")
-    return found if isinstance(found, Answer) else json_response(found)
+    return found if isinstance(found, Answer) else _respond(found)
+
+
+def _respond(document: object) -> Answer:
+    if not is_long(document):
+        return json_response(document)
+
+    async def encode() -> Response:
+        return Response(200, await Pacer().encode(document))
+
+    return Pending(encode, abandoned=False)
 
 
 def _refuse_plain(error: GossamerError) -> HttpError:
@@ -197,7 +210,7 @@ def _answer_wrapped(operation: Operation, request: Request) -> Answer:
     found = operation(request, read_fields(request))
     if isinstance(found, Answer):
         return found
-    return json_response({"code": 0, "message": "success", "data": found})
+    return _respond({"code": 0, "message": "success", "data": found})
 
 
 def _refuse_wrapped(error: GossamerError) -> HttpError:

@@ -8,7 +8,7 @@ from urllib.parse import quote_plus, urlencode
 import pytest
 import trio
 from nacos import Client
-from nacos_grpc import GrpcClient, encode, serving
+from nacos_grpc import GrpcClient, encode, hosts, serving
 from trio.testing import MockClock
 from whole_peers import until
 
@@ -130,3 +130,18 @@ async def test_a_batch_lets_others_run_and_ends_with_its_connection(
         said = await connected.ask("BatchInstanceRequest", serviceName="web", instances=instances)
     assert said.body["errorCode"] == 301
     await until(lambda: not peer.lookup("web"), 1)
+
+
+async def test_a_list_that_is_encoded_in_slices_is_whole(
+    connected: GrpcClient,
+    client: Client,
+    autojump_clock: MockClock,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(_pacing, "_ITEMS", 2)
+    addresses = [f"10.0.0.{number}" for number in range(1, 6)]
+    for each in addresses:
+        await client.register("web", each)
+    assert sorted(await client.hosts("web")) == addresses
+    assert sorted(hosts(await connected.subscribe("web"))) == addresses
+    assert sorted(hosts(await connected.hear())) == addresses

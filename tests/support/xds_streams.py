@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 
 import trio
@@ -17,7 +18,7 @@ from gossamer.peers import Peer
 from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.xds._discovery import Discovery
 from gossamer.peers.grpc import GrpcCall, GrpcStream
-from gossamer.peers.http import RemoteEnd
+from gossamer.peers.http import HttpError, RemoteEnd
 
 TYPE = "type.googleapis.com/envoy.config."
 LISTENER, ROUTE = TYPE + "listener.v3.Listener", TYPE + "route.v3.RouteConfiguration"
@@ -39,18 +40,29 @@ class _Sent:
 class XdsStream:
     """A stream of a client."""
 
-    def __init__(self, discovery: Discovery, nursery: trio.Nursery, *, delta: bool) -> None:
+    def __init__(
+        self, discovery: Discovery, nursery: trio.Nursery, *, delta: bool = False, token: str = ""
+    ) -> None:
         self._request = DeltaDiscoveryRequest if delta else DiscoveryRequest
         self.nonces: dict[str, str] = {}
         """That of the last response of each type."""
         response = DeltaDiscoveryResponse if delta else DiscoveryResponse
         self._sent = _Sent(response.FromString)
         access = Gatekeeper(discovery._catalog.config)
-        call = GrpcCall(RemoteEnd(address="192.0.2.10"), "ipv4:192.0.2.10:1", access=access)
+        headers = [("authorization", f"Bearer {token}")] if token else []
+        call = GrpcCall(RemoteEnd(address="192.0.2.10"), "ipv4:192.0.2.10:1", headers, access)
+        self._refusal: HttpError | None = None
+        self._ended = trio.Event()
+        self.discovery = discovery
         self._stream = GrpcStream(call, self._sent)
 
         async def serve() -> None:
-            await discovery.converse(self._stream, has_changes=delta)
+            try:
+                await discovery.converse(self._stream, has_changes=delta)
+            except HttpError as error:
+                self._refusal = error
+            self._stream.finish()
+            self._ended.set()
 
         nursery.start_soon(serve)
 
@@ -59,7 +71,19 @@ class XdsStream:
         if names:
             fields["resource_names"] = list(names)
         message = ParseDict({"type_url": kind, **fields}, self._request())
-        await self._stream.give(message.SerializeToString())
+        await self.send(message.SerializeToString())
+
+    async def send(self, message: bytes) -> None:
+        """Send any bytes."""
+        await self._stream.give(message)
+
+    async def refusal(self, within: float = 1.0) -> str:
+        """Return the status and the sentence with which the stream ends, without a response."""
+        with trio.fail_after(within):
+            await self._ended.wait()
+        assert self._refusal is not None
+        assert not self._sent.messages.statistics().current_buffer_used
+        return f"{self._refusal.status} {self._refusal}"
 
     async def hear(self, within: float = 1.0) -> Any:
         """Return the next response."""
@@ -110,5 +134,5 @@ async def discovering(peer: Peer) -> AsyncIterator[Callable[..., XdsStream]]:
     discovery = Discovery(peer, peer.kv)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(discovery.follow)
-        yield lambda *, delta=False: XdsStream(discovery, nursery, delta=delta)
+        yield partial(XdsStream, discovery, nursery)
         nursery.cancel_scope.cancel()

@@ -19,6 +19,8 @@ from gossamer.peers.catalog import (
 from gossamer.peers.http import AccessControl
 from gossamer.peers.model import ConfigError
 
+from ._conflicts import left_out_metric
+
 if TYPE_CHECKING:
     from gossamer.peers.grpc import GrpcStream
 
@@ -80,13 +82,16 @@ class XdsFront:
         await self._discovery.converse(stream, has_changes=has_changes)
 
     def reload(self) -> None:
-        """Read the files of certificates again."""
+        """Read the files of tokens and certificates again."""
         self._grpc.reload()
+        if self._discovery is not None:
+            self._discovery.check_rights()
 
     def metrics(self) -> Iterator[Metric]:
         """As `Front.metrics`."""
         counts = Counter[str]() if self._discovery is None else self._discovery.counts
         yield from measured(_STATISTICS, {each.key: counts[each.key] for each in _STATISTICS})
+        yield left_out_metric(self.name, counts)
         yield from self._grpc.metrics()
 
 

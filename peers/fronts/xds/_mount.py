@@ -5,29 +5,36 @@ another one, or until Envoy would soon give up.
 """
 
 import json
-from collections.abc import Awaitable, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.peers.catalog import Catalog, KeyValueAccess
+from gossamer.peers.catalog import Catalog, KeyValueAccess, Metric
 from gossamer.peers.http import (
     Answer,
     HttpError,
+    NamespaceNames,
     Pending,
     Remedies,
     Request,
     Response,
     Route,
     current_caller,
+    current_caller_anew,
     json_response,
+    reading_any,
 )
-from gossamer.peers.model import TRAFFIC_KEYS, BadInput, Unavailable, check_namespace
+from gossamer.peers.model import TRAFFIC_KEYS, BadInput, Unavailable, check_namespace, split_name
+
+from ._conflicts import left_out_metric
+from ._requests import LOOK_AGAIN, check_names, check_namespaces, require_reading, service_of
 
 if TYPE_CHECKING:
-    from ._resources import Resources
+    from ._resources import Place, Resources
 
 # The share of its time-out for which a request is held, and the longest time in seconds.
 _HELD, _HELD_MOST = 0.8, 60.0
@@ -35,9 +42,6 @@ _HELD, _HELD_MOST = 0.8, 60.0
 _TIMEOUT = b"x-envoy-expected-rq-timeout-ms"
 # It lists all its extensions in each request.
 _BODY_BYTES = 1024 * 1024
-_NAMES_MOST = 20_000
-Node = tuple[str, str]
-"""The zone and the namespace of a client."""
 _KINDS = ("clusters", "endpoints", "listeners", "routes")
 
 
@@ -56,95 +60,154 @@ class XdsMount:
         """`keys` have the traffic rules."""
         self._keys = keys
         self._resources: Resources | None = None
+        self._counts = Counter[str]()
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
+        names = NamespaceNames(query=("namespace",), body=_read)
         return [
-            Route("POST", f"/v3/discovery:{kind}", partial(self._discover, catalog, number))
+            Route(
+                "POST",
+                f"/v3/discovery:{kind}",
+                partial(self._discover, catalog, number),
+                namespace=names,
+            )
             for number, kind in enumerate(_KINDS)
         ]
+
+    def metrics(self, front: str) -> Iterator[Metric]:
+        """Return the count of entries that were left out."""
+        yield left_out_metric(front, self._counts)
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error, whose text Envoy logs."""
         return json_response({"error": str(error), "field": error.field}, error.status)
 
     def _discover(self, catalog: Catalog, kind: int, request: Request) -> Answer:
-        if (caller := current_caller()).scopes:  # else the server has no tokens
-            caller.require("read")
+        if not request.fields:
+            raise HttpError(400, "The body is no request of xDS.")
+        names, known = request.fields["names"], request.fields["version"]
+        own = request.namespace
+        namespaces = {split_name(service_of(each, own))[0] for each in names} or {own}
+        check_namespaces(namespaces)
+
+        def check_rights() -> None:
+            if (caller := current_caller_anew()).scopes:  # else the server has no tokens
+                require_reading(caller, namespaces)
+
+        check_rights()
         if not catalog.condition().answers:
             raise HttpError(503, "This peer has not joined its mesh yet; use another one.")
-        known, names, node = _read(request)
+        followed = [_followed(each) for each in sorted(namespaces)]
         timeout = request.header(_TIMEOUT) or b"1000"
         held = _HELD * (int(timeout[:9]) / 1000 if timeout.isdigit() else 1.0)
 
         async def answer() -> Response:
-            if self._resources is None:
-                make = await trio.to_thread.run_sync(_load)
-                self._resources = make(catalog)
-            followed = f"{node[1]}/" if node[1] else None
-            indices = catalog.index(followed), self._keys.index
-            found = self._show(kind, names, node)
-            with trio.move_on_after(min(held, _HELD_MOST)):
-                while found["version_info"] == known:
-                    await self._wait(catalog.changed(followed, indices[0]), indices[1])
-                    indices = catalog.index(followed), self._keys.index
-                    found = self._show(kind, names, node)
-            return json_response(found) if found["version_info"] != known else Response(304)
+            make = None if self._resources else await trio.to_thread.run_sync(_load)
+            if make is not None and self._resources is None:
+                self._resources = make(catalog, self._keys, self._counts)
+            from ._resources import Place
+
+            place = Place(request.fields["zone"], request.namespace)
+            until = trio.current_time() + min(held, _HELD_MOST)
+            while True:
+                changes = [partial(catalog.changed, each, catalog.index(each)) for each in followed]
+                changes.append(partial(self._keys.changed, TRAFFIC_KEYS, self._keys.index))
+                body = await self._show(kind, names, place, known)
+                if body is not None:
+                    return Response(200, body)
+                with trio.move_on_at(until) as holding:
+                    await _wait(changes, check_rights)
+                check_rights()
+                if holding.cancelled_caught:
+                    return Response(304)
 
         return Pending(answer, abandoned=True)
 
-    async def _wait(self, services: Awaitable[int], keys: int) -> None:
-        """Wait until a service or a traffic rule changes, or answer that the peer stops."""
-        errors: list[Unavailable] = []
-        async with trio.open_nursery() as nursery:
+    async def _show(
+        self, kind: int, names: Sequence[str], place: "Place", known: str
+    ) -> bytes | None:
+        """Return the answer; None if the client has its version."""
+        from ._resources import ALL_SERVICES, CLUSTER, ENDPOINTS, LISTENER, ROUTE
 
-            async def wait(change: Awaitable[int]) -> None:
-                try:
-                    await change
-                except Unavailable as error:
-                    errors.append(error)  # the nursery would put it into a group
-                nursery.cancel_scope.cancel()
-
-            nursery.start_soon(wait, services)
-            nursery.start_soon(wait, self._keys.changed(TRAFFIC_KEYS, keys))
-        if errors:
-            raise HttpError(503, str(errors[0]))
-
-    def _show(self, kind: int, names: Sequence[str], node: Node) -> dict[str, Any]:
-        from google.protobuf.json_format import MessageToDict
-
-        from ._resources import CLUSTER, ENDPOINTS, LISTENER, ROUTE, Place
-
-        assert self._resources is not None, "they are loaded first"
+        resources = self._resources
+        assert resources is not None, "they are loaded first"
         type_url = (CLUSTER, ENDPOINTS, LISTENER, ROUTE)[kind]
-        place = Place(*node)
-        wanted = names or self._resources.names(type_url, place)
-        found = [self._resources.get(type_url, name, place) for name in wanted]
-        version = blake2b("".join(each.version for each in found).encode(), digest_size=8)
-        return {
-            "version_info": version.hexdigest(),
-            "type_url": type_url,
-            "resources": [MessageToDict(each.packed) for each in found],
-        }
+        if type_url == CLUSTER and not names:
+            names = list((await resources.listing(place.namespace)).clusters)
+        found: list[Callable[[], Awaitable[str]]] = []
+        version = blake2b(digest_size=8)
+        for name in names:
+            await resources.pace.step()
+            if (type_url, name) == (ROUTE, ALL_SERVICES):
+                listing = await resources.listing(place.namespace)
+                resource = await resources.route(listing)
+                found.append(partial(resources.route_as_json, listing))
+            else:
+                resource = resources.get(type_url, name, place)
+                found.append(partial(resources.as_json, resource))
+            version.update(resource.version.encode())
+        if version.hexdigest() == known:
+            return None
+        shown = ",".join([await each() for each in found])
+        head = f'"version_info":"{version.hexdigest()}","type_url":"{type_url}"'
+        return f'{{{head},"resources":[{shown}]}}'.encode()
 
 
-def _read(request: Request) -> tuple[str, Sequence[str], Node]:
-    """Return the version that a client has, the names that it wants, and where it is."""
+def _followed(namespace: str) -> str | None:
+    """Return how the catalog names all services of a namespace; raise 400 for a wrong one."""
+    try:
+        return f"{check_namespace(namespace)}/" if namespace else None
+    except BadInput as error:
+        raise HttpError(400, str(error), "resource_names") from None
+
+
+async def _wait(
+    changes: Sequence[Callable[[], Awaitable[int]]], check_rights: Callable[[], None]
+) -> None:
+    """Wait for one of some changes; raise if the peer stops, or the caller loses its rights."""
+    errors: list[HttpError] = []  # the nursery would put them into a group
+
+    async def keep_checking() -> None:
+        while True:
+            await trio.sleep(LOOK_AGAIN)
+            check_rights()
+
+    async def wait(change: Callable[[], Awaitable[object]]) -> None:
+        try:
+            await change()
+        except Unavailable as error:
+            errors.append(HttpError(503, str(error)))
+        except HttpError as error:
+            errors.append(error)
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        for each in (*changes, keep_checking):
+            nursery.start_soon(wait, each)
+    if errors:
+        raise errors[0]
+
+
+def _read(request: Request) -> Sequence[object]:
+    """Set the fields of a request: its version, names and zone; return its node's namespace."""
+    if (caller := current_caller()).scopes:  # else the server has no tokens
+        caller.require(*reading_any(request))
     try:
         found = json.loads(request.body)
         names = found.get("resource_names") or ()
         node = found.get("node") or {}
         zone = str(node.get("locality", {}).get("zone", ""))
-        namespace = str(node.get("metadata", {}).get("namespace") or "")
-        namespace = check_namespace(namespace) if namespace else ""
+        namespace = node.get("metadata", {}).get("namespace")
         version = str(found.get("version_info", ""))
-    except BadInput as error:
-        raise HttpError(400, str(error), error.field) from None
+        if not isinstance(names, list | tuple) or not set(map(type, names)) <= {str}:
+            raise HttpError(400, "resource_names must be texts.", "resource_names")
+        check_names(names)
+        "".join(names).encode()  # JSON may have halves of characters
     except (ValueError, AttributeError, RecursionError):
         raise HttpError(400, "The body is no request of xDS.") from None
-    if not isinstance(names, list | tuple) or not all(isinstance(each, str) for each in names):
-        raise HttpError(400, "resource_names must be texts.", "resource_names")
-    return version, names[:_NAMES_MOST], (zone, namespace)
+    request.fields = {"version": version, "names": list(dict.fromkeys(names)), "zone": zone}
+    return (namespace,)
 
 
 def _load() -> "type[Resources]":

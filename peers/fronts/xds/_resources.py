@@ -7,12 +7,19 @@ service by its name in the header `Host`.
 A service with traffic rules has a second cluster: that of its canary.
 An unknown service has all of these too, without endpoints: a resource that does not exist makes
 clients tear down what they have.
+
+Only what belongs to a service of the registry is kept, so a client's names end with its request.
+Resources are copies of models, since `ParseDict` takes 0.4 ms for one route.
 """
 
-from collections.abc import Iterator, Sequence, Set as AbstractSet
+import json
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence, Set as AbstractSet
+from functools import cache, lru_cache
 from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
+import trio
 from envoy.config.cluster.v3.cluster_pb2 import Cluster
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 from envoy.config.listener.v3.listener_pb2 import Listener
@@ -26,10 +33,14 @@ from envoy.extensions.retry.priority.previous_priorities.v3.previous_priorities_
     PreviousPrioritiesConfig,
 )
 from google.protobuf.any_pb2 import Any as Packed
-from google.protobuf.json_format import ParseDict
+from google.protobuf.json_format import MessageToDict, ParseDict
 
-from gossamer.peers.catalog import BoundedMap, Catalog
+from gossamer.peers.catalog import BoundedMap, Catalog, KeyValueAccess
 from gossamer.peers.model import Canary, Instance, Lookup, Traffic, split_name
+
+from ._conflicts import as_host, can_be_cluster, one_per_address, rank, report, why_no_host
+from ._pace import Pace
+from ._requests import CANARY, cluster_for_grpc, service_of
 
 _TYPE: Final = "type.googleapis.com/"
 LISTENER, ROUTE, CLUSTER, ENDPOINTS, _MANAGER, _ROUTER, _HOSTS, _PRIORITIES = (
@@ -50,14 +61,14 @@ ALL_SERVICES: Final = "gossamer"
 OTHERS: Final = "gossamer/others"
 """The cluster of Envoy's own configuration for hosts that are no services."""
 
-# The end of the name of a canary's cluster. No service can have such a name.
-CANARY: Final = "//canary"
 _NO_RULES: Final = Traffic()
 # The sum of the weights of both clusters: shares may have two decimal places.
 _ALL: Final = 10_000
 
-# Answers that are kept, each for one service and zone.
-_KEPT = 16_384
+# Answers that are kept, each for one service or namespace; and models, each for one set of rules.
+_KEPT, _MODELS = 16_384, 256
+# Stands for the name of a service in a model; no name has such a character.
+_ANY: Final = "\x01"
 _FROM_STREAM: Final = {"ads": {}, "resourceApiVersion": "V3"}
 _HEALTHY = 1
 _NEVER_ARRIVED: Final = "connect-failure,refused-stream,retriable-headers"
@@ -93,112 +104,289 @@ class Place(NamedTuple):
 
     zone: str = ""
     namespace: str = ""
-    """Envoy finds the services of this namespace alone, by their plain names."""
+    """That of its plain names; Envoy finds the services of this namespace alone."""
 
 
-def service_of(name: str) -> str:
-    """Return the service to which a cluster and its endpoints belong."""
-    return name.removesuffix(CANARY)
+class Listing:
+    """The services of a namespace, for clients that ask for all."""
+
+    def __init__(self) -> None:
+        self.clusters: dict[str, None] = {}
+        self.hosts: dict[str, Traffic] = {}
+        """The services in the route."""
+        self.left_out: dict[str, str] = {}
+        self.rivals: set[str] = set()
+        """The services that have the host of another one; their instances decide."""
+        self.route: Resource | None = None
+        self.building = trio.Lock()
+
+    def equals(self, other: "Listing") -> bool:
+        """Whether it has the same services and rules."""
+        return (self.clusters, self.hosts, self.left_out) == (
+            other.clusters, other.hosts, other.left_out,
+        )  # fmt: skip
+
+
+class _Endpoints(NamedTuple):
+    """The endpoints of a service, with what they were made from."""
+
+    found: Lookup
+    rules: Traffic | None
+    usable: Sequence[Instance]
+    zones: AbstractSet[str | None]
+    left_out: Mapping[str, str]
+    made: dict[tuple[str, str], Resource]
+    """By the cluster's name and the client's zone."""
 
 
 class Resources:
-    """All resources, for clients at any place."""
+    """All resources, for clients at any place. Its callers check the rights of clients."""
 
-    def __init__(self, catalog: Catalog, former: AbstractSet[str] = frozenset()) -> None:
-        """`former` has clusters that are listed even if the catalog lacks their services."""
+    def __init__(
+        self,
+        catalog: Catalog,
+        keys: KeyValueAccess,
+        counts: Counter[str],
+        relisted: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        """`keys` have the traffic rules; `counts` gets the entries that are left out.
+
+        `relisted` is called with each namespace that gets another listing.
+        """
+        self._relisted = relisted
+        self.pace = Pace()
         self._catalog = catalog
-        self._former = former
-        # The endpoints of clusters, each with what they were made from.
-        self._endpoints = BoundedMap[tuple[str, str], tuple[Lookup, Traffic | None, Resource]](
-            _KEPT
-        )
-        self._fixed = BoundedMap[tuple[str, str], Resource](_KEPT)
-        # By namespace: the route to all services, with those that it has.
-        self._routes = BoundedMap[str, tuple[Sequence[tuple[str, Traffic | None]], Resource]](_KEPT)
+        self._keys = keys
+        self._counts = counts
+        self._endpoints = BoundedMap[str, _Endpoints](_KEPT)
+        # By namespace, each with the indices of the registry and the keys that it was made from.
+        self._listings = BoundedMap[str, tuple[tuple[int, int], Listing]](_KEPT)
+        self._listing = trio.Lock()
 
-    def names(self, kind: str, place: Place) -> Sequence[str]:
-        """Return the names of all resources of a kind, for clients that ask for all."""
-        if kind != CLUSTER:
-            return ()
-        services = self._services(place.namespace)
-        # The cluster stays when the canary has ended: clients may drop it before they have the new
-        # route.
-        ruled = [each for each in services if self._catalog.traffic(each) is not None]
-        clusters = [*services, *(f"{each}{CANARY}" for each in ruled)]
-        former = self._former_in(place.namespace)
-        return [*clusters, *sorted(former - set(clusters))] if former else clusters
+    async def listing(self, namespace: str) -> Listing:
+        """Return the services of a namespace; the same object as long as they are the same."""
+        async with self._listing:
+            await self.pace.step()
+            indices = self._catalog.index(f"{namespace}/" if namespace else None), self._keys.index
+            made_at, kept = self._listings.get(namespace) or (None, Listing())
+            if made_at == indices:
+                return kept
+            services = [each.name for each in self._catalog.services(namespace)]
+            found = await self._list(services)
+            report(self._counts, found.left_out, kept.left_out)
+            if found.equals(kept):
+                found = kept
+            else:
+                self._relisted(namespace)
+            if services:
+                self._listings.keep(namespace, (indices, found))
+            else:
+                self._listings.pop(namespace, None)
+            return found
 
-    def _services(self, namespace: str) -> Sequence[str]:
-        listed = [each.name for each in self._catalog.services(namespace)]
-        former = self._former_in(namespace)
-        return sorted({*listed, *map(service_of, former)}) if former else listed
-
-    def _former_in(self, namespace: str) -> AbstractSet[str]:
-        return {each for each in self._former if split_name(service_of(each))[0] == namespace}
-
-    def get(self, kind: str, name: str, place: Place) -> Resource:
-        """Return a resource for a client at a place."""
-        if kind == ENDPOINTS:
-            return self._get_endpoints(name, place.zone)
-        if (kind, name) == (ROUTE, ALL_SERVICES):
-            return self._get_route(place.namespace)
-        if kind == ROUTE and (rules := self._catalog.traffic(name)):
-            return _pack(_route(name, rules))
-        found = self._fixed.get((kind, name))
-        if found is None:
-            found = _pack(_FIXED[kind](name))
-            self._fixed.keep((kind, name), found)
+    async def widen(self, listing: Listing, former: AbstractSet[str]) -> Listing:
+        """Return a listing with more clusters, which one client has from an earlier stream."""
+        if former <= listing.clusters.keys():
+            return listing
+        services = set()
+        for each in (*listing.clusters, *former):
+            await self.pace.step()
+            services.add(service_of(each))
+        found = await self._list(sorted(services))
+        canaries = (each for each in former if each.removesuffix(CANARY) in found.clusters)
+        found.clusters |= dict.fromkeys(sorted(canaries))
         return found
 
-    def _get_endpoints(self, name: str, zone: str) -> Resource:
-        service = service_of(name)
-        found, rules = self._catalog.lookup(service), self._catalog.traffic(service)
-        kept = self._endpoints.get((name, zone))
-        if kept is not None and kept[0] is found and kept[1] is rules:
-            return kept[2]
-        canary = None if rules is None else rules.canary
-        made = _pack(assign(name, found, zone, canary))
-        self._endpoints.keep((name, zone), (found, rules, made))
-        return made
+    async def _list(self, services: Sequence[str]) -> Listing:
+        found = Listing()
+        holders: dict[bytes, str] = {}
+        for service in services:
+            await self.pace.step()
+            rules = self._catalog.traffic(service)
+            # Routes of a user's own may lead to a cluster that this route leaves out.
+            if can_be_cluster(service):
+                found.clusters[service] = None
+                # The cluster stays when the canary has ended: clients may drop it before they have
+                # the new route.
+                if rules is not None:
+                    found.clusters[f"{service}{CANARY}"] = None
+            loser, why = service, why_no_host(service)
+            if why is None:
+                found.hosts[service] = _NO_RULES if rules is None else rules
+                host = as_host(service)
+                if (other := holders.setdefault(host, service)) == service:
+                    continue
+                found.rivals |= {service, other}
+                holders[host], loser = sorted((service, other), key=self._rank)
+                why = f"Envoy cannot tell it from {holders[host]}"
+                del found.hosts[loser]
+            found.left_out[f"the route to the service {loser}"] = why
+        return found
 
-    def _get_route(self, namespace: str) -> Resource:
-        services = [(each, self._catalog.traffic(each)) for each in self._services(namespace)]
-        kept = self._routes.get(namespace)
-        if kept is not None and kept[0] == services:
-            return kept[1]
+    def _rank(self, service: str) -> tuple[bool, float, str]:
+        return rank(service, self._catalog)
+
+    def may_relist(self, service: str) -> bool:
+        """Whether a change of a service's instances may change the listing of its namespace."""
+        kept = self._listings.get(split_name(service)[0])
+        if kept is None or service in kept[1].rivals:
+            return True
+        return self._catalog.knows(service) != (service in kept[1].clusters)
+
+    async def route(self, listing: Listing) -> Resource:
+        """Return the route that leads to all services of a listing."""
+        async with listing.building:
+            if listing.route is None:
+                # Messages that follow each other are one message, with all their hosts.
+                parts = [RouteConfiguration(name=ALL_SERVICES).SerializeToString()]
+                for service, rules in listing.hosts.items():
+                    await self.pace.step()
+                    one = _route_from(_routes_of_envoy(rules), service, service, _domains(service))
+                    parts.append(one.SerializeToString())
+                parts.append(_others().SerializeToString(deterministic=True))
+                listing.route = _wrap(ROUTE, b"".join(parts))
+            return listing.route
+
+    async def route_as_json(self, listing: Listing) -> str:
+        """Return the same route in JSON; `MessageToDict` would take seconds."""
         hosts = []
-        for name, rules in services:
-            _, host = split_name(name)
-            routes = _repeating(name, rules or _NO_RULES)
-            hosts.append({"name": name, "domains": [host, f"{host}:*"], "routes": routes})
-        # Programs may have the proxy for all their requests.
-        others = {"name": OTHERS, "domains": ["*"], "routes": _lead_elsewhere()}
-        document = {"name": ALL_SERVICES, "virtualHosts": [*hosts, others]}
-        made = _pack(ParseDict(document, RouteConfiguration()))
-        self._routes.keep(namespace, (services, made))
+        for service, rules in listing.hosts.items():
+            await self.pace.step()
+            name, domains = json.dumps(service), json.dumps(_domains(service))
+            routes = name[1:-1].join(_routes_as_json(rules))
+            hosts.append(f'{{"name":{name},"domains":{domains},"routes":{routes}}}')
+        hosts.append(json.dumps(MessageToDict(_others().virtual_hosts[0])))
+        return f'{{"@type":"{ROUTE}","name":"{ALL_SERVICES}","virtualHosts":[{",".join(hosts)}]}}'
+
+    async def as_json(self, resource: Resource) -> str:
+        """Return a resource of one service in JSON."""
+        await self.pace.step()
+        if resource.packed.type_url != ENDPOINTS:
+            return json.dumps(MessageToDict(resource.packed), separators=(",", ":"))
+        # A service may have thousands of instances.
+        assignment = ClusterLoadAssignment.FromString(resource.packed.value)
+        localities = []
+        for locality in assignment.endpoints:
+            endpoints = []
+            for each in locality.lb_endpoints:
+                await self.pace.step()
+                endpoints.append(MessageToDict(each))
+            locality.ClearField("lb_endpoints")
+            localities.append({**MessageToDict(locality), "lbEndpoints": endpoints})
+        found = {"@type": ENDPOINTS, "clusterName": assignment.cluster_name}
+        return json.dumps({**found, "endpoints": localities} if localities else found)
+
+    def get(self, kind: str, name: str, place: Place) -> Resource:
+        """Return a resource of one service, for a client at a place."""
+        if kind == CLUSTER:
+            return _wrap(kind, Cluster(name=name).SerializeToString() + _cluster())
+        service = service_of(name, place.namespace)
+        if kind == ENDPOINTS:
+            return self._get_endpoints(name, service, place.zone)
+        if kind == LISTENER:
+            return _pack(_listener(name, service))
+        model = _routes_of_grpc(self._catalog.traffic(service) or _NO_RULES)
+        route = _route_from(model, cluster_for_grpc(service), name, ["*"])
+        route.name = name
+        return _pack(route)
+
+    def _get_endpoints(self, name: str, service: str, zone: str) -> Resource:
+        if not self._catalog.knows(service):
+            self._endpoints.pop(service, None)
+            return _pack(ClusterLoadAssignment(cluster_name=name))
+        found, rules = self._catalog.lookup(service), self._catalog.traffic(service)
+        kept = self._endpoints.get(service)
+        if kept is None or kept.found is not found or kept.rules is not rules:
+            usable, left_out = one_per_address(found)
+            report(self._counts, left_out, {} if kept is None else kept.left_out)
+            kept = _Endpoints(found, rules, usable, {each.zone for each in usable}, left_out, {})
+            self._endpoints.keep(service, kept)
+        # From all zones without instances, the service looks the same.
+        zone = zone if zone in kept.zones else ""
+        made = kept.made.get((name, zone))
+        if made is None:
+            made = _pack(assign(name, kept.usable, zone, None if rules is None else rules.canary))
+            if name.removesuffix(CANARY) in {service, split_name(service)[1]}:
+                kept.made[name, zone] = made
         return made
 
 
 def _pack(message: Any) -> Resource:
-    packed = Packed()
-    packed.Pack(message, deterministic=True)
-    return Resource(blake2b(packed.value, digest_size=8).hexdigest(), packed)
+    kind = _TYPE + message.DESCRIPTOR.full_name
+    return _wrap(kind, message.SerializeToString(deterministic=True))
 
 
-def _listener(name: str) -> Any:
-    manager = {
-        "@type": _MANAGER,
-        "rds": {"configSource": _FROM_STREAM, "routeConfigName": name},
+def _wrap(kind: str, value: bytes) -> Resource:
+    return Resource(blake2b(value, digest_size=8).hexdigest(), Packed(type_url=kind, value=value))
+
+
+def _listener(name: str, route: str) -> Any:
+    manager = connections.HttpConnectionManager.FromString(_manager())
+    manager.rds.route_config_name = route
+    listener = Listener(name=name)
+    listener.api_listener.api_listener.Pack(manager, deterministic=True)
+    return listener
+
+
+@cache
+def _manager() -> bytes:
+    document = {
+        "rds": {"configSource": _FROM_STREAM},
         "httpFilters": [{"name": "router", "typedConfig": {"@type": _ROUTER}}],
     }
-    return ParseDict({"name": name, "apiListener": {"apiListener": manager}}, Listener())
+    return _encode(document, connections.HttpConnectionManager())
 
 
-def _route(name: str, rules: Traffic = _NO_RULES) -> Any:
+def _encode(document: Mapping[str, Any], message: Any) -> bytes:
+    return bytes(ParseDict(dict(document), message).SerializeToString(deterministic=True))
+
+
+def _domains(service: str) -> list[str]:
+    _, host = split_name(service)
+    return [host, f"{host}:*"]
+
+
+def _route_from(model: bytes, service: str, name: str, domains: Sequence[str]) -> Any:
+    """Return a route with one host, which leads to a service."""
+    found = RouteConfiguration.FromString(model)
+    host = found.virtual_hosts[0]
+    host.name = name
+    host.domains.extend(domains)
+    for each in host.routes:
+        action = each.route
+        if action.cluster:
+            action.cluster = service
+        else:
+            for cluster in action.weighted_clusters.clusters:
+                cluster.name = cluster.name.replace(_ANY, service)
+    return found
+
+
+@lru_cache(_MODELS)
+def _routes_of_grpc(rules: Traffic) -> bytes:
     # gRPC ignores the time-out of a route. It knows another one, which ends calls up to two seconds
     # too early: https://github.com/grpc/grpc/issues/40633
-    host = {"name": name, "domains": ["*"], "routes": [_lead("", name, rules)]}
-    return ParseDict({"name": name, "virtualHosts": [host]}, RouteConfiguration())
+    return _encode({"virtualHosts": [{"routes": [_lead("", _ANY, rules)]}]}, RouteConfiguration())
+
+
+@lru_cache(_MODELS)
+def _routes_of_envoy(rules: Traffic) -> bytes:
+    return _encode({"virtualHosts": [{"routes": _repeating(_ANY, rules)}]}, RouteConfiguration())
+
+
+@lru_cache(_MODELS)
+def _routes_as_json(rules: Traffic) -> Sequence[str]:
+    """Return the parts between which the name of the service belongs."""
+    host = RouteConfiguration.FromString(_routes_of_envoy(rules)).virtual_hosts[0]
+    text = json.dumps(MessageToDict(host)["routes"], separators=(",", ":"))
+    return text.split(json.dumps(_ANY)[1:-1])
+
+
+@cache
+def _others() -> Any:
+    # Programs may have the proxy for all their requests.
+    host = {"name": OTHERS, "domains": ["*"], "routes": _lead_elsewhere()}
+    return ParseDict({"virtualHosts": [host]}, RouteConfiguration())
 
 
 def _lead(prefix: str, cluster: str, rules: Traffic = _NO_RULES) -> dict[str, Any]:
@@ -255,9 +443,10 @@ def _repeating(cluster: str, rules: Traffic) -> list[dict[str, Any]]:
     return [reading, any_other]
 
 
-def _cluster(name: str) -> Any:
+@cache
+def _cluster() -> bytes:
+    """Return all fields of a cluster but its name."""
     document = {
-        "name": name,
         "type": "EDS",
         "edsClusterConfig": {"edsConfig": _FROM_STREAM},
         "connectTimeout": "5s",
@@ -277,16 +466,13 @@ def _cluster(name: str) -> Any:
         "commonLbConfig": {"updateMergeWindow": "0s"},
         "circuitBreakers": {"thresholds": [_THRESHOLDS]},
     }
-    return ParseDict(document, Cluster())
-
-
-_FIXED: Final = {LISTENER: _listener, ROUTE: _route, CLUSTER: _cluster}
+    return _encode(document, Cluster())
 
 
 # Endpoints
 
 
-def assign(name: str, found: Lookup, zone: str, canary: Canary | None = None) -> Any:
+def assign(name: str, usable: Sequence[Instance], zone: str, canary: Canary | None = None) -> Any:
     """Return the endpoints of a cluster: those in the zone of the client first.
 
     If there is a canary, the instances of the other version come after those of the cluster's own.
@@ -294,7 +480,7 @@ def assign(name: str, found: Lookup, zone: str, canary: Canary | None = None) ->
     """
     is_canary = name.endswith(CANARY)
     groups: dict[tuple[bool, bool, bool], dict[str, list[Instance]]] = {}
-    for each in _usable(found):
+    for each in usable:
         is_other = canary is not None and canary.has(each) is not is_canary
         group = not each.verified, is_other, zone not in {"", each.zone}
         groups.setdefault(group, {}).setdefault(each.zone or "", []).append(each)
@@ -304,12 +490,6 @@ def assign(name: str, found: Lookup, zone: str, canary: Canary | None = None) ->
         for where, instances in sorted(by_zone.items()):
             _add_locality(assignment, priority, where, instances)
     return assignment
-
-
-def _usable(found: Lookup) -> Iterator[Instance]:
-    """Yield the instances that get calls: those of weight 0 only if there are no others."""
-    reachable = [each for each in found if each.ip is not None]
-    yield from [each for each in reachable if each.weight] or reachable
 
 
 def _add_locality(assignment: Any, priority: int, zone: str, instances: Sequence[Instance]) -> None:

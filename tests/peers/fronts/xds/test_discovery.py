@@ -34,7 +34,9 @@ async def peer(town: Town) -> Peer:
 
 
 @pytest.mark.parametrize(("service", "known"), [("orders", [(0, "z1", [1])]), ("nothing", [])])
-async def test_a_program_finds_a_service_step_by_step(peer: Peer, service, known) -> None:
+async def test_a_program_finds_a_service_step_by_step(
+    autojump_clock: MockClock, peer: Peer, service, known
+) -> None:
     """An unknown service has all resources too, so that calls fail at once and not after 15 s."""
     async with discovering(peer) as connect:
         stream = connect()
@@ -48,7 +50,7 @@ async def test_a_program_finds_a_service_step_by_step(peer: Peer, service, known
         assert (found["clusterName"], places(found)) == (service, known)
 
 
-async def test_the_zone_of_the_client_comes_first(peer: Peer) -> None:
+async def test_the_zone_of_the_client_comes_first(autojump_clock: MockClock, peer: Peer) -> None:
     """Priorities have no gap; an instance of weight 0 gets calls only if there is no other."""
     peer.register("orders", id="b", address="10.0.0.2", port=2, zone="z2", weight=3)
     peer.register("orders", id="c", address="10.0.0.3", port=3)
@@ -62,7 +64,9 @@ async def test_the_zone_of_the_client_comes_first(peer: Peer) -> None:
         assert places(read((await stream.hear()).resources[0])) == [(0, "", [3]), (0, "z2", [2])]
 
 
-async def test_instances_of_a_silent_peer_come_last(town: Town, peer: Peer) -> None:
+async def test_instances_of_a_silent_peer_come_last(
+    autojump_clock: MockClock, town: Town, peer: Peer
+) -> None:
     """They may be gone, but a peer that is cut off must not take everything away."""
     other = await town.start(2)
     other.register("orders", id="b", address="10.0.0.2", port=2, zone="z1", ttl=600)
@@ -74,7 +78,7 @@ async def test_instances_of_a_silent_peer_come_last(town: Town, peer: Peer) -> N
         assert places(found) == [(0, "z1", [1]), (1, "z1", [2])]
 
 
-async def test_each_change_is_sent_once(peer: Peer) -> None:
+async def test_each_change_is_sent_once(autojump_clock: MockClock, peer: Peer) -> None:
     """An acknowledgement has no answer, nor has one of an older response."""
     async with discovering(peer) as connect:
         stream = connect()
@@ -91,7 +95,9 @@ async def test_each_change_is_sent_once(peer: Peer) -> None:
         assert [read(each)["clusterName"] for each in found.resources] == ["bills"]
 
 
-async def test_a_client_that_returns_gets_everything_again(peer: Peer) -> None:
+async def test_a_client_that_returns_gets_everything_again(
+    autojump_clock: MockClock, peer: Peer
+) -> None:
     """It waits for an answer, also if it comes from another peer with a higher version."""
     async with discovering(peer) as connect:
         stream = connect()
@@ -99,7 +105,7 @@ async def test_a_client_that_returns_gets_everything_again(peer: Peer) -> None:
         assert places(found)
 
 
-async def test_envoy_gets_all_services(peer: Peer) -> None:
+async def test_envoy_gets_all_services(autojump_clock: MockClock, peer: Peer) -> None:
     """It asks for all clusters, and for the route that leads to each by its name."""
     async with discovering(peer) as connect:
         stream = connect()
@@ -114,7 +120,9 @@ async def test_envoy_gets_all_services(peer: Peer) -> None:
         assert len(read(route.resources[0])["virtualHosts"]) == 3
 
 
-async def test_envoy_finds_the_services_of_its_namespace(peer: Peer) -> None:
+async def test_envoy_finds_the_services_of_its_namespace(
+    autojump_clock: MockClock, peer: Peer
+) -> None:
     """It calls them by their plain names."""
     peer.register("orders", port=2, namespace="staging")
     async with discovering(peer) as connect:
@@ -194,7 +202,7 @@ def hosts(route: Any) -> list[str]:
 
 
 async def test_a_refusal_is_logged_with_its_reason(
-    peer: Peer, caplog: pytest.LogCaptureFixture
+    autojump_clock: MockClock, peer: Peer, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The response is not sent again, because the client would refuse it again."""
     caplog.set_level(logging.WARNING)
@@ -208,7 +216,7 @@ async def test_a_refusal_is_logged_with_its_reason(
     assert "shop at 192.0.2.10 refuses a Cluster: I do not like it" in caplog.text
 
 
-async def test_a_canary_has_a_cluster_of_its_own(peer: Peer) -> None:
+async def test_a_canary_has_a_cluster_of_its_own(autojump_clock: MockClock, peer: Peer) -> None:
     """Its route comes when Envoy can use the cluster, and the cluster outlasts the canary."""
     peer.register("orders", id="b", address="10.0.0.2", port=2, zone="z2", tags=["v2"])
     async with discovering(peer) as connect:
@@ -233,7 +241,9 @@ async def test_a_canary_has_a_cluster_of_its_own(peer: Peer) -> None:
         assert lead(await stream.hear())["cluster"] == "orders"
 
 
-async def test_programs_with_grpc_have_the_canary_too(peer: Peer) -> None:
+async def test_programs_with_grpc_have_the_canary_too(
+    autojump_clock: MockClock, peer: Peer
+) -> None:
     async with discovering(peer) as connect:
         stream = connect()
         await stream.ask(ROUTE, "orders", node=NODE)

@@ -3,10 +3,14 @@
 from collections.abc import AsyncIterator
 
 import pytest
+
+pytest.importorskip("envoy")
+
 import trio
 from http_wire import Reply, Wire, serve_lab
 from trio.testing import MockClock
 from whole_peers import open_town
+from xds_streams import ENDPOINTS, ROUTE, discovering
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount
@@ -45,7 +49,9 @@ async def ask(wire: Wire, version: str = "", patience: str = "1000", *, path: st
     return await wire.ask("POST", path, body, x_envoy_expected_rq_timeout_ms=patience)
 
 
-async def test_a_request_is_held_until_there_is_news(peer: Peer, wire: Wire) -> None:
+async def test_a_request_is_held_until_there_is_news(
+    autojump_clock: MockClock, peer: Peer, wire: Wire
+) -> None:
     """Without news, the answer comes before Envoy gives up."""
     first = await ask(wire)
     (assignment,) = first.json["resources"]
@@ -64,7 +70,7 @@ async def test_a_request_is_held_until_there_is_news(peer: Peer, wire: Wire) -> 
     assert len(found.json["resources"][0]["endpoints"][0]["lbEndpoints"]) == 2
 
 
-async def test_a_traffic_rule_is_news(peer: Peer, wire: Wire) -> None:
+async def test_a_traffic_rule_is_news(autojump_clock: MockClock, peer: Peer, wire: Wire) -> None:
     """The peer's end is too: then Envoy gets an error, and asks again."""
     first = await ask(wire, path=ROUTES)
     async with trio.open_nursery() as nursery:
@@ -82,7 +88,34 @@ async def test_a_traffic_rule_is_news(peer: Peer, wire: Wire) -> None:
         assert ended.status == 503
 
 
-@pytest.mark.parametrize("body", [b"[]", b"{", b'{"resource_names": [1]}'])
-async def test_a_wrong_request_is_refused(wire: Wire, body: bytes) -> None:
+async def test_json_has_the_resources_of_streams(
+    autojump_clock: MockClock, peer: Peer, wire: Wire
+) -> None:
+    """The route and the endpoints are written in parts."""
+    peer.register('a"b\\u0001', port=2)
+    peer.register("orders", id="b", address="10.0.0.2", port=2, zone="z")
+    peer.kv.put("gossamer/traffic/orders", 'canary = "v2 5%"\ntimeout = "2s"')
+    async with discovering(peer) as connect:
+        for path, kind, name in ((ROUTES, ROUTE, "gossamer"), (PATH, ENDPOINTS, "orders")):
+            reply = await ask(wire, path=path)
+            assert reply.json["resources"] == await connect().ask(kind, name)
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        b"",
+        b"[]",
+        b"{",
+        b'{"resource_names": [1]}',
+        b'{"resource_names": ["\\ud800"]}',
+        pytest.param({"resource_names": ["x" * 201]}, id="long"),
+        pytest.param({"resource_names": [f"s{each}" for each in range(20_001)]}, id="many"),
+        pytest.param({"resource_names": [f"n{each}/s" for each in range(257)]}, id="namespaces"),
+    ],
+)
+async def test_a_wrong_request_is_refused(
+    autojump_clock: MockClock, wire: Wire, body: bytes
+) -> None:
     reply = await wire.ask("POST", PATH, body)
     assert reply.status == 400

@@ -1,0 +1,97 @@
+"""Leaves out the entries for which clients would refuse all others, or send calls astray.
+
+Only the registry decides, so all peers leave out the same ones.
+"""
+
+import logging
+import re
+from collections import Counter
+from collections.abc import Mapping
+from math import inf
+from typing import Final
+
+from gossamer.peers.catalog import Catalog, Kind, Metric, Statistic
+from gossamer.peers.model import Instance, Lookup, format_address, split_name
+
+_log = logging.getLogger("gossamer.xds")
+
+# Envoy's own clusters in `cli/_xds.py`, and the name by which it asks for all.
+_RESERVED: Final = frozenset({"gossamer/peers", "gossamer/others", "gossamer/program", "*"})
+_ADDRESS: Final = re.compile(r"localhost|[0-9]+(\.[0-9]+){3}", re.IGNORECASE | re.ASCII)
+# Of the log, for one answer: thousands would stop the peer.
+_LINES: Final = 20
+
+
+def can_be_cluster(service: str) -> bool:
+    """Whether Envoy reads a full name as that of a new cluster."""
+    return service not in _RESERVED and not service.startswith("xdstp:")
+
+
+def why_no_host(service: str) -> str | None:
+    """Return why Envoy's route must not have a service, whatever others there are."""
+    _, host = split_name(service)
+    if "*" in host or ":" in host:
+        return "Envoy reads * as a pattern, and : as the beginning of a port"
+    if _ADDRESS.fullmatch(host):
+        return "it would get the requests for this address"
+    return None if can_be_cluster(service) else "Envoy uses this name itself"
+
+
+def as_host(service: str) -> bytes:
+    """Return what Envoy compares: it ignores the case of the letters of ASCII."""
+    return split_name(service)[1].encode().lower()
+
+
+def rank(service: str, catalog: Catalog) -> tuple[bool, float, str]:
+    """Order the services of one host: the one in lower case first, then the oldest."""
+    has_capitals = split_name(service)[1].encode() != as_host(service)
+    found = catalog.lookup(service, all=True)
+    return has_capitals, min((each.registered_at for each in found), default=inf), service
+
+
+def one_per_address(found: Lookup) -> tuple[list[Instance], dict[str, str]]:
+    """Return the instances that get calls, and the reason for each that another one hides.
+
+    Those of weight 0 get calls only if there are no others. gRPC refuses an address that comes
+    twice; mostly a program has started again under a new id, so the newest one counts.
+    """
+    reachable = [each for each in found if each.ip is not None]
+    usable = [each for each in reachable if each.weight] or reachable
+    best = {
+        (each.ip, each.port): each
+        for each in sorted(usable, key=lambda each: (each.verified, each.registered_at, each.id))
+    }
+    if len(best) == len(usable):
+        return usable, {}
+    hidden = {
+        f"the instance {each.id} of {each.service}": (
+            f"{other.id} has its address {format_address((each.ip or '', each.port))} too"
+        )
+        for each in usable
+        if (other := best[each.ip, each.port]) is not each
+    }
+    return [each for each in usable if best[each.ip, each.port] is each], hidden
+
+
+def report(counts: Counter[str], left_out: Mapping[str, str], before: Mapping[str, str]) -> None:
+    """Count and log the entries that are left out now, and were not before."""
+    new = [each for each in left_out if each not in before]
+    counts["left_out"] += len(new)
+    for number, each in enumerate(new[:_LINES], 1):
+        more = f" (and {len(new) - number} more)" if number == _LINES < len(new) else ""
+        extra = {"kind": ("LeftOut", each), "about": each}
+        _log.warning("xDS leaves out %s: %s%s", each, left_out[each], more, extra=extra)
+
+
+def left_out_metric(front: str, counts: Counter[str]) -> Metric:
+    """Return the count of `report`, for the streams or for HTTP."""
+    declared = Statistic(
+        "xds_left_out" if front == "xds" else f"{front}_xds_left_out",
+        "gossamer_xds_left_out_total",
+        Kind.COUNTER,
+        "entries",
+        "Services and instances that clients did not get, since they would harm others; the log"
+        " names them.",
+        labels=(("front", front),),
+    )
+    return Metric(declared, counts["left_out"])

@@ -305,8 +305,13 @@ def read_peer(text: str | None, given: Mapping[str, str | None]) -> PeerAt:
     The text of a ValueError continues a sentence that begins with the address.
     """
     server = read_server(text or os.environ.get("GOSSAMER_HTTP") or DEFAULT_HTTP)
+    return PeerAt(server, read_credentials(given))
+
+
+def read_credentials(given: Mapping[str, str | None]) -> Credentials:
+    """Return what the `given` options of `ACCESS` say, or else their variables."""
     files = [given.get(name) or os.environ.get(f"GOSSAMER_{name.upper()}") for name in ACCESS]
-    return PeerAt(server, Credentials(read_token(files[0]), *files[1:]))
+    return Credentials(read_token(files[0]), *files[1:])
 
 
 def read_token(file: str | None) -> str | None:

@@ -183,9 +183,14 @@ def _access(
         access = {name: given.pop(name) for name in ACCESS}
         return function(**read(http, access), **given)
 
+    return credential_options(cast(Function, command))
+
+
+def credential_options(function: Function) -> Function:
+    """Add the options of `ACCESS` as they are."""
     for add in reversed(_access_options):
-        command = add(command)
-    return cast(Function, command)
+        function = add(function)
+    return function
 
 
 def peer_option(function: Function) -> Function:

@@ -6,14 +6,13 @@ from typing import Any
 
 import click
 
+from ._client import read_credentials
 from ._completion import suggest_files
 from ._exec import exec_command
 from ._groups import Command
 from ._xds import read_address
 
 _CHECKS = ("checks", "check_http", "check_tcp", "check_cmd")
-# What `exec` has for running peers.
-_OF_RUNNING = {"http", "token_file", "cacert", "cert", "key"}
 
 
 @click.command(cls=Command, short_help="Run a command with an Envoy beside it.")
@@ -50,6 +49,8 @@ def sidecar(
     The command finds each other service by its name: at http://127.0.0.1:15001, with the service as
     Host, or as http://SERVICE/ if it uses the variable http_proxy, which this command sets.
     Envoy chooses an instance, in the own zone first, and repeats what fails at another one.
+
+    If --config gives the peer tokens or TLS, Envoy uses --token-file, --cert and --key there.
     """
     if given["port"] is None:
         raise click.UsageError("Give the port of the command: --port N.")
@@ -67,12 +68,13 @@ def sidecar(
         # Two Envoys could share a port, and each would get calls of the other's command.
         outbound=(host, find_port(host, port, "--outbound")),
         port=given["port"],
+        access=read_credentials(given),
     )
     code: int = ctx.invoke(exec_command, **given, http=None, proxy=proxy)
     return code
 
 
 sidecar.params = [
-    *(each for each in exec_command.params if each.name not in _OF_RUNNING),
+    *(each for each in exec_command.params if each.name != "http"),
     *sidecar.params,
 ]

@@ -5,20 +5,50 @@ from __future__ import annotations
 import json
 import socket
 from collections.abc import Mapping, Sequence
-from typing import Any
+from pathlib import Path
+from typing import Any, NamedTuple
 
 import click
 
-from ._client import read_token
-from ._completion import suggest_files
+from gossamer.peers.inputs import Credentials
+
+from ._client import read_credentials
+from ._failures import UserError
 from ._groups import Command, CommandGroup
+from ._options import credential_options
 
 _TYPE = "type.googleapis.com/envoy.extensions"
-# No service can have a name with a slash.
+# Peers leave out services with these full names.
 _PEERS, _OTHERS, _PROGRAM = "gossamer/peers", "gossamer/others", "gossamer/program"
 _FROM_PEERS = {"ads": {}, "resource_api_version": "V3"}
 
 Address = tuple[str, int]
+
+
+class ClientTls(NamedTuple):
+    """The files with which a client speaks TLS to the peers, as absolute paths."""
+
+    ca: str | None
+    """None means the authorities of the system."""
+    certificate: str | None
+    key: str | None
+    checks_name: bool = True
+    """Whether the certificate of a peer must have the host at which the client reaches it."""
+
+    @classmethod
+    def read(cls, access: Credentials) -> ClientTls:
+        """Raise `UserError` for a file that cannot be used."""
+        if access.key is not None and access.certificate is None:
+            raise click.UsageError("--key needs --cert, the certificate to which it belongs.")
+        try:
+            access.tls()
+        except ValueError as error:
+            raise UserError(f"{error}; see --cacert, --cert and --key.") from None
+        files = access.ca, access.certificate, access.key or access.certificate
+        ca, certificate, key = (
+            None if each is None else str(Path(each).expanduser().absolute()) for each in files
+        )
+        return cls(ca, certificate, key)
 
 
 @click.group(cls=CommandGroup, short_help="Configure Envoy and gRPC.")
@@ -57,13 +87,16 @@ def _addresses(_c: click.Context, _p: click.Parameter, texts: tuple[str, ...]) -
     "--namespace",
     metavar="NAME",
     default="",
-    help="Envoy finds the services of this namespace.  [default: the default one]",
+    envvar="GOSSAMER_NAMESPACE",
+    show_envvar=True,
+    help="The namespace in which it finds services by their plain names.  [default: the default"
+    " one]",
 )
+@credential_options
 @click.option(
-    "--token-file",
-    metavar="FILE",
-    shell_complete=suggest_files,
-    help="File with a token that Envoy sends to the peers.  [default: the token in GOSSAMER_TOKEN]",
+    "--tls",
+    is_flag=True,
+    help="The peers have --http-cert, and so speak TLS.  [default: on with --cacert or --cert]",
 )
 @click.option("--id", "name", metavar="NAME", help="Its name in logs.  [default: the host name]")
 @click.option(
@@ -79,10 +112,11 @@ def bootstrap(
     peers: list[Address],
     zone: str,
     namespace: str,
-    token_file: str | None,
+    tls: bool,
     name: str | None,
     listen: str,
     admin: str | None,
+    **given: str | None,
 ) -> None:
     """Print the bootstrap configuration of Envoy or of gRPC, as JSON.
 
@@ -92,16 +126,22 @@ def bootstrap(
 
     Programs call http://127.0.0.1:15001 of Envoy, with the service as Host.
     With gRPC, they connect to xds:///SERVICE, or xds:///NAMESPACE/SERVICE.
+    The configuration contains the token, so keep it as secret.
     """
-    node = describe_node(name or socket.gethostname(), zone, namespace)
+    from gossamer.peers.model import BadInput, one_namespace
+
+    try:
+        node = describe_node(name or socket.gethostname(), zone, one_namespace([namespace]))
+    except BadInput as error:
+        raise click.UsageError(f"--{error}.") from None
+    access = read_credentials(given)
+    files = ClientTls.read(access) if tls or any(access[1:]) else None
     if kind == "grpc":
-        if token_file is not None:
-            raise click.UsageError("gRPC sends no token; see the manual's page on Envoy and gRPC.")
-        document = configure_grpc(node, peers)
+        document = configure_grpc(node, peers, token=access.token, tls=files)
     else:
         place = None if admin is None else read_address(admin)
-        token = read_token(token_file)
-        document = configure_envoy(node, peers, read_address(listen), place, token=token)
+        outbound = read_address(listen)
+        document = configure_envoy(node, peers, outbound, place, token=access.token, tls=files)
     click.echo(json.dumps(document, indent=2))
 
 
@@ -111,13 +151,30 @@ def describe_node(name: str, zone: str | None, namespace: str | None) -> Mapping
     return {**found, "metadata": {"namespace": namespace}} if namespace else found
 
 
-def configure_grpc(node: Mapping[str, Any], peers: Sequence[Address]) -> Mapping[str, Any]:
+def configure_grpc(
+    node: Mapping[str, Any],
+    peers: Sequence[Address],
+    *,
+    token: str | None = None,
+    tls: ClientTls | None = None,
+) -> Mapping[str, Any]:
     """Return the configuration of a program with gRPC."""
+    channel: dict[str, Any] = {"type": "insecure"}
+    if tls is not None:  # gRFC A65
+        files = {
+            "ca_certificate_file": tls.ca,
+            "certificate_file": tls.certificate,
+            "private_key_file": tls.key,
+        }
+        channel = {"type": "tls", "config": {name: each for name, each in files.items() if each}}
+    if token is not None:
+        # As a header, gRPC sends only JSON Web Tokens, and only as an experiment (gRFC A97).
+        node = {**node, "metadata": {**node.get("metadata", {}), "token": token}}
     return {
         "xds_servers": [
             {
                 "server_uri": _show(host, port),
-                "channel_creds": [{"type": "insecure"}],
+                "channel_creds": [channel],
                 "server_features": ["xds_v3"],
             }
             for host, port in peers
@@ -134,6 +191,7 @@ def configure_envoy(
     *,
     inbound: tuple[Address, int] | None = None,
     token: str | None = None,
+    tls: ClientTls | None = None,
 ) -> Mapping[str, Any]:
     """Return the configuration of Envoy, which sends the `token` to the peers.
 
@@ -150,7 +208,7 @@ def configure_envoy(
     rds = {"route_config_name": "gossamer", "config_source": _FROM_PEERS}
     filters = [{"name": "others", "typed_config": _dns("filters.http", "FilterConfig")}]
     listeners = [_listener("outbound", outbound, {"rds": rds}, filters)]
-    clusters = [_cluster_of_peers(peers), others]
+    clusters = [_cluster_of_peers(peers, tls), others]
     if inbound is not None:
         route = {"match": {"prefix": "/"}, "route": {"cluster": _PROGRAM, "timeout": "0s"}}
         host = {"name": "program", "domains": ["*"], "routes": [route]}
@@ -217,7 +275,7 @@ def _cluster(name: str, kind: str, places: Sequence[Address]) -> dict[str, Any]:
     }
 
 
-def _cluster_of_peers(peers: Sequence[Address]) -> Mapping[str, Any]:
+def _cluster_of_peers(peers: Sequence[Address], tls: ClientTls | None) -> Mapping[str, Any]:
     """Return the cluster from which Envoy gets everything else, by gRPC."""
     pings = {"connection_keepalive": {"interval": "10s", "timeout": "5s"}}
     options = {
@@ -225,10 +283,49 @@ def _cluster_of_peers(peers: Sequence[Address]) -> Mapping[str, Any]:
         "explicit_http_config": {"http2_protocol_options": pings},
     }
     name = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions"
-    return {
+    found = {
         **_cluster(_PEERS, "STRICT_DNS", peers),
         "typed_extension_protocol_options": {name: options},
     }
+    return found if tls is None else {**found, "transport_socket": _tls_socket(peers, tls)}
+
+
+def _tls_socket(peers: Sequence[Address], tls: ClientTls) -> Mapping[str, Any]:
+    """Return how Envoy speaks TLS; by itself, it would check neither authority nor name."""
+    from gossamer.peers.model import numeric
+
+    trust: dict[str, Any] = {"trusted_ca": {"filename": tls.ca or _system_authorities()}}
+    if tls.checks_name:
+        trust["match_typed_subject_alt_names"] = [
+            {
+                "san_type": "IP_ADDRESS" if numeric(host) else "DNS",
+                "matcher": {"exact": numeric(host) or host},
+            }
+            for host in dict.fromkeys(host for host, _ in peers)
+        ]
+    context = {
+        "alpn_protocols": ["h2"],
+        "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
+        "validation_context": trust,
+    }
+    if tls.certificate is not None:
+        own = {
+            "certificate_chain": {"filename": tls.certificate},
+            "private_key": {"filename": tls.key},
+        }
+        context["tls_certificates"] = [own]
+    kind = f"{_TYPE}.transport_sockets.tls.v3.UpstreamTlsContext"
+    return {"name": "tls", "typed_config": {"@type": kind, "common_tls_context": context}}
+
+
+def _system_authorities() -> str:
+    import ssl
+
+    # OpenSSL's own file is missing on some systems that have Debian's.
+    for each in (ssl.get_default_verify_paths().cafile, "/etc/ssl/certs/ca-certificates.crt"):
+        if each is not None and Path(each).is_file():
+            return each
+    raise UserError("This system has no file of authorities; give that of the peers with --cacert.")
 
 
 def _show(host: str, port: int) -> str:

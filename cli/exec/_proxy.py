@@ -9,7 +9,7 @@ import socket
 import subprocess
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -18,8 +18,9 @@ import trio
 
 from gossamer.cli._failures import CannotStart, CommandNotFound, UserError
 from gossamer.cli._output import note
-from gossamer.cli._xds import Address, configure_envoy, describe_node
+from gossamer.cli._xds import Address, ClientTls, configure_envoy, describe_node
 from gossamer.peers import HttpCheck, Peer, TcpCheck
+from gossamer.peers.inputs import Credentials
 from gossamer.peers.model import format_address, is_wildcard, parse_address
 
 from ._companion import CommandSpec
@@ -42,6 +43,8 @@ class ProxySpec:
     """Where the command finds all other services."""
     port: int
     """The command's own port."""
+    access: Credentials = field(default=Credentials(), repr=False)
+    """What Envoy shows to the peer, if that has tokens or TLS."""
 
     @property
     def variables(self) -> Mapping[str, str]:
@@ -73,8 +76,15 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
     host, port = spec.inbound or (parse_address(peer.config.bind, "bind")[0], 0)
     inbound = host, port or find_port(host, 0, "--inbound")
     node = describe_node(peer.name, peer.config.zone, namespace)
+    _check_access(peer, spec.access, namespace)
     document = configure_envoy(
-        node, peer.addresses["xds"], spec.outbound, None, inbound=(inbound, spec.port)
+        node,
+        peer.addresses["xds"],
+        spec.outbound,
+        None,
+        inbound=(inbound, spec.port),
+        token=spec.access.token,
+        tls=_tls(peer, spec.access),
     )
     with TemporaryDirectory(prefix="gossamer-") as folder:
         file = Path(folder) / "envoy.json"
@@ -84,6 +94,36 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
             await _wait_for(spec.outbound, peer)
             yield inbound
             nursery.cancel_scope.cancel()
+
+
+def _tls(peer: Peer, access: Credentials) -> ClientTls | None:
+    """Return how Envoy speaks TLS to its own peer, whose certificate need not name loopback."""
+    if peer.config.http_cert is None:
+        return None
+    trusting = access._replace(ca=access.ca or peer.config.http_cert)
+    return ClientTls.read(trusting)._replace(checks_name=False)
+
+
+def _check_access(peer: Peer, access: Credentials, namespace: str) -> None:
+    """Raise `UserError` if the peer would refuse Envoy, which would then find no service."""
+    config = peer.config
+    if config.http_token_file is None and config.http_client_ca is None:
+        return
+    if access.certificate is not None and (access.token is None or not config.http_token_file):
+        return  # only a handshake shows its names
+    from gossamer.peers.access import Gatekeeper
+    from gossamer.peers.http import HttpError, RemoteEnd, Request
+
+    headers = tuple(
+        (name.lower().encode(), each.encode()) for name, each in access.headers().items()
+    )
+    try:
+        caller = Gatekeeper(config).identify(Request("POST", (), "", headers), RemoteEnd())
+        caller.require("read", f"{namespace}/" if namespace else "")
+    except HttpError as error:
+        raise UserError(
+            f"The peer would refuse its Envoy: {error} See --token-file and --cert."
+        ) from None
 
 
 async def _keep_running(program: Path, file: Path) -> None:

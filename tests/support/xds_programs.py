@@ -100,13 +100,13 @@ class Shop:
         target = "xds:///orders"
         if self.kind == "envoy":
             listen = f"127.0.0.1:{later_port()}"
-            file.write_text(_bootstrap("envoy", *flags, "--listen", listen))
+            file.write_text(bootstrap("envoy", *flags, "--listen", listen))
             quiet = ["-l", "error", "--use-dynamic-base-id", "--concurrency", "1"]
             self._start(Program, "envoy", str(ENVOY), "-c", str(file), *quiet)
             target = f"http://orders@{listen}"
             self.envoy = listen
         else:
-            file.write_text(_bootstrap("grpc", *flags))
+            file.write_text(bootstrap("grpc", *flags))
         name, runs = ("js", "node") if self.kind == "grpc-js" else ("py", sys.executable)
         command = [runs, str(CLIENTS / f"xds_client.{name}"), target]
         return self._start(Caller, self.kind, "env", f"GRPC_XDS_BOOTSTRAP={file}", *command)
@@ -115,6 +115,6 @@ class Shop:
         return ends(self._stack, make(self._directory, name, [*self._prefix, *command]))
 
 
-def _bootstrap(kind: str, *flags: str) -> str:
+def bootstrap(kind: str, *flags: str) -> str:
     """Return what the command prints for users."""
     return subprocess.check_output([*GOSSAMER, "xds", "bootstrap", kind, *flags], text=True)

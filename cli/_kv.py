@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import sys
 from base64 import b64decode, b64encode
+from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, BinaryIO
+from unicodedata import normalize
 
 import click
 
@@ -253,31 +255,55 @@ def import_command(
     """Write all keys in FILE, an output of 'gossamer kv export' or 'consul kv export'.
 
     '-' reads stdin. Other keys in the store stay as they are. Keys that belong to an instance
-    ('gossamer kv put --instance') are skipped.
+    ('gossamer kv put --instance') are skipped. If the peer refuses a key, the command names it,
+    writes the others, and ends with exit code 2.
     """
     client, written = PeerClient(peer), 0
     items = [each for each in _read_export(file) if _outlives_export(each)]
-    for item in items:
-        # When the last key is secured, all keys before it are too.
-        left = _seconds_left(item)
-        query: dict[str, object] = {"ttl": None if left is None else max(left, 1)}
-        query |= securing if item is items[-1] else {}
-        try:
-            client.ask(
-                "PUT",
-                _path(str(item["key"])),
-                item["data"],
-                query=query,
-                content_type=str(item["content_type"]) if item.get("content_type") else None,
-            )
-        except click.ClickException:
-            note(f"Wrote {number(written, 'key')}, and failed at {item['key']}.")
-            raise
-        written += 1
+    names = Counter(normalize("NFC", str(each["key"])) for each in items)
+    refused: list[UserError] = []
+    last: Json | None = None
+    try:
+        for name in (name for name, count in names.items() if count > 1):
+            # Written one by one, a spelling would replace the other; the loop below sets the types.
+            same = [each for each in items if normalize("NFC", str(each["key"])) == name]
+            texts = {each["key"]: each["data"][:4096].decode(errors="ignore") for each in same}
+            if len(texts) > 1:
+                with suppress(UserError):  # the loop below names the key
+                    client.ask("POST", path_of("kv"), {"values": texts})
+        for item in items:
+            try:
+                # When the last key is secured, all keys before it are too.
+                _import_key(client, item, securing if item is items[-1] else {})
+            except UserError as error:
+                note(f"Skipped {item['key']}: {error.message}")
+                refused.append(error)
+            else:
+                written, last = written + 1, item
+        if securing and last is not None and last is not items[-1]:
+            _import_key(client, last, securing)
+    except click.ClickException:
+        at = items[min(written + len(refused), len(items) - 1)]["key"]
+        note(f"Wrote {number(written, 'key')}, and failed at {at}.")
+        raise
+    if refused:
+        note(f"Wrote {number(written, 'key')}, and skipped {len(items) - written}.")
+        raise refused[0]
     if as_json:
         print_json({"written": written})
     else:
         say(f"Wrote {number(written, 'key')}.")
+
+
+def _import_key(client: PeerClient, item: Json, securing: dict[str, object]) -> None:
+    left = _seconds_left(item)
+    client.ask(
+        "PUT",
+        _path(str(item["key"])),
+        item["data"],
+        query={"ttl": None if left is None else max(left, 1), **securing},
+        content_type=str(item["content_type"]) if item.get("content_type") else None,
+    )
 
 
 def _reader(peer: PeerAt) -> PeerClient:

@@ -1,12 +1,16 @@
 """All keys with their writes, whichever peers have the records.
 
 Any thread may read, since values are replaced as a whole.
+
+Spellings of a key that differ only in their Unicode form mean one key, whose name is in NFC.
+But earlier versions, or two peers at once, may have stored several of them. Each is then a key with
+the name as stored, and a spelling without a value of its own means the one that was written last.
 """
 
 from bisect import bisect_left, insort
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
-from itertools import islice
+from itertools import islice, product
 
 from gossamer.gossip import STRICT, Poison
 from gossamer.peers.model import KeyValue, one_name
@@ -115,16 +119,27 @@ class Keyspace:
     # Reading, from any thread
 
     def spellings(self, key: str) -> Sequence[str]:
-        """Return all normalizations of a key in records; the latest write has the first one."""
+        """Return all normalizations of a key in records; the first is the one that it means."""
         if key.isascii():
             return (key,)
         found = self._spellings.get(one_name(key)) or (key,)
-        return sorted(found, key=lambda each: [write.id for write in self.history(each)[:1]])[::-1]
+
+        def rank(spelling: str) -> tuple[bool, list[str]]:
+            is_exact = spelling == key and key in self._shown
+            return is_exact, [write.id for write in self.history(spelling)[:1]]
+
+        return sorted(found, key=rank, reverse=True)
+
+    def name_of(self, spelling: str) -> str:
+        """Return the name that users see for the key in a record."""
+        name = one_name(spelling)
+        return spelling if len(self._spellings.get(name, ())) > 1 else name
 
     def get(self, key: str) -> KeyValue | None:
         """Return the value of a key, if it has one."""
-        write = self._shown.get(self.spellings(key)[0])
-        return None if write is None else write.show(key)
+        spelling = self.spellings(key)[0]
+        write = self._shown.get(spelling)
+        return None if write is None else write.show(self.name_of(spelling))
 
     def shown_size(self, key: str) -> int:
         """Return the bytes of a key with its value; 0 if it has none."""
@@ -138,14 +153,24 @@ class Keyspace:
 
     def names(self, prefix: str) -> list[str]:
         """Return the keys that begin with a prefix and have a value, in order."""
+        found = self._stored(prefix)
+        return list(map(self.name_of, found)) if self._spellings else found
+
+    def _stored(self, prefix: str) -> list[str]:
         names, prefix = self._names, one_name(prefix)
         begin = bisect_left(names, prefix)
         end = bisect_left(names, f"{prefix}\U0010ffff", begin) if prefix else len(names)
-        return [name for name in names[begin:end] if self.spellings(name)[0] in self._shown]
+        spellings, shown = self._spellings, self._shown
+        return [
+            each
+            for name in names[begin:end]
+            for each in (sorted(spellings.get(name, (name,))) if name in spellings else (name,))
+            if each in shown
+        ]
 
     def values(self, prefix: str) -> Iterator[KeyValue]:
         """Yield the present values of the keys that begin with a prefix, in order."""
-        found = [(name, self._shown.get(self.spellings(name)[0])) for name in self.names(prefix)]
+        found = [(self.name_of(each), self._shown.get(each)) for each in self._stored(prefix)]
         return (write.show(name) for name, write in found if write is not None)
 
     def history(self, key: str) -> Writes:
@@ -160,7 +185,7 @@ class Keyspace:
         They are sorted by key, and the conflicts of one key have the latest first.
         """
         return [
-            (key, write)
+            (self.name_of(key), write)
             for key, found in sorted(self._conflicts.items())
             if one_name(key).startswith(one_name(prefix))
             for write in self._writes.get(key, ())
@@ -358,7 +383,7 @@ class Keyspace:
             self.conflicts_found += len(fresh)
             if self.lost is not None:
                 for each in fresh:
-                    self._poison.attempt("history", self.lost, key, each)
+                    self._poison.attempt("history", self.lost, self.name_of(key), each)
 
     def _count_dropped(self, key: str, gone: Writes, every: Writes, time_ms: int) -> None:
         found = self._conflicts.get(key, {})
@@ -387,13 +412,18 @@ class Keyspace:
             self.living_size += _size(key, (write,))
             self._living_pieces.update(write.needs)
         self.index += 1
-        key = one_name(key)
-        self._changes.append(key)
+        name = one_name(key)
+        self._changes.append(name)
+        changed = [name]
+        if len(spellings := self._spellings.get(name, ())) > 1:
+            # Beside a new spelling, the others are no longer shown under the name in NFC.
+            others = [each for each in spellings if each not in (key, name) and each in self._shown]
+            changed = [key, *others] if former is None else [key]
         for prefix, group in list(self._subscriptions.items()):
-            if key.startswith(prefix):
-                for each in list(group):
+            if name.startswith(prefix):
+                for each, told in product(list(group), changed):
                     if each.changed is not None:
-                        self._poison.attempt("watch", each.changed, key)
+                        self._poison.attempt("watch", each.changed, told)
 
     # Following
 

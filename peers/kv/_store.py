@@ -3,10 +3,10 @@
 Any thread may read; everything else belongs to the thread that drives the core.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from math import inf
-from operator import attrgetter
 
 from gossamer.gossip import (
     STRICT,
@@ -165,20 +165,21 @@ class KeyValueStore:
 
     def state(self, key: str) -> KeyValue:
         """Return the value of a key, or its deletion."""
-        found = self._keyspace.get(key)
-        if found is not None:
+        # A watch must report the end of one spelling, also while another one has a value.
+        spellings = self._keyspace.spellings(key)
+        spelling = key if key in spellings else spellings[0]
+        if self._keyspace.stamp(spelling) and (found := self._keyspace.get(spelling)) is not None:
             return found
-        history = self._keyspace.history(self._keyspace.spellings(key)[0])
+        history = self._keyspace.history(spelling)
         if history and history[0].is_deletion:
-            return history[0].show(key)
+            return history[0].show(self._keyspace.name_of(spelling))
         return KeyValue.deleted(key)
 
     def history(self, key: str) -> list[KeyValue]:
         """Return the last writes of a key, the latest first, deletions included."""
-        found = [
-            each for name in self._keyspace.spellings(key) for each in self._keyspace.history(name)
-        ]
-        return [each.show(key) for each in sorted(found, key=attrgetter("id"), reverse=True)]
+        spelling = self._keyspace.spellings(key)[0]
+        name = self._keyspace.name_of(spelling)
+        return [each.show(name) for each in self._keyspace.history(spelling)]
 
     # Reading
 
@@ -271,14 +272,15 @@ class KeyValueStore:
                 field="kv_batch",
             )
         most = self._config.kv_value_bytes
-        drafts = [
-            each
+        given = [
+            draft(key, None) if value is None else draft(key, value, most, None, ttl, instance)
             for key, value in values.items()
-            for each in (
-                self._deletions(draft(key, None))
-                if value is None
-                else [self._spelled(draft(key, value, most, None, ttl, instance))]
-            )
+        ]
+        # Two spellings in one call are two keys, as in an export that has both.
+        meant = Counter(self._keyspace.spellings(each.key)[0] for each in given)
+        drafts = [
+            spelled if meant[spelled.key] == 1 else each
+            for each, spelled in zip(given, map(self._spelled, given), strict=True)
         ]
         self._writer.check_room(drafts)
         return self._writer.write(drafts, by, now)
@@ -296,7 +298,9 @@ class KeyValueStore:
         had_value = bool(self._keyspace.stamp(wanted.key))
         # A value may be hidden, until its instance returns.
         if had_value or shown(self._keyspace.history(wanted.key), self._mesh.clock.time(now)):
-            self._writer.write(self._deletions(wanted), by, now)
+            self._writer.write([wanted], by, now)
+        elif len(self._keyspace.spellings(key)) > 1:
+            self._writer.write([wanted], by, now)  # a repeat would end the other spellings too
         elif self._repeated is not None:
             self._repeated.note(wanted.key, self._writer.unpublished(wanted, by, now), now)
         return had_value
@@ -308,14 +312,8 @@ class KeyValueStore:
             self._repeated.note(prefix, deletion, now, is_prefix=True)
 
     def _spelled(self, wanted: Draft) -> Draft:
-        """Return a draft with the key spelled as in the latest write."""
+        """Return a draft with the key spelled as in its records."""
         return wanted._replace(key=self._keyspace.spellings(wanted.key)[0])
-
-    def _deletions(self, wanted: Draft) -> list[Draft]:
-        """Return deletions for all spellings: peers of earlier versions have a key for each."""
-        latest, *others = self._keyspace.spellings(wanted.key)
-        names = [latest, *(each for each in others if self._keyspace.stamp(each))]
-        return [wanted._replace(key=each) for each in names]
 
     def _check_stamp(self, key: str, wanted: str | None) -> None:
         if wanted == "" and self._keyspace.stamp(key):

@@ -128,7 +128,9 @@ class Writer:
         grows = any(each.value is not None for each in drafts)
         self._publish_all(records, now, replaced, grows=grows)
         found = [(key, self._keyspace.find(key, write_id)) for key, write_id in written.items()]
-        return [write.show(key) for key, write in found if write is not None]
+        return [
+            write.show(self._keyspace.name_of(key)) for key, write in found if write is not None
+        ]
 
     def end(self, key: str, write: Write, now: float, *, is_conflict: bool = False) -> None:
         """Delete a key with a stamp just above a write's, so that any later write wins.

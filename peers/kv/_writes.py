@@ -52,7 +52,6 @@ from gossamer.peers.model import (
     check_ttl,
     check_value,
     clean_rules,
-    one_name,
 )
 from gossamer.peers.registry import FORM, RecordRefused, RecordUnknown, written_at
 
@@ -207,11 +206,11 @@ class Write:
         return self.ends_ms if self.ends_ms is not None and self.ends_ms <= time_ms else None
 
     def show(self, key: str) -> KeyValue:
-        """Return the write as users see it."""
+        """Return the write as users see it, under the name `key`."""
         items = _items(self.data)
         ends = None if self.ends_ms is None else self.ends_ms / 1000
         return KeyValue(
-            key=one_name(key),
+            key=key,
             value=items.value if type(items.value) is bytes else _join(self.content),
             content_type=items.content_type,
             by=items.by,

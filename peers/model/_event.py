@@ -187,7 +187,10 @@ class EventFilter(NamedTuple):
         return (
             (self.service is None or event.service == self.service)
             and (self.member is None or event.member == self.member)
-            and (self.key is None or (event.key is not None and event.key.startswith(self.key)))
+            and (
+                self.key is None
+                or (event.key is not None and one_name(event.key).startswith(self.key))
+            )
             and (self.kind is None or event.kind == self.kind)
             and (self.where is None or bool(self.where(event)))
         )

@@ -1,4 +1,4 @@
-"""Different Unicode spellings of a name are the same key."""
+"""Different Unicode spellings of a name are the same key, unless both are stored."""
 
 from unicodedata import normalize
 
@@ -21,52 +21,54 @@ def mesh() -> InstantMesh:
     return mesh
 
 
-@pytest.mark.parametrize("typed", [COMPOSED, APART])
-def test_a_key_has_one_name_and_one_value(mesh: InstantMesh, typed: str) -> None:
-    """The later write wins, and both are in the history."""
+@pytest.mark.parametrize(("first", "second"), [(COMPOSED, APART), (APART, COMPOSED)])
+def test_a_key_has_one_name_and_one_value(first: str, second: str) -> None:
+    """Each spelling reads, replaces and deletes the value that the other one wrote."""
+    mesh = InstantMesh("a")
+    store, told = mesh["a"].kv, list[str]()
+    store.subscribe(second, told.append)
+    written = store.put(first, "early", now=mesh.now)
+    assert store.put(second, "late", stamp=written.stamp, now=mesh.now).key == COMPOSED
+    assert [(each.key, each.text) for each in store.items(first[:-2])] == [(COMPOSED, "late")]
+    assert [each.text for each in store.history(first)] == ["late", "early"]
+    assert store.delete(second, now=mesh.now)
+    assert (store.keys(), store.get(first), told) == ([], None, [COMPOSED] * 3)
+
+
+def test_both_stored_spellings_are_read(mesh: InstantMesh) -> None:
+    """Lists have both, so exports have them too."""
+    values = {APART: "late", COMPOSED: "early"}
     for peer in mesh.peers.values():
-        store = peer.kv
-        found = store.get(typed)
-        assert found is not None
-        assert (found.key, found.text) == (COMPOSED, "late")
-        assert store.keys("app/gr") == store.keys(typed) == [COMPOSED]
-        assert [each.text for each in store.items(typed[:-2])] == ["late"]
-        assert [each.text for each in store.history(typed)] == ["late", "early"]
+        assert peer.kv.keys("app/gr") == list(values)
+        assert {each.key: each.text for each in peer.kv.items()} == values
+        for key, text in values.items():
+            assert [(each.key, each.text) for each in peer.kv.history(key)] == [(key, text)]
+            assert peer.kv.get(key) == peer.kv.state(key) == peer.kv.history(key)[0]
 
 
-@pytest.mark.parametrize("typed", [COMPOSED, APART])
-def test_a_write_and_a_deletion_mean_the_one_key(mesh: InstantMesh, typed: str) -> None:
-    """A deletion writes both spellings, since earlier versions treat them as two keys."""
+@pytest.mark.parametrize(("typed", "other"), [(COMPOSED, APART), (APART, COMPOSED)])
+def test_each_stored_spelling_changes_alone(mesh: InstantMesh, typed: str, other: str) -> None:
+    """A write and a deletion leave the other one, also if the deletion is repeated."""
     told: list[str] = []
     mesh["a"].kv.subscribe(typed, told.append)
-    found = mesh["c"].kv.get(typed)
-    assert found is not None
-    written = mesh["c"].kv.put(typed, "last", stamp=found.stamp, now=mesh.now)
+    before = mesh["c"].kv.get(other)
+    mesh["c"].kv.put(typed, "last", stamp=mesh["c"].kv.stamp(typed), now=mesh.now)
     mesh.run(1.0)
     assert [peer.kv.state(typed).text for peer in mesh.peers.values()] == ["last"] * 3
-    assert told == [COMPOSED]
-    index = mesh["a"].kv.index
-    assert mesh["c"].kv.delete(typed, stamp=written.stamp, now=mesh.now)
+    assert [mesh["c"].kv.delete(typed, now=mesh.now) for _ in range(2)] == [True, False]
     mesh.run(1.0)
+    assert told == [typed, typed]
     for peer in mesh.peers.values():
-        assert peer.kv.get(typed) is None
-        assert peer.kv.keys() == []
+        assert (peer.kv.get(typed), list(peer.kv.items())) == (None, [before])
         assert peer.kv.state(typed).is_deleted
-        assert {record.rpartition("\n")[2] for record in _deleted(mesh)} == {COMPOSED, APART}
-    assert mesh["a"].kv.changed_since(typed, index, exact=True)
-    mesh["a"].kv.put_all({typed: "new"}, now=mesh.now)
-    mesh["a"].kv.put_all({typed: None}, now=mesh.now)
-    assert mesh["a"].kv.keys() == []
+    assert mesh["c"].kv.delete(other, now=mesh.now)
+    assert mesh["c"].kv.keys() == []
 
 
-def _deleted(mesh: InstantMesh) -> set[str]:
-    """Return the records of the last writes of both spellings."""
-    return {
-        max(
-            record
-            for peer in mesh.peers.values()
-            for record in peer.gossip.parts[peer.name].records
-            if record.endswith(f"\n{key}")
-        )
-        for key in (COMPOSED, APART)
-    }
+def test_one_call_with_both_spellings_stores_both() -> None:
+    """An import relies on this, also where one of them has a value already."""
+    mesh = InstantMesh("a")
+    store = mesh["a"].kv
+    store.put(APART, "old", now=mesh.now)
+    store.put_all({APART: "1", COMPOSED: "2"}, now=mesh.now)
+    assert {each.key: each.text for each in store.items()} == {APART: "1", COMPOSED: "2"}

@@ -75,9 +75,9 @@ class XdsMount:
             for number, kind in enumerate(_KINDS)
         ]
 
-    def metrics(self, front: str) -> Iterator[Metric]:
+    def metrics(self) -> Iterator[Metric]:
         """Return the count of entries that were left out."""
-        yield left_out_metric(front, self._counts)
+        yield left_out_metric("http", self._counts)
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error, whose text Envoy logs."""

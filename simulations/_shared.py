@@ -2,9 +2,10 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import wraps
 from os import PathLike
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar, cast
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,9 +21,26 @@ class Progress:
 Watcher = Callable[[Progress], None]
 
 
+_Call = TypeVar("_Call", bound=Callable[..., Any])
+
+
+def also_named(**names: str) -> Callable[[_Call], _Call]:
+    """Let a function accept the earlier names of its arguments, given as `earlier="present"`."""
+
+    def wrap(call: _Call) -> _Call:
+        @wraps(call)
+        def renaming(*args: Any, **fields: Any) -> Any:
+            return call(*args, **{names.get(name, name): each for name, each in fields.items()})
+
+        return cast(_Call, renaming)
+
+    return wrap
+
+
 class MissingExtra(ImportError):
     """An optional package is not installed; the message names the extra to install."""
 
+    @also_named(what="feature")
     def __init__(self, feature: str, extra: str) -> None:
         super().__init__(f"{feature} needs the extra {extra!r}: pip install 'gossamer[{extra}]'")
         self.extra = extra

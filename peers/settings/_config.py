@@ -429,8 +429,10 @@ class PeerConfig:
             )
         for name in ("allow_scripts", "kubernetes"):
             value = getattr(self, name)
-            if type(value) is not bool:
+            # Text is refused, since "no" would mean yes.
+            if value is not None and not isinstance(value, int):
                 raise ConfigError(name, f"{name} must be true or false, not {show_value(value)}")
+            self._set(name, bool(value))
 
     def _check_tables(self) -> None:
         self._set("bootstrap_wait", read_duration(self.bootstrap_wait))

@@ -19,6 +19,7 @@ from gossamer.gossip import (
     Runner,
     format_address,
 )
+from gossamer.simulations._shared import also_named
 from gossamer.simulations.network import Address, StreamEnd
 
 from ._conversation import Conversation, Conversations
@@ -50,6 +51,7 @@ class SimulatedPeer:
     Commands take effect immediately, at the current time of the mesh.
     """
 
+    @also_named(world="mesh")
     def __init__(
         self,
         mesh: Mesh,
@@ -154,11 +156,11 @@ class SimulatedPeer:
             rng=Random(self._rng.getrandbits(64)),
             now=self._mesh.now,
             wall_ms=int(self.wall() * 1000),
-            seal=self._mesh.sealer(self),
+            seal=self._mesh.seal(self),
             earlier_mesh=self._mesh.earlier_mesh(self),
         )
         self.followers = [Observer(self._on_events)]
-        self._mesh.on_start(self)
+        self._mesh.began(self)
         self._runner = self._make_runner(self._gossip)
         self._gossip.join(self._seeds, self._mesh.now)
         self.drain()
@@ -173,6 +175,7 @@ class SimulatedPeer:
             wall=self.wall,
         )
 
+    @also_named(tells="advertise")
     def move(self, address: Address, *, advertise: Address | None = None) -> None:
         """Change this host's address; the process notices it immediately.
 

@@ -36,7 +36,7 @@ class _Default:
         return "..."
 
 
-# Programs import these names; the other attributes of their classes are for Gossamer itself.
+# Programs import these names; only the attributes of classes in the second one are listed.
 _ROOMS = ("gossamer.peers", "gossamer.simulations")
 
 
@@ -62,7 +62,13 @@ def names() -> Iterator[str]:
             if public[0] == "_" or inspect.ismodule(value) or hasattr(typing, public):
                 continue
             path = f"{name}.{public}"
-            if name in _ROOMS:
+            if name == "gossamer.simulations" and inspect.isclass(value):
+                yield from (
+                    line.partition("(")[0]
+                    for line in dict.fromkeys(_of_class(path, value))
+                    if not line.startswith(f"{path}(")
+                )
+            elif name in _ROOMS:
                 yield path
             elif inspect.isclass(value):
                 yield from _of_class(path, value)

@@ -115,7 +115,7 @@ def test_a_character_that_nobody_sees_is_named(field: str) -> None:
         ("key_file", 7),
         ("key_file", "a\0b"),
         ("allow_scripts", "no"),
-        ("allow_scripts", 0),
+        ("allow_scripts", ["no"]),
         ("kubernetes", "yes"),
     ],
 )

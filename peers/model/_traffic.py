@@ -178,5 +178,10 @@ def clean_rules(value: bytes) -> bytes:
 
     Files from Windows may have another encoding, and people read the value as it is.
     """
-    Traffic.read(value, strictly=True)
-    return decode_text(value).encode()
+    rules, text = Traffic.read(value, strictly=True), decode_text(value)
+    # An empty value comes from a slip, such as a variable that is not set.
+    if not rules and text.strip().strip("\"'").lower() != UNDONE:
+        raise BadInput(
+            "value", f"the value has no traffic rule: to undo all rules, write '{UNDONE}'"
+        )
+    return text.encode()

@@ -67,6 +67,9 @@ def test_rules_are_read_and_written(text: bytes, rules: Traffic) -> None:
         ("retries = 11", "retries must be a whole number from 0 to 10"),
         ('timeout = "0s"', "timeout must be a number of seconds from 0.001"),
         ("timout = 1", "no traffic rule 'timout'; known are timeout, retries, canary"),
+        ("", "no traffic rule: to undo all rules, write 'none'"),
+        ('""\n', "to undo all rules"),
+        ("# retries = 1\n", "to undo all rules"),
         ("#" * 5000, "at most 4096 bytes"),
     ],
 )

@@ -9,7 +9,7 @@ import inspect
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Generic, Protocol, Self, TypeVar, Unpack
 
 from gossamer.peers.catalog import (
@@ -212,12 +212,16 @@ class GuardedCatalog(Guarded):
     ) -> HistoryWatch:
         """As the catalog's, without the services and keys that the caller may not read."""
         where = filters.get("where")
+        is_open = False
 
         def is_wanted(event: HistoryEvent) -> bool:
-            return _may_read(event) and (where is None or bool(where(event)))
+            # Until the watch is open, it searches all events for the `last` ones, at one moment.
+            return (where is None or bool(where(event))) and _may_read(event, anew=is_open)
 
         filters["where"] = is_wanted
-        return self.unguarded.watch_events(since=since, last=last, **filters)
+        watch = self.unguarded.watch_events(since=since, last=last, **filters)
+        is_open = True
+        return watch
 
 
 def _in_readable_namespace(
@@ -246,24 +250,30 @@ def _scopes() -> Scopes:
         return EVERYTHING
 
 
-def _may_read(event: HistoryEvent) -> bool:
+def _may_read(event: HistoryEvent, *, anew: bool) -> bool:
     if event.kind not in {"instance", "key"} or (scopes := _scopes()) is EVERYTHING:
         return True
     # The first check is cheap, and the second one sees a scope that was just taken away.
-    return _covers(scopes, event) and _covers(current_caller_anew().scopes, event)
+    return _covers(scopes, event) and (not anew or _covers(current_caller_anew().scopes, event))
 
 
 def _covers(scopes: Scopes, event: HistoryEvent) -> bool:
     if event.kind == "key" and scopes.allow_own_key(event.key or ""):
         return True
     namespace = event.namespace
-    return namespace is not None and scopes.allow("read", f"{namespace}/" if namespace else "")
+    return namespace is not None and _may_read_in(scopes, namespace)
+
+
+# Cached, since one answer asks for thousands of events or services.
+@lru_cache(maxsize=1024)
+def _may_read_in(scopes: Scopes, namespace: str) -> bool:
+    return scopes.allow("read", f"{namespace}/" if namespace else "")
 
 
 def _may_read_service(scopes: Scopes, name: str) -> bool:
     # No scope for one namespace may pass for the one that means any.
     namespace, _ = split_name(name)
-    return namespace != ALL_NAMESPACES and scopes.allow("read", name[: name.rfind("/") + 1])
+    return namespace != ALL_NAMESPACES and _may_read_in(scopes, namespace)
 
 
 Item = TypeVar("Item")

@@ -7,9 +7,11 @@ plain names beside a namespace, so this translates both ways.
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
+from operator import attrgetter
 from typing import Any, Self, Unpack, cast
 
 from gossamer.peers.model import (
+    SERVICE_LENGTH,
     EventFields,
     HistoryEvent,
     Instance,
@@ -27,6 +29,8 @@ from ._operations import PEER, Subject
 
 # Answers that are translated once; balancers and caches recognise an answer by its identity.
 _KEPT = 1024
+# `replace` takes three times as long, for each of thousands of instances.
+_after_service = attrgetter(*Instance.__match_args__[1:])
 
 
 def within(catalog: Catalog, namespace: str | None) -> Catalog:
@@ -131,21 +135,26 @@ class _Within:
     def _show_all(self, found: Lookup, *, all: bool = False) -> Lookup:
         kept = self._kept.get((found.service, all))
         if kept is None or kept[0] is not found:
+            # Most instances of a large service are as in its last answer.
+            before = kept or self._kept.get((found.service, not all)) or ((), ())
+            known = dict(zip(map(id, before[0]), before[1], strict=True))
             if len(self._kept) >= _KEPT:
                 self._kept.clear()
             shown = Lookup(
                 split_name(found.service)[1],
-                map(_show, found),
+                [known.get(id(each)) or _show(each) for each in found],
                 reasons=found.reasons,
                 index=found.index,
                 filter=found.filter,
             )
+            if len(shown.service) > SERVICE_LENGTH:  # a client's text that is no name
+                return shown
             kept = self._kept[found.service, all] = found, shown
         return kept[1]
 
 
 def _show(instance: Instance) -> Instance:
-    return replace(instance, service=split_name(instance.service)[1])
+    return Instance(split_name(instance.service)[1], *_after_service(instance))
 
 
 class _Watch(LookupWatch):

@@ -80,9 +80,11 @@ class Filter(NamedTuple):
         for tag, wanted in self.tags:
             instances = tuple([each for each in instances if (tag in each.tags) is wanted])
         for key, value, wanted in self.metadata:
-            instances = tuple(
-                [each for each in instances if _has(each.metadata, key, value) is wanted]
-            )
+            if key.isascii() and value.isascii():
+                found = [each for each in instances if (each.metadata.get(key) == value) is wanted]
+            else:
+                found = [each for each in instances if _has(each.metadata, key, value) is wanted]
+            instances = tuple(found)
         if self.zone is not None:
             instances = tuple([each for each in instances if each.zone == self.zone])
         if self.near is None:
@@ -133,11 +135,11 @@ def _read_metadata(value: object) -> tuple[tuple[str, str, bool], ...]:
 
 def _has(metadata: Mapping[str, str], key: str, value: str) -> bool:
     """Whether metadata has a pair, also if one of both was typed in another form of Unicode."""
-    if metadata.get(key) == value:
+    if key in metadata and one_name(metadata[key]) == value:
         return True
-    if key.isascii() and value.isascii():
+    if key.isascii() or "".join(metadata).isascii():
         return False
-    return (key, value) in {(one_name(name), one_name(text)) for name, text in metadata.items()}
+    return any(one_name(name) == key and one_name(text) == value for name, text in metadata.items())
 
 
 def _split(field: str, name: str, value: object) -> tuple[object, bool]:

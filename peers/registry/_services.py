@@ -66,12 +66,17 @@ class Snapshot:
     def statuses(self) -> Mapping[InstanceStatus, int]:
         """The number of instances with each status, counted on first use."""
         if not self._statuses:
-            self._statuses.update(Counter(each.status for each in self.every))
+            if self.up is self.every:  # as usual; a list of all services counts for each one
+                self._statuses["UP"] = len(self.up)
+            else:
+                self._statuses.update(Counter(each.status for each in self.every))
         return self._statuses
 
     @property
     def unverified(self) -> int:
         """The number of unverified instances among those that are `UP`; they come last."""
+        if not self.up or self.up[-1].verified:
+            return 0
         return len(self.up) - bisect_left(self.up, True, key=_is_unverified)
 
 

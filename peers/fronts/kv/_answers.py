@@ -7,6 +7,7 @@ of one moment.
 from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass
 from functools import lru_cache, partial
+from io import BytesIO
 from typing import NamedTuple
 
 import trio
@@ -86,18 +87,21 @@ class Lists:
             if not question.recurse:
                 names = dict.fromkeys(_up_to_slash(name, begin) for name in names)
             return Listed(index, encode_json({"keys": list(names)}), now)
-        pieces: list[bytes] = []
-        effort = 0
+        # It grows in place: a copy of a full store would stop the loop.
+        body = BytesIO()
+        body.write(b'{"items":[')
+        effort, comma = 0, b""
         kv, path = self._kv, question.path
         for each in kv.each_conflict(path) if question.conflicts else kv.each(path):
             effort += _EACH
             if question.recurse or "/" not in each.key[begin:]:
-                pieces.append(encode_json(each.to_json()))
-                effort += len(pieces[-1])
+                effort += body.write(comma + encode_json(each.to_json()))
+                comma = b","
             if effort > SLICE_BYTES:
                 effort = 0
                 yield
-        return Listed(index, b'{"items":[%b]}' % b",".join(pieces), now)
+        body.write(b"]}")
+        return Listed(index, body.getvalue(), now)
 
 
 @lru_cache(maxsize=_EVENTS)

@@ -7,14 +7,19 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Annotated, Any, Literal, Required, TypedDict
 
+import trio
+
 from gossamer.peers.catalog import Catalog
 from gossamer.peers.http import (
     SECURING,
     Answer,
     Contract,
     HttpError,
+    Pending,
     Request,
+    Response,
     Route,
+    Streamed,
     json_response,
     read_securing,
     shorten,
@@ -34,6 +39,9 @@ from ._shared import as_http, error_document
 
 # More would delay the peer's other work for too long.
 _MOST = 64
+# An instance with much metadata takes a millisecond, so a larger batch is carried out in slices.
+_AT_ONCE_BYTES = 16 * 1024
+_SLICE = 16
 
 
 class RegisterJson(RegistrationJson, total=False):
@@ -133,7 +141,20 @@ class Batch:
         if len(found) > _MOST:
             sentence = f"A batch has at most {_MOST} operations, and this one has {len(found)}."
             raise HttpError(413, sentence, "operations")
-        return secured(json_response({"results": [self._result(each) for each in found]}))
+        if len(request.body) <= _AT_ONCE_BYTES:
+            return secured(json_response({"results": [self._result(each) for each in found]}))
+
+        async def in_slices() -> Response:
+            results = []
+            for number, each in enumerate(found, 1):
+                results.append(self._result(each))
+                if number % _SLICE == 0:
+                    await trio.lowlevel.checkpoint()
+            answer = secured(json_response({"results": results}))
+            assert not isinstance(answer, Streamed)
+            return await answer.wait() if isinstance(answer, Pending) else answer
+
+        return Pending(in_slices, abandoned=False)
 
     def _result(self, operation: Mapping[str, Any]) -> dict[str, object]:
         try:

@@ -117,6 +117,8 @@ class Discovery:
             groups: list[bytes] = []
             for service in dict.fromkeys(services):
                 found = catalog.lookup(service, all=every, **filters)
+                if not found:  # the filters may leave nothing of thousands of services
+                    await trio.lowlevel.checkpoint()
                 for number, instance in enumerate(found):
                     if number % SLICE == 0:
                         await trio.lowlevel.checkpoint()

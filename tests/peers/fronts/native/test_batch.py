@@ -3,6 +3,7 @@
 from typing import Any
 
 import pytest
+import trio
 from http_wire import Wire
 
 from gossamer.peers import Peer
@@ -79,3 +80,21 @@ async def test_only_a_short_list_is_a_batch(wire: Wire, body: object, status: in
     reply = await wire.ask("POST", "/v1/batch", body)
     assert reply.status == status
     assert status == 200 or reply.json["field"] == "operations"
+
+
+async def test_other_tasks_run_during_a_large_batch(wire: Wire, peer: Peer) -> None:
+    """They see a part of it, and its answer has all results in their order."""
+    seen: set[int] = set()
+
+    async def look() -> None:
+        while True:
+            seen.add(len(peer.lookup("orders")))
+            await trio.lowlevel.checkpoint()
+
+    one = {"op": "register", "service": "orders", "metadata": {"text": "x" * 500}}
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(look)
+        found = await results(wire, *({**one, "port": port} for port in range(1, 65)))
+        nursery.cancel_scope.cancel()
+    assert [each["instance"]["port"] for each in found] == list(range(1, 65))
+    assert seen - {0, 64}

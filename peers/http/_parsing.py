@@ -16,6 +16,8 @@ from ._messages import HttpError, Query, Request, shorten
 
 # No route has more than a handful of query parameters.
 QUERY_PARAMETERS = 32
+# A full batch of instances with all tags and metadata has 10,000; this many take 15 ms.
+JSON_VALUES = 20_000
 _FLAGS = {"": True, "true": True, "1": True, "false": False, "0": False}
 
 
@@ -134,7 +136,7 @@ def read_object(request: Request, known: tuple[str, ...]) -> dict[str, object]:
     """
     if not request.body:
         return {}
-    found = _parse_json(request.body)
+    found = parse_json(request.body)
     if not isinstance(found, dict):
         raise HttpError(400, "The body must be one JSON object, in braces.")
     for name in found:
@@ -151,7 +153,10 @@ def expect_nothing(request: Request) -> None:
     read_object(request, ())
 
 
-def _parse_json(body: bytes) -> object:
+def parse_json(body: bytes) -> object:
+    """Return the value in a body; raises 400, or 413 for more than `JSON_VALUES` values."""
+    if len(body) > 2 * JSON_VALUES and _has_too_many_values(body):
+        raise HttpError(413, f"The body has more than {JSON_VALUES} values; send fewer.", "values")
     try:
         return json.loads(
             # From bytes, the parser would accept UTF-16 and UTF-32 too. Notepad begins files with
@@ -174,6 +179,16 @@ def _parse_json(body: bytes) -> object:
         raise HttpError(
             400, "The body has a number that is too long; no field needs that."
         ) from None
+
+
+def _has_too_many_values(body: bytes) -> bool:
+    """Count values without making them; long texts cost little, whatever they contain."""
+    plain = body.replace(b"\\\\", b"").replace(b'\\"', b"")
+    if plain.count(b'"') > 4 * JSON_VALUES:
+        return True
+    # Without escaped quotes, every second piece between quotes is outside of all texts.
+    outside = b"".join(plain.split(b'"')[::2])
+    return sum(map(outside.count, (b",", b"[", b"{"))) > JSON_VALUES
 
 
 def _once_each(pairs: list[tuple[str, object]]) -> Mapping[str, object]:

@@ -6,6 +6,13 @@ from typing import Generic, Protocol, TypeVar
 
 import trio
 
+from gossamer.gossip import BoundedMap
+
+# The room for answers that were asked for only once.
+ONCE_BYTES = 2 * 1024 * 1024
+# A question may have the text of a whole request line.
+_QUESTION_BYTES = 16 * 1024
+
 
 class Cacheable(Protocol):
     """An answer that can be cached."""
@@ -27,6 +34,8 @@ class SharedAnswers(Generic[Question, Answer]):
 
     It is bounded in number and in bytes, and drops the least recently used answer first.
     The newest always stays: while it is sent, it needs its memory anyway.
+    Answers to new questions share `ONCE_BYTES` until they are asked for again, so that a client
+    with ever new names or filters leaves little behind.
     """
 
     def __init__(self, *, answers: int = 1024, size: int = 64 * 1024 * 1024) -> None:
@@ -34,6 +43,9 @@ class SharedAnswers(Generic[Question, Answer]):
         self._most_bytes = size
         self._bytes = 0
         self._kept: OrderedDict[Question, Answer] = OrderedDict()
+        # The sizes of the answers that were asked for only once, and the hashes of dropped ones.
+        self._once: dict[Question, int] = {}
+        self._dropped = BoundedMap[int, None](answers)
         # Answers that are being built; each event is set at the end.
         self._under_way: dict[Question, trio.Event] = {}
 
@@ -47,6 +59,8 @@ class SharedAnswers(Generic[Question, Answer]):
         if kept is None or not is_new(kept):
             return None
         self._kept.move_to_end(question)
+        if self._once:
+            self._once.pop(question, None)
         return kept
 
     def make_at_once(self, question: Question, making: Making[Answer]) -> Answer | None:
@@ -75,23 +89,34 @@ class SharedAnswers(Generic[Question, Answer]):
                 continue
             ended = self._under_way[question] = trio.Event()
             try:
-                self._keep(question, await _finish(make()))
+                self._keep(question, made := await _finish(make()))
             finally:
                 del self._under_way[question]
                 ended.set()
+            if is_new(made):
+                return made
         return kept
 
     def _keep(self, question: Question, answer: Answer) -> None:
-        old = self._kept.pop(question, None)
-        if old is not None:
-            self._bytes -= old.size
+        if question in self._kept:
+            self._drop(question)
+        elif hash(question) not in self._dropped:
+            self._once[question] = answer.size + _QUESTION_BYTES
         self._kept[question] = answer
         self._bytes += answer.size
         while len(self._kept) > 1 and (
             len(self._kept) > self._most or self._bytes > self._most_bytes
         ):
-            _, dropped = self._kept.popitem(last=False)
-            self._bytes -= dropped.size
+            self._drop(next(iter(self._kept)))
+        while question in self._once and sum(self._once.values()) > ONCE_BYTES:
+            if (oldest := next(iter(self._once))) == question:
+                break
+            self._drop(oldest)
+            self._dropped.keep(hash(oldest), None)
+
+    def _drop(self, question: Question) -> None:
+        self._bytes -= self._kept.pop(question).size
+        self._once.pop(question, None)
 
 
 async def _finish(making: Making[Answer]) -> Answer:

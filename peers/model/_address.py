@@ -8,6 +8,7 @@ from gossamer.gossip import Address, show_value
 from gossamer.peers.inputs import has_name_form
 
 from ._errors import BadInput
+from ._limits import ADDRESS_LENGTH
 
 
 class HostAddress(NamedTuple):
@@ -62,14 +63,19 @@ def parse_address(text: object, field: str, port: int | None = None) -> Address:
     return host, int(digits)
 
 
-# Cached, since every change of an instance calls it, and many instances share a host.
-@lru_cache(maxsize=4096)
 def numeric(host: str) -> str | None:
     """Return the plain form of a numeric IP address, or None if `host` is a name.
 
     An IPv4-mapped IPv6 address (`::ffff:10.0.0.7`) becomes the IPv4 address, so that a peer has
     the same address with and without a dual-stack socket.
     """
+    # A text of a client may be as long as its request, and must not stay in the cache.
+    return None if isinstance(host, str) and len(host) > ADDRESS_LENGTH else _numeric(host)
+
+
+# Cached, since every change of an instance calls it, and many instances share a host.
+@lru_cache(maxsize=4096)
+def _numeric(host: str) -> str | None:
     try:
         address = ip_address(host)
     except ValueError:

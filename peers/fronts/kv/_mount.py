@@ -36,6 +36,7 @@ from gossamer.peers.http import (
 )
 from gossamer.peers.model import (
     KEYS_ON_DISK,
+    KV_BATCH,
     KV_KEY_BYTES,
     KV_VALUE_BYTES,
     TEXT_TYPE,
@@ -312,6 +313,13 @@ class KeyValueMount:
         """Write up to 64 keys with text, of which every peer shows all or none; null deletes."""
         secured = read_securing(catalog.securing, request)
         values = request.fields.get("values")
+        if isinstance(values, dict) and len(values) > KV_BATCH:  # before the scope of each key
+            raise HttpError(
+                413,
+                f"you can write at most {KV_BATCH} keys together, and these are {len(values)}:"
+                " write them in several calls",
+                "kv_batch",
+            )
         if not isinstance(values, dict) or not all(
             value is None or isinstance(value, str) for value in values.values()
         ):

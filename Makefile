@@ -27,7 +27,7 @@ More tests:
   pyright      check examples/ with the wheel, as editors do
   chaos        six real peers under random faults, judged from outside (as root; SEED=N)
   lab          real peers on hosts with faulty networks, names and clocks, twice (as root)
-  fuzz         mutated datagrams, frames, records and DNS queries (SEED=N repeats a run)
+  fuzz         damaged and costly inputs for all our parsers (SEED=N repeats a run)
   soak         simulated meshes with faults of all kinds (MINUTES=30, JOBS=2, SEED=N)
   explore      all orders of a few events in small meshes (see CONTRIBUTING.md)
   embed-leaks  start and stop 1,000 peers in one process; nothing may be left
@@ -102,10 +102,11 @@ lab: $(VENV)/.installed-test
 		GOSSAMER_LAB=1 $(BIN)/pytest -n 4 --dist load tests/lab tests/real || exit 1; done
 
 # Takes some minutes. Each run has another seed; the printed seed repeats it.
-fuzz: $(VENV)/.installed-test
+fuzz: $(VENV)/.installed-test-all
 	@seed=$${SEED:-$$(date +%s)}; echo "fuzzing with seed $$seed: 'make fuzz SEED=$$seed' repeats it"; \
 	SEED=$$seed GOSSAMER_FUZZ_CASES=$${CASES:-100000} $(BIN)/pytest -n auto --dist loadfile \
-		tests/gossip/test_fuzz.py tests/peers/fronts/dns/test_hostile.py --hypothesis-seed=$$seed
+		tests/gossip/test_fuzz.py tests/peers/fronts/test_fuzz.py \
+		tests/peers/fronts/dns/test_hostile.py --hypothesis-seed=$$seed
 
 # Each campaign has another seed; SEED repeats a campaign, and a run has a seed of its own.
 soak: $(VENV)/.installed-test

@@ -1,6 +1,6 @@
 """Malformed queries: each gets a valid answer or none, and leaves no memory behind.
 
-`make test` tries a few thousand cases, `make fuzz` 200,000; a failure names its case.
+`make test-all` tries a few thousand cases, `make fuzz` 200,000; a failure names its case.
 """
 
 import gc
@@ -13,6 +13,7 @@ from random import Random
 import dns.exception
 import dns.message
 import pytest
+from capped import memory_capped, time_capped
 from mutations import bytes_changed
 from resolvers import HOST, Resolver
 
@@ -26,6 +27,9 @@ TOGETHER = min(CASES, 20_000)
 # Caches reach their limits within the first cases.
 WARM_UP = TOGETHER // 4
 GROWTH = 256 * 1024
+# Cases under the caps on time and memory: a few in `make test`.
+CAPPED = CASES // 100 if CASES <= 5000 else CASES // 4
+MEMORY = 2 * 1024 * 1024
 MOST_BY_TCP = 65_535
 
 NAMES = (
@@ -160,3 +164,20 @@ async def test_whatever_comes_is_answered_or_ignored(
         assert tracemalloc.get_traced_memory()[0] - traced < GROWTH
     finally:
         tracemalloc.stop()
+
+
+@pytest.mark.parametrize("first", range(0, CAPPED, 5000))
+async def test_each_query_has_a_bounded_cost(resolver: Resolver, peer: Peer, first: int) -> None:
+    """No query takes much time or memory, not even for a moment."""
+    peer.register("orders", address="10.1.0.1", port=80, tags=["v2"])
+    for case in range(first, min(first + 5000, CAPPED)):
+        rng = Random(f"{SEED}/{case}")
+        data, host = rng.choice(MAKERS)(rng), rng.choice((None, HOST))
+        try:
+            with time_capped():
+                await resolver.send(data, host)
+            with memory_capped(MEMORY):
+                await resolver.send(data, host)
+        except BaseException as error:
+            error.add_note(f"SEED={SEED}, case {case}: {data[:200]!r}")
+            raise

@@ -2,7 +2,8 @@
 
 import pytest
 
-from gossamer import PeerConfig, ServiceSummary
+from gossamer import PeerConfig
+from gossamer.peers import ServiceSummary
 from gossamer.simulations import Mesh, MissingExtra
 
 
@@ -24,7 +25,6 @@ def test_the_simulator_has_its_earlier_names() -> None:
     mesh, began = Mesh(1), []
     mesh.attendant = began.append
     peer = mesh.add()
-    peer.start()
     assert began == [peer]
     peer.move(("10.0.0.8", 7940), tells=("10.0.0.9", 7940))
     assert peer.gossip.address == ("10.0.0.9", 7940)

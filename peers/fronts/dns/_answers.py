@@ -24,7 +24,7 @@ from dns.rdatatype import AAAA, ANY, NS, PTR, SOA, SRV, TXT, A
 
 from gossamer.peers.catalog import Address, BoundedMap, Catalog
 from gossamer.peers.http import SharedAnswers
-from gossamer.peers.model import DnsConfig, Instance, Lookup
+from gossamer.peers.model import ALL_NAMESPACES, DnsConfig, Instance, Lookup, split_name
 
 from ._messages import HEAD, DnsQuery, encode_name
 from ._names import (
@@ -122,7 +122,7 @@ class Directory:
                 if member.zone:
                     table.zones.add(member.zone.lower())
             yield
-        for service in self._catalog.services():
+        for service in self._catalog.services(ALL_NAMESPACES):
             for instance in self._catalog.lookup(service.name):
                 if instance.ip is not None:
                     table.note(instance.ip, instance.service, "service")
@@ -301,7 +301,7 @@ class DnsAnswers:
         *dotted, (name, tag) = asked.readings()
         within = f"{asked.namespace}/" if asked.namespace else ""
         for longer, before in dotted:
-            if self._catalog.knows(within + longer):
+            if "/" not in longer and self._catalog.knows(within + longer):
                 return self._catalog.lookup(within + longer), before
         found = self._catalog.lookup(within + name)
         if not found and not name.isascii():  # the service may be registered as browsers ask for it
@@ -416,7 +416,9 @@ class DnsAnswers:
         domain = self._domains[0].labels
         records = []
         for name, kind in table.names.get(address, ()):
-            labels = [each.encode() for each in (*name.split("."), kind, *domain, "")]
+            namespace, plain = split_name(name) if kind == "service" else ("", name)
+            within = (namespace, "ns") if namespace else ()
+            labels = [each.encode() for each in (*plain.split("."), kind, *within, *domain, "")]
             try:
                 wire = encode_name(dns.name.Name(labels))
             except dns.exception.DNSException:

@@ -176,7 +176,9 @@ def _read(kind: str, before: tuple[str, ...], zone: str | None) -> Asked | None:
     if not before:
         return _BETWEEN if zone is None else AskedZone(zone)
     if kind == "service":
-        return _read_service(before, zone)
+        asked = _read_service(before, zone)
+        # A slash would lead into another namespace than the one that the name has.
+        return None if isinstance(asked, AskedService) and "/" in asked.labels[-1] else asked
     if kind == "node":
         return AskedPeer(".".join(before), zone)
     return _read_address(before)

@@ -95,3 +95,11 @@ async def test_prometheus_finds_the_targets_of_a_namespace(
     (target,) = (await wire.get("/v1/sd/prometheus")).json
     assert target["targets"] == ["10.0.0.1:1"]
     assert "__meta_gossamer_namespace" not in target["labels"]
+
+
+async def test_dns_has_no_full_names(peer: Peer, autojump_clock: MockClock) -> None:
+    """A name without `ns` is of the default namespace, and an address leads back to its own."""
+    resolver = open_resolver(peer)
+    assert await resolver.code("staging/orders.service.gossamer") == "NXDOMAIN"
+    (name,) = await resolver.records("2.0.0.10.in-addr.arpa", "PTR")
+    assert name == "orders.service.staging.ns.gossamer."

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 import time
 from collections.abc import Iterator, Mapping
@@ -17,6 +18,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from select import select
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
+from urllib.parse import unquote
 
 from gossamer.peers.inputs import (
     BadText,
@@ -47,6 +49,7 @@ STREAM_TIMEOUT = 60.0
 ANSWER_LIMIT = 256 * 1024 * 1024
 # The paths that take the parameter `namespace`.
 _IN_NAMESPACES = ("/v1/services", "/v1/watch")
+_FULL_NAME = re.compile(r"/v1/(?:services/|watch\?service=)([^/?&]*)%2F")
 # OpenSSL's codes for a valid certificate of another host: wrong name, and wrong address.
 _OF_ANOTHER_HOST = (62, 64)
 
@@ -59,11 +62,19 @@ class PeerClient:
     ) -> None:
         """With `notes_doubt`, it tells the user if an answer about keys is degraded."""
         self._server, self._access, self.namespace = peer
-        self._named = query_of({"namespace": self.namespace or None})
+        self._peer = peer
         self._date = ""
         self._notes_doubt = notes_doubt
         self.authority = self._server.written
         self.timeout = TIMEOUT if timeout is None else timeout
+
+    def within(self, namespace: str) -> PeerClient:
+        """Return a client of the same peer with another namespace of its own."""
+        return PeerClient(self._peer._replace(namespace=namespace), timeout=self.timeout)
+
+    def full_name(self, service: str) -> str:
+        """Return the full name of a service; one that has a namespace keeps it."""
+        return f"{self.namespace}/{service}" if self.namespace and "/" not in service else service
 
     def now(self) -> float:
         """Return the Unix time of the peer's last answer, by its clock: ours may differ."""
@@ -153,8 +164,11 @@ class PeerClient:
     ) -> Iterator[HTTPResponse]:
         from http.client import HTTPException, RemoteDisconnected
 
-        if self._named and path.startswith(_IN_NAMESPACES):
-            path += self._named if "?" not in path else f"&{self._named[1:]}"
+        if self.namespace and path.startswith(_IN_NAMESPACES):
+            # A full name wins over the client's own namespace, and peers refuse two.
+            named = _FULL_NAME.match(path)
+            query = query_of({"namespace": unquote(named[1]) if named else self.namespace})
+            path += query if "?" not in path else f"&{query[1:]}"
         headers = {**self._access.headers(), **headers}
         for name, value in headers.items():
             if not (value.isascii() and value.isprintable()):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -74,7 +75,7 @@ def _in_shell(incomplete: str, kind: str) -> list[Any]:
 def suggest_services(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the names of services."""
     found = _ask(ctx, "services").get("services", [])
-    return plain_names([service.get("name") for service in found], incomplete)
+    return plain_names([str(each.get("name")).rpartition("/")[2] for each in found], incomplete)
 
 
 def suggest_instances(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -115,7 +116,10 @@ def _ask(ctx: click.Context, *path: str, **query: str) -> Json:
     # During completion, click resolves neither defaults nor the environment.
     try:
         peer = read_peer(ctx.params.get("http"), ctx.params)
-        return PeerClient(peer, timeout=PATIENCE).get(path_of(*path), query)
+        namespace = ctx.params.get("namespace") or os.environ.get("GOSSAMER_NAMESPACE", "")
+        return PeerClient(peer._replace(namespace=namespace), timeout=PATIENCE).get(
+            path_of(*path), query
+        )
     except (click.ClickException, ValueError):
         return {}
 

@@ -10,9 +10,9 @@ from gossamer.peers.inputs import Json, path_of
 
 from ._client import PeerAt, PeerClient
 from ._completion import suggest_every_member, suggest_keys, suggest_services
-from ._failures import harmless
+from ._failures import UserError, harmless
 from ._groups import Command
-from ._options import not_empty, peer_options
+from ._options import namespace_option, not_empty, peer_options
 from ._output import moment, note, print_json
 
 KINDS = ("instance", "member", "key", "peer")
@@ -57,6 +57,7 @@ _GOES = {"ended", "died", "left", "forgotten", "deleted", "expired"}
 @click.option("--since", metavar="ID", callback=not_empty, help="Show the events after this one.")
 @click.option("--follow", "-f", is_flag=True, help="Continue with new events as they happen.")
 @peer_options
+@namespace_option
 def events(
     service: str | None,
     member: str | None,
@@ -73,20 +74,24 @@ def events(
     \b
     gossamer events --service orders --follow
 
+    Without a namespace, it shows the services of all that you may read.
+
     A peer keeps its last 10,000 events. If some events after --since are gone, the first line says
     so. With --json and --follow, each line is one event.
     """
     if since is not None and last is not None:
         raise click.UsageError("Give either --last or --since, not both.")
+    client = PeerClient(peer)
     query = {
-        "service": service,
+        "service": service and client.full_name(service),
         "member": member,
         "key": prefix,
         "kind": kind,
         "since": since,
         "last": last if last is not None or since else 100,
     }
-    client = PeerClient(peer)
+    if peer.namespace and service is None and _takes_namespace(client):
+        query["namespace"] = peer.namespace
     if follow:
         for event in client.events(path_of("events"), query):
             if as_json:
@@ -102,6 +107,15 @@ def events(
         _show(event)
     if not found.get("events"):
         note("The history of this peer has no such events.")
+
+
+def _takes_namespace(client: PeerClient) -> bool:
+    """Whether the peer can leave out other namespaces; 0.1.0 shows all, and refuses to."""
+    try:
+        client.get(path_of("events"), {"namespace": "*", "last": 0})
+    except UserError:
+        return False
+    return True
 
 
 def _show(event: Json) -> None:

@@ -15,7 +15,7 @@ from ._client import PeerAt
 from ._completion import suggest_files, suggest_services
 from ._failures import UserError
 from ._groups import Command, CommandGroup
-from ._options import Seconds, not_empty, pairs, peers_options
+from ._options import Seconds, namespace_option, not_empty, pairs, peers_options
 from ._output import note
 
 if TYPE_CHECKING:
@@ -54,6 +54,7 @@ _ONCE_WITHIN = 15.0
     help="Remove the last instance of a service even if the peer is not sure that it is gone.",
 )
 @peers_options
+@namespace_option
 def render(
     template: Path,
     out: Path,
@@ -96,7 +97,7 @@ def render(
     from .gateways import OutputFile, PoolFollowing, Pools
     from .gateways._keeping import Keeping
 
-    pools = Pools(trusting=allow_empty)
+    pools = Pools(trusting=allow_empty, namespace=peers[0].namespace)
 
     async def work() -> None:
         try:
@@ -189,6 +190,7 @@ def haproxy() -> None:
     help="Remove the last instance of a service even if the peer is not sure that it is gone.",
 )
 @peers_options
+@namespace_option
 def sync(
     backends: dict[str, str],
     socket: str,
@@ -225,7 +227,9 @@ def sync(
         raise UserError(f"{error}.") from None
 
     async def work() -> None:
-        following = PoolFollowing(peers, Pools(trusting=allow_empty), note)
+        following = PoolFollowing(
+            peers, Pools(trusting=allow_empty, namespace=peers[0].namespace), note
+        )
         async with trio.open_nursery() as nursery:
             await nursery.start(following.serve)
             await Sync(following, RuntimeApi(socket), backends, filters, parameters).serve()
@@ -270,6 +274,7 @@ def _address(_ctx: click.Context, _param: click.Parameter, text: str) -> tuple[s
     help="Listen here for HAProxy.",
 )
 @peers_options
+@namespace_option
 def agent_check(
     services: tuple[str, ...],
     which: str | None,
@@ -299,7 +304,7 @@ def agent_check(
 
     if which is not None and len(services) > 1:
         raise click.UsageError("--id works with one service only; leave out the others, or --id.")
-    pools = Pools()
+    pools = Pools(namespace=peers[0].namespace)
 
     async def reply(stream: trio.SocketStream) -> None:
         try:

@@ -454,7 +454,9 @@ def register_file(
         fields = asdict(each)
         names = (*_FIELDS, "status", "foreign")  # the files of Consul may have these too
         body = _given(**{name: fields[name] for name in names}, permanent=permanent or None)
-        found.append(_register(client, each.service, each.id, body, securing))
+        # The namespace in the file wins over the command's own.
+        within = client.within(each.namespace or client.namespace)
+        found.append(_register(within, each.service, each.id, body, securing))
     if as_json:
         print_json({"instances": found})
     else:

@@ -46,7 +46,7 @@ def explaining(service: str, client: PeerClient) -> Iterator[PeerClient]:
 
 def ended_service(service: str, client: PeerClient) -> NegativeAnswer | None:
     """Return an error that says when and why a service ended; None if the history lacks that."""
-    name = _full_name(service, client)
+    name = client.full_name(service)
     with suppress(ClickException):
         found = client.get(path_of("events"), {"service": name, "last": _LAST_EVENTS})
         for event in reversed(found.get("events", [])):
@@ -63,13 +63,9 @@ def mistyped_service(service: str, client: PeerClient) -> NegativeAnswer | None:
         listed = client.get(path_of("services")).get("services", [])
         names = [each["name"].rpartition("/")[2] for each in listed]
         if (meant := nearest(service, names)) not in {None, service}:
-            name = _full_name(service, client)
+            name = client.full_name(service)
             return NegativeAnswer(f"There is no service {name!r} here; did you mean {meant}?")
     return None
-
-
-def _full_name(service: str, client: PeerClient) -> str:
-    return f"{client.namespace}/{service}" if client.namespace and "/" not in service else service
 
 
 def _end(event: Json, ago: float) -> str:

@@ -10,7 +10,7 @@ import click
 
 from gossamer.peers.inputs import read_duration, read_server
 
-from ._client import ACCESS, DEFAULT_HTTP, PeerAt, read_peer
+from ._client import ACCESS, DEFAULT_HTTP, read_peer
 from ._completion import suggest_files, suggest_instances, suggest_services
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -62,7 +62,7 @@ def securing_options(function: Function) -> Function:
 
 
 def namespace_option(function: Function) -> Function:
-    """Add --namespace, for all services that the command names; put it below `peer_options`."""
+    """Add --namespace, for all services that the command names; put it below the peers' options."""
 
     @click.option(
         "--namespace",
@@ -72,8 +72,12 @@ def namespace_option(function: Function) -> Function:
         help="Namespace of the service.  [default: GOSSAMER_NAMESPACE, or the default one]",
     )
     @wraps(function)
-    def command(*args: object, namespace: str, peer: PeerAt, **options: object) -> object:
-        return function(*args, peer=peer._replace(namespace=namespace), **options)
+    def command(*args: object, namespace: str, **options: Any) -> object:
+        if "peers" in options:
+            options["peers"] = [each._replace(namespace=namespace) for each in options["peers"]]
+        else:
+            options["peer"] = options["peer"]._replace(namespace=namespace)
+        return function(*args, **options)
 
     return cast(Function, command)
 

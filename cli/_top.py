@@ -13,7 +13,7 @@ import click
 from ._client import PeerAt, PeerClient
 from ._failures import UserError
 from ._groups import Command
-from ._options import failing_first_option, peer_option
+from ._options import failing_first_option, namespace_option, peer_option
 from ._output import console, terminal
 
 # Seconds between two frames if no key is pressed.
@@ -23,6 +23,7 @@ _FRAME = 0.5
 @click.command(cls=Command, short_help="Watch a mesh live, on one screen.")
 @failing_first_option
 @peer_option
+@namespace_option
 def top(failing_first: bool, peer: PeerAt) -> None:
     """Show members, services and events live, as one peer sees them.
 

@@ -176,7 +176,10 @@ class Causes:
 
     def __init__(self, client: PeerClient, service: str | None) -> None:
         self._client = client
-        self._query: dict[str, object] = {"kind": "instance", "service": service}
+        self._query: dict[str, object] = {
+            "kind": "instance",
+            "service": service and client.full_name(service),
+        }
         self._known: dict[tuple[str, str | None], Json] = {}
         self._since: str | None = None
         self.refresh()

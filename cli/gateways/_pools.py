@@ -13,7 +13,16 @@ from dataclasses import replace
 from typing import Unpack
 
 from gossamer.gossip import BoundedMap
-from gossamer.peers.model import Filter, FilterFields, Instance, Lookup, Reason, one_name
+from gossamer.peers.model import (
+    Filter,
+    FilterFields,
+    Instance,
+    Lookup,
+    Reason,
+    full_name,
+    one_name,
+    split_name,
+)
 
 Question = tuple[str, Filter, bool]
 """Service, filter, and whether to include instances that are not `UP`."""
@@ -67,8 +76,9 @@ def is_newcomer(found: Lookup) -> bool:
 class Pools:
     """The latest instances of services, without mistakes that would empty a pool."""
 
-    def __init__(self, *, trusting: bool = False) -> None:
-        """With `trusting`, accept every answer as it is."""
+    def __init__(self, *, trusting: bool = False, namespace: str = "") -> None:
+        """With `trusting`, accept every answer as it is. Plain names are of `namespace`."""
+        self._namespace = namespace
         self.is_trusting = trusting
         # The last answers: those with instances or degraded, and those surely empty.
         self._answers: dict[str, Lookup] = {}
@@ -110,10 +120,11 @@ class Pools:
         return self._is_whole
 
     def services(self) -> Sequence[str]:
-        """Return the names of all services that have instances; raises `PoolUnknown`."""
+        """Return the plain names of all services that have instances; raises `PoolUnknown`."""
         if not self._is_whole:
             raise PoolUnknown(None)
-        return sorted(self._answers)
+        names = map(split_name, self._answers)
+        return sorted(name for namespace, name in names if namespace == self._namespace)
 
     def lookup(self, service: str, *, all: bool = False, **filters: Unpack[FilterFields]) -> Lookup:
         """Return the instances of a service that are `UP`, or all, as `Peer.lookup` does.
@@ -122,6 +133,7 @@ class Pools:
         Raises `PoolUnknown`, `PoolUncertain`, and `BadInput` for an invalid filter.
         """
         wanted = Filter.read(**filters)
+        service = full_name(service, filters.get("namespace") or self._namespace)
         found = self._answers.get(service, self._empty.get(service))
         if found is None:  # the template may spell the name in another way than the peer
             name = one_name(service)

@@ -25,7 +25,7 @@ from gossamer.cli._client import PeerClient
 from gossamer.cli._failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.http import HttpError
 from gossamer.peers.inputs import Json, path_of
-from gossamer.peers.model import IMPORT, GossamerError, KnownStatus, Registration
+from gossamer.peers.model import IMPORT, GossamerError, KnownStatus, Registration, split_name
 
 from . import LEASE, Away, Copies, ForeignEntry, Key, Listing, is_copy
 
@@ -267,9 +267,11 @@ class ImportFollower:
         except (NegativeAnswer, UserError):
             return []
         return [
-            ((each["service"].upper(), each["instance"]), each["at"])
+            ((split_name(each["service"])[1].upper(), each["instance"]), each["at"])
             for each in reversed(found.get("events", ()))
-            if each["why"] == "deregistered" and each["instance"] is not None
+            if each["why"] == "deregistered"
+            and each["instance"] is not None
+            and self._client.full_name(split_name(each["service"])[1]) == each["service"]
         ]
 
     async def _read_fields(self) -> Collection[str]:

@@ -95,7 +95,8 @@ class MeshView:
         instances: Sequence[Json] = ()
         if service is not None:
             try:
-                found = client.get(path_of("services", service), {"all": "true"})
+                # The list has full names, and `*` is no namespace of one service.
+                found = client.within("").get(path_of("services", service), {"all": "true"})
                 instances = _in_order(found["instances"], "id")
             except ClickException:
                 instances = ()  # its last instance has ended
@@ -118,12 +119,18 @@ class MeshView:
             }
         self._counters = now, counters
 
+    def _is_within(self, service: str | None) -> bool:
+        """Whether to show an event; without a namespace, those of all are shown."""
+        namespace = self._client.namespace
+        return namespace in {"", "*"} or service is None or service.startswith(f"{namespace}/")
+
     def _follow(self) -> None:
         query: dict[str, Any] = {"last": 50}
         while not self._closed.is_set():
             try:
                 for event in self._client.events(path_of("events"), query):
-                    self.events.append(event)
+                    if self._is_within(event.get("service")):
+                        self.events.append(event)
                     query = {"since": event["id"]}
                     self.changed.set()
             except ClickException:

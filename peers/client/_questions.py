@@ -75,7 +75,7 @@ def lookup(service: str, *, all: bool = False, **filters: Unpack[FilterFields]) 
         "tag": [tag if wanted else f"!{tag}" for tag, wanted in asked.tags],
         "zone": asked.zone,
         "near": asked.near,
-        "namespace": filters.get("namespace"),
+        "namespace": None if "/" in service else filters.get("namespace"),  # a full name wins
         "all": "true" if all else None,
     }
     for key, value, wanted in asked.metadata:
@@ -92,7 +92,7 @@ def find(service: str, id: str, *, owner: str | None = None) -> Question[Instanc
     return Question(path=_path(service, id), query={"owner": owner}, read=_instance)
 
 
-def services() -> Question[ServiceTuple]:
+def services(namespace: str | None = None) -> Question[ServiceTuple]:
     def read(reply: Reply) -> ServiceTuple:
         shown = reply.document
         unverified = shown.get("unverified", {})
@@ -102,7 +102,7 @@ def services() -> Question[ServiceTuple]:
         )
         return ServiceTuple(services, _reasons(reply))
 
-    return Question(path="/v1/services", read=read)
+    return Question(path="/v1/services", query={"namespace": namespace or None}, read=read)
 
 
 # Earlier versions do not send them.

@@ -135,3 +135,16 @@ def test_a_service_is_found_in_other_characters() -> None:
         pools.lookup(apart)
     pools.take(Lookup(composed, [ONE]))
     assert list(pools.lookup(apart)) == [ONE]
+
+
+def test_plain_names_are_those_of_the_namespace() -> None:
+    """A full name wins, but its service is not among those of the namespace."""
+    pools = Pools(namespace="red")
+    pools.take(Lookup("red/orders", [ONE]))
+    pools.take(Lookup("blue/bills", [TWO]))
+    pools.list({"red/orders"})
+    assert pools.services() == ["orders"]
+    assert list(pools.lookup("orders")) == [ONE]
+    assert (
+        list(pools.lookup("blue/bills")) == list(pools.lookup("bills", namespace="blue")) == [TWO]
+    )

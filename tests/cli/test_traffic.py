@@ -82,3 +82,14 @@ def test_wrong_rules_are_refused(peer: RunningPeer, arguments: tuple[str, ...], 
     refused = gossamer(*arguments, http=peer.http)
     assert refused.code == 2
     assert why in refused.err
+
+
+def test_commands_have_a_namespace_of_their_own(peer: RunningPeer) -> None:
+    """A full name wins over it, and events are those of the namespace."""
+    for service in ("bills", "blue/bills"):
+        made = gossamer(
+            "register", service, "--port", "1", http=peer.http, GOSSAMER_NAMESPACE="red"
+        )
+        assert made.code == 0
+    shown = gossamer("events", "--kind", "instance", "--namespace", "blue", http=peer.http).out
+    assert [" of blue/bills " in line for line in shown.splitlines()] == [True]

@@ -225,6 +225,7 @@ def describe_conflict(lost: KeyValue) -> dict[str, Any]:
     return {
         "kind": "key",
         "change": "conflict",
+        "why": "traffic" if holds_rules(lost.key, lost.value) else None,
         "by": lost.by,
         "level": "warning",
         "key": lost.key,

@@ -61,7 +61,6 @@ from ._router import (
     Router as Router,
     reading as reading,
     reading_any as reading_any,
-    reading_in as reading_in,
 )
 from ._server import HttpFront as HttpFront, HttpServer as HttpServer
 from ._shared_answers import SharedAnswers as SharedAnswers

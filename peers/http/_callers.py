@@ -217,6 +217,8 @@ def require_reading(namespace: str, service: str = "") -> None:
     if request is None or request.caller.scopes is EVERYTHING:
         return
     caller, name = request.caller, f"{namespace}/" if namespace else ""
+    if request.used is not None and ("read", name) in request.used:
+        return  # nearly always: the server has checked it
     if service and caller.scopes.allow("register", service):
         return
     if request.is_change and not caller.scopes.allow("read", name):

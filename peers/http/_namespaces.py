@@ -65,10 +65,12 @@ class NamespaceNames:
             return ""  # nearly always
         if services and self.is_clients_own is not None and self.is_clients_own(request):
             named = []
-        elif self.allows_all and named and all(each == ALL_NAMESPACES for each in named):
-            if not services:
-                return ALL_NAMESPACES
-            named = []  # that of the full name is among them
+        if self.allows_all:
+            named = [each for each in named if each]
+            if all(each == ALL_NAMESPACES for each in named):
+                if services == [f"{ALL_NAMESPACES}/"] or (named and not services):
+                    return ALL_NAMESPACES
+                named = []  # that of a full name is among all
         try:
             namespace = one_namespace(named, services, default=self.default, check=self.check)
         except BadInput as error:

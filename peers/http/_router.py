@@ -4,7 +4,6 @@ from collections.abc import Callable, Mapping, Sequence
 from copy import copy
 from types import MappingProxyType
 from typing import NamedTuple, Self, get_type_hints
-from urllib.parse import parse_qs
 
 from gossamer.peers.model import ALL_NAMESPACES
 
@@ -110,23 +109,6 @@ def reading(request: Request) -> Scope:
 def reading_any(_request: Request) -> Scope:
     """Return the scope for what the readers of every namespace may see, such as members."""
     return "read", f"{ALL_NAMESPACES}/"
-
-
-def reading_in(parameter: str, default: str = "") -> Callable[[Request], Scope]:
-    """Return a `Route.scope` for routes whose query names the namespace to read.
-
-    `default` is a further name of the default one.
-    """
-
-    def scope(request: Request) -> Scope:
-        if f"{parameter}=" not in request.query:
-            return "read", ""
-        # The guarded catalog checks the namespace that the handler reads again.
-        (namespace,) = parse_qs(request.query).get(parameter, [""])[:1]
-        is_named = namespace not in {"", default, ALL_NAMESPACES}
-        return "read", f"{namespace}/" if is_named else ""
-
-    return scope
 
 
 class Route(NamedTuple):

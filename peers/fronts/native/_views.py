@@ -238,7 +238,7 @@ class Views:
         service = request.arguments.get("service")
         if service == "":
             raise HttpError(400, "service must not be empty; leave it out for all.", "service")
-        if request.namespace:
+        if request.namespace and "/" not in (service or ""):
             service = full_name(service, request.namespace) if service else f"{request.namespace}/"
         encode = partial(self._encode, read_flag(request.arguments, "all"))
         write = partial(

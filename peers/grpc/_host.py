@@ -4,6 +4,7 @@ import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
+from traceback import clear_frames
 from typing import TYPE_CHECKING
 
 import trio
@@ -150,6 +151,8 @@ class GrpcHost:
         try:
             yield
         except HttpError as error:
+            # The error is in a cycle, and would keep the message until a rare collection.
+            clear_frames(error.__traceback__)
             raise Refused(_STATUSES.get(error.status, "INVALID_ARGUMENT"), str(error)) from None
         except Exception:  # noqa: BLE001 - one client must not end a peer, whatever it sends
             self.counts["calls_failed"] += 1

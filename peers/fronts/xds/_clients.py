@@ -32,6 +32,7 @@ from ._doubts import Doubts
 from ._requests import (
     CANARY,
     LOOK_AGAIN,
+    check_answer,
     check_names,
     check_namespaces,
     check_size,
@@ -321,7 +322,7 @@ class XdsClient:
             names = {name: None for name in (*listed, *names) if name != _EVERYTHING}
             # The content of a cluster never changes.
             stale |= names.keys() if is_new else names.keys() - known.sent.keys()
-        changed = {}
+        changed, size = {}, 0
         for name in sorted(stale & names.keys()):
             await self._pace.step()
             if kind == ENDPOINTS and name in known.former:
@@ -331,6 +332,7 @@ class XdsClient:
             found = await self._get(kind, name)
             if known.sent.get(name) != found.version:
                 changed[name] = found
+                check_answer(size := size + found.size)
         gone = known.sent.keys() - names.keys() if is_new or kind == CLUSTER else set()
         if changed or gone or (is_new and not (kind == ENDPOINTS and known.former)):
             known.nonce = str(next(self._nonces))

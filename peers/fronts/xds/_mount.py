@@ -31,7 +31,14 @@ from gossamer.peers.http import (
 from gossamer.peers.model import TRAFFIC_KEYS, BadInput, Unavailable, check_namespace, split_name
 
 from ._conflicts import left_out_metric
-from ._requests import LOOK_AGAIN, check_names, check_namespaces, require_reading, service_of
+from ._requests import (
+    LOOK_AGAIN,
+    check_answer,
+    check_names,
+    check_namespaces,
+    require_reading,
+    service_of,
+)
 
 if TYPE_CHECKING:
     from ._resources import Place, Resources
@@ -136,7 +143,7 @@ class XdsMount:
         if type_url == CLUSTER and not names:
             names = list((await resources.listing(place.namespace)).clusters)
         found: list[Callable[[], Awaitable[str]]] = []
-        version = blake2b(digest_size=8)
+        version, size = blake2b(digest_size=8), 0
         for name in names:
             await resources.pace.step()
             if (type_url, name) == (ROUTE, ALL_SERVICES):
@@ -146,6 +153,7 @@ class XdsMount:
             else:
                 resource = resources.get(type_url, name, place)
                 found.append(partial(resources.as_json, resource))
+            check_answer(size := size + resource.size)
             version.update(resource.version.encode())
         if version.hexdigest() == known:
             return None

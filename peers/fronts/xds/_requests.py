@@ -24,6 +24,8 @@ _NAMES_MOST: Final = 20_000
 _NAME_LENGTH: Final = 200
 _NAMESPACES_MOST: Final = 256
 
+# Several spellings may name one large service.
+_ANSWER_BYTES: Final = 64 * 1024 * 1024
 _MESSAGE_BYTES: Final = 8 * 1024 * 1024
 # Without its names. Envoy lists its extensions in 50 kB. The library reads this much in 10 ms,
 # whatever it contains.
@@ -64,6 +66,13 @@ def check_namespaces(namespaces: Collection[str]) -> None:
     """Raise 400 if the names of a client are in too many namespaces."""
     if len(namespaces) > _NAMESPACES_MOST:
         sentence = f"A client may follow services of {_NAMESPACES_MOST} namespaces, not more."
+        raise HttpError(400, sentence, "resource_names")
+
+
+def check_answer(size: int) -> None:
+    """Raise 400 if the resources of one answer have too many bytes."""
+    if size > _ANSWER_BYTES:
+        sentence = f"An answer may have {_ANSWER_BYTES} bytes; ask for fewer names."
         raise HttpError(400, sentence, "resource_names")
 
 

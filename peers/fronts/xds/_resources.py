@@ -97,6 +97,8 @@ class Resource(NamedTuple):
     version: str
     """Differs after each change of the content, and is equal at all peers."""
     packed: Packed
+    size: int
+    """In bytes."""
 
 
 class Place(NamedTuple):
@@ -317,7 +319,8 @@ def _pack(message: Any) -> Resource:
 
 
 def _wrap(kind: str, value: bytes) -> Resource:
-    return Resource(blake2b(value, digest_size=8).hexdigest(), Packed(type_url=kind, value=value))
+    version = blake2b(value, digest_size=8).hexdigest()
+    return Resource(version, Packed(type_url=kind, value=value), len(value))
 
 
 def _listener(name: str, route: str) -> Any:

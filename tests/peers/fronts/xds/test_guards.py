@@ -16,7 +16,7 @@ from whole_peers import open_town
 from xds_streams import CLUSTER, ENDPOINTS, LISTENER, ROUTE, XdsStream, discovering, places, read
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.xds import _pace
+from gossamer.peers.fronts.xds import _pace, _requests
 from gossamer.peers.peer._serving import http_front
 
 pytestmark = pytest.mark.extras
@@ -169,6 +169,16 @@ async def test_http_has_the_same_rights(
 # What would harm other clients
 
 
+async def test_http_counts_what_it_leaves_out(autojump_clock: MockClock, peer: Peer) -> None:
+    peer.register("Orders", port=3)
+    front = http_front(peer)
+    async with serve_lab(front.server(peer)) as lab:
+        body, token = {"resource_names": ["gossamer"]}, f"Bearer {MAIN}"
+        reply = await lab.connect().ask("POST", "/v3/discovery:routes", body, authorization=token)
+    assert hosts(reply.json["resources"][0]) == ["orders"]
+    assert [each.value for each in front.metrics() if "left_out" in each.statistic.key] == [1]
+
+
 async def test_what_a_client_claims_is_its_own(autojump_clock: MockClock, connect: Connect) -> None:
     claims, other = connect(delta=True), connect()
     known = {"invented": "1", "ORDERS": "1", "staging/invented": "1"}
@@ -256,6 +266,15 @@ async def test_a_large_message_is_not_parsed(
     stream = connect(token)
     await stream.send((b"\x0a\x7f" + b"x" * 127) * 30_000)
     assert re.match(said, await stream.refusal())
+
+
+async def test_an_answer_has_a_limit(
+    autojump_clock: MockClock, connect: Connect, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_requests, "_ANSWER_BYTES", 1000)
+    stream = connect()
+    await stream.say(CLUSTER, *map(str, range(20)))
+    assert "ask for fewer names" in await stream.refusal()
 
 
 @pytest.mark.long

@@ -48,6 +48,7 @@ from gossamer.peers.model import (
     ServiceSummary,
     full_name,
     holds_rules,
+    means_rules,
     one_name,
     split_name,
 )
@@ -324,21 +325,36 @@ class GuardedKeyValues(Guarded):
     """The key-value store.
 
     Under `gossamer/traffic/`, a caller without `kv:read` sees only traffic rules, and only those
-    of the namespaces that it may read.
+    of the namespaces that it may read. A caller with `kv:write` alone changes only other values.
     """
 
     def __init__(self, kv: KeyValueAccess, peer: str) -> None:
         super().__init__(kv, KEY_VALUES, peer)
 
     def _require(self, caller: Caller, scope: str, given: Mapping[str, Any]) -> None:
-        super()._require(caller, scope, given)
+        if not (scope.startswith("kv:write:") and self._is_own_change(caller, given)):
+            super()._require(caller, scope, given)
         for key in given.get("values", ()):
-            caller.require("kv", f"write:{key}")
+            if not self._is_own_change(caller, {"key": key, "value": given["values"][key]}):
+                caller.require("kv", f"write:{key}")
         if given.get("instance") is not None:
             # The answer says whether the instance exists.
             named = given["instance"]
             service = named.service if isinstance(named, Instance) else split_name(str(named))[0]
             caller.require("read", service[: service.rfind("/") + 1])
+
+    def _is_own_change(self, caller: Caller, given: Mapping[str, Any]) -> bool:
+        """Whether `kv:write` suffices under `gossamer/traffic/`, since no rules are concerned."""
+        key, value = given["key"], given.get("value")
+        if not key.startswith(TRAFFIC_KEYS) or not caller.scopes.allow_own_key(key, "write"):
+            return False
+        present = self._target.get(key)
+        values = [] if present is None else [present.value]
+        if value is not None:
+            values.append(value.encode(errors="replace") if isinstance(value, str) else value)
+        # Deleting a missing key could end rules that have not arrived here.
+        is_deletion = value is None and given.keys() != {"key"}
+        return not any(map(means_rules, values)) and not (is_deletion and present is None)
 
     def __getattr__(self, name: str) -> Any:
         found = super().__getattr__(name)

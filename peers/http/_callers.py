@@ -75,9 +75,9 @@ class Scopes:
         needed = _of_traffic(verb, name)
         return self._has(*needed) or (needed[0] == "read" and self._has(verb, name))
 
-    def allow_own_key(self, key: str) -> bool:
-        """Whether they let a caller read a key, or all under a prefix, whatever the values are."""
-        return self._has("kv", f"read:{one_name(key)}")
+    def allow_own_key(self, key: str, action: str = "read") -> bool:
+        """Whether a scope `kv:` covers a key, or all under a prefix, without regard to rules."""
+        return self._has("kv", f"{action}:{one_name(key)}")
 
     def register_in(self, namespace: str) -> bool:
         """Whether they let a caller register any service of a namespace."""
@@ -119,7 +119,7 @@ class _Everything(Scopes):
     def allow(self, verb: str, name: str = "") -> bool:
         return True
 
-    def allow_own_key(self, key: str) -> bool:
+    def allow_own_key(self, key: str, action: str = "read") -> bool:
         return True
 
 

@@ -27,12 +27,15 @@ from gossamer.gossip import (
 from gossamer.peers.model import (
     DEFAULT_TYPE,
     KV_BATCH,
+    TRAFFIC_KEYS,
     Changed,
     Instance,
     KeyValue,
     RegistryConfig,
     TooLarge,
     Unavailable,
+    clean_rules,
+    holds_rules,
 )
 from gossamer.peers.registry import KEY_NOTICE, KEY_VALUES, KINDS, Deadlines, Registry, family_of
 
@@ -312,7 +315,14 @@ class KeyValueStore:
             self._repeated.note(prefix, deletion, now, is_prefix=True)
 
     def _spelled(self, wanted: Draft) -> Draft:
-        """Return a draft with the key spelled as in its records."""
+        """Return a draft with the key spelled as in its records.
+
+        Raises `BadInput` for a value that is no traffic rule, and would end the present ones.
+        """
+        if wanted.value is not None and wanted.key.startswith(TRAFFIC_KEYS):
+            present = self.get(wanted.key)
+            if present is not None and holds_rules(wanted.key, present.value):
+                clean_rules(wanted.value)
         return wanted._replace(key=self._keyspace.spellings(wanted.key)[0])
 
     def _check_stamp(self, key: str, wanted: str | None) -> None:

@@ -52,6 +52,7 @@ from gossamer.peers.model import (
     check_ttl,
     check_value,
     clean_rules,
+    means_rules,
 )
 from gossamer.peers.registry import FORM, RecordRefused, RecordUnknown, written_at
 
@@ -129,7 +130,7 @@ def draft(
     key, data = check_key(key), None if value is None else check_value(value)
     if content_type is None:
         content_type = TEXT_TYPE if isinstance(value, str) else DEFAULT_TYPE
-    if data is not None and key.startswith(TRAFFIC_KEYS):
+    if data is not None and key.startswith(TRAFFIC_KEYS) and means_rules(data):
         data = clean_rules(data)
     content_type, ttl_ms = check_content_type(content_type), check_ttl(ttl)
     if data is not None and len(data) > most:

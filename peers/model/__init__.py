@@ -230,4 +230,5 @@ from ._traffic import (
     Traffic as Traffic,
     clean_rules as clean_rules,
     holds_rules as holds_rules,
+    means_rules as means_rules,
 )

@@ -1,7 +1,9 @@
 """The traffic rules of a service: settings in the key-value store that its callers follow."""
 
 import json
+import re
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any, Self
@@ -21,6 +23,8 @@ UNDONE = "none"
 """The value of a service whose rules were undone; it also stands for a single rule that ends."""
 _BYTES_MOST = 4096
 _RETRIES_MOST = 10
+# A line that sets something, in TOML or with a colon by mistake, also in a comment.
+_SETTING = r"(?m)^[ \t#]*(\w{1,16})[ \t]*[=:]"
 _TIMEOUT_LEAST, _TIMEOUT_MOST = 0.001, 24 * 3600.0
 
 
@@ -128,6 +132,23 @@ def _are_rules(value: bytes) -> bool:
     except BadInput:
         return False
     return bool(rules) or value.strip().strip(b"\"'").lower() in {b"", UNDONE.encode()}
+
+
+def means_rules(value: bytes) -> bool:
+    """Whether a value under `TRAFFIC_KEYS` has rules, or was meant to; else it is a user's own.
+
+    Programs could keep any value there before these keys had a meaning.
+    """
+    from difflib import get_close_matches
+
+    with suppress(BadInput):
+        if Traffic.read(value) or _are_rules(value):
+            return True
+    try:
+        names = re.findall(_SETTING, decode_text(value[:_BYTES_MOST]).lower())
+    except BadText:
+        return False
+    return any(get_close_matches(name, _READERS, cutoff=0.8) for name in names[:32])
 
 
 def _read_settings(value: bytes) -> Mapping[str, Any]:

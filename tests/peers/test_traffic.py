@@ -66,11 +66,12 @@ def test_rules_are_read_and_written(text: bytes, rules: Traffic) -> None:
         ('timeout = "2sec"', "a time such as 2s or 500ms, not '2sec'"),
         ("retries = 11", "retries must be a whole number from 0 to 10"),
         ('timeout = "0s"', "timeout must be a number of seconds from 0.001"),
+        ("retries: 1", "is not TOML"),
         ("timout = 1", "no traffic rule 'timout'; known are timeout, retries, canary"),
         ("", "no traffic rule: to undo all rules, write 'none'"),
         ('""\n', "to undo all rules"),
         ("# retries = 1\n", "to undo all rules"),
-        ("#" * 5000, "at most 4096 bytes"),
+        ("retries = 1\n" + "#" * 5000, "at most 4096 bytes"),
     ],
 )
 async def test_wrong_rules_are_refused(town: Town, text: str, why: str) -> None:
@@ -78,6 +79,20 @@ async def test_wrong_rules_are_refused(town: Town, text: str, why: str) -> None:
     with pytest.raises(BadInput, match=why):
         peer.kv.put(KEY, text)
     assert peer.traffic("orders") is None
+
+
+@pytest.mark.parametrize(
+    "value", [b"a note", b'owner = "a"', b'{"timeout": 1}', b"\xff" * 9000], ids=range(4)
+)
+async def test_a_program_has_its_own_value_there(town: Town, value: bytes) -> None:
+    """It is stored as it is and has no effect, but it never replaces rules."""
+    peer = await town.start(1)
+    assert peer.kv.put(KEY, value).value == value
+    assert not peer.traffic("orders")
+    peer.kv.put(KEY, "retries = 1")
+    with pytest.raises(BadInput):
+        peer.kv.put(KEY, value)
+    assert peer.traffic("orders") == Traffic(retries=1)
 
 
 async def test_files_of_windows_are_kept_as_plain_text(town: Town) -> None:

@@ -287,6 +287,17 @@ async def test_traffic_rules_need_a_scope_of_their_own(tmp_path: Path, peer: Pee
             assert refused.status == 403
             assert "the scope traffic:orders" in refused.error
         assert (await wire.ask("PUT", f"{rules}bills", b"none", **token)).status == 201
+        # `kv:write` covers a value that is no rule, unless it replaces rules.
+        peer.kv.put("gossamer/traffic/ruled", "retries = 1")
+        for method, name, body, status in (
+            ("PUT", "notes", b"a note", 201),
+            ("PUT", "notes", b"retries = 1", 403),
+            ("PUT", "notes", b'"\\u0072etries" = 1', 403),
+            ("DELETE", "notes", b"", 204),
+            ("PUT", "ruled", b"a note", 403),
+            ("DELETE", "ruled", b"", 403),
+        ):
+            assert (await wire.ask(method, f"{rules}{name}", body, **token)).status == status
         reader = {"Authorization": "Bearer reader-secret-0123456789"}
         assert (await wire.get("/v1/kv/gossamer/traffic/?recurse", **reader)).status == 200
         assert (await wire.ask("PUT", "/v1/kv/any", b"1", **token)).status == 201

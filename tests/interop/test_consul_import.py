@@ -155,3 +155,8 @@ def test_other_servers_are_refused(agent: Agent, peers: Peers) -> None:
         refused = gossamer("import", f"consul://{address_}", "--once", *options, http=peer.http)
         assert refused.code == 3
         assert said in refused.err
+    # This edition has no namespaces: its services must not be copied as those of one.
+    arguments = "import", f"consul://{agent.http}", "--once"
+    refused = gossamer(*arguments, http=peer.http, CONSUL_NAMESPACE="staging")
+    assert (refused.code, "Namespaces is a Consul Enterprise" in refused.err) == (3, True)
+    assert gossamer(*arguments, "--kv", http=peer.http, CONSUL_NAMESPACE="staging").code == 2

@@ -175,9 +175,10 @@ class Lists:
                 await self._due.wait()
                 self._due = trio.Event()
                 for question, waiting in list(self._waiting.items()):
-                    with suppress(HttpError):  # the requests get the refusal themselves
-                        if (await self.wait(question)).index == waiting.index:
-                            continue
+                    # Patterns can take seconds or be refused: their requests search themselves.
+                    is_cheap = "matches" not in question.where
+                    if is_cheap and (await self.wait(question)).index == waiting.index:
+                        continue
                     if self._waiting.get(question) is waiting:
                         del self._waiting[question]
                     waiting.changed.set()

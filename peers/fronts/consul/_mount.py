@@ -9,7 +9,6 @@ handler and no task belongs to one namespace, so a client cannot use up anything
 
 from collections.abc import Iterator
 from dataclasses import replace
-from fnmatch import fnmatchcase
 from functools import partial
 
 from gossamer.peers.catalog import Catalog, KeyValueAccess, Metric, Reading
@@ -38,8 +37,6 @@ from gossamer.peers.model import (
     Unavailable,
     format_address,
     full_name,
-    one_name,
-    split_name,
 )
 
 from ._agent import Agent, Maintenance
@@ -209,13 +206,9 @@ def _route(method: str, path: str, handler: Handler) -> Route:
 
 def _change(handler: Handler, request: Request) -> Answer:
     """Change a service; whether an id exists stays hidden from the callers of other namespaces."""
-    caller, namespace = current_caller(), request.namespace
-    scopes = (one_name(each).partition(":") for each in caller.scopes.texts)
-    places = (split_name(pattern)[0] for verb, _, pattern in scopes if verb == "register")
-    if not any(
-        each == namespace or (namespace and fnmatchcase(namespace, each)) for each in places
-    ):
-        caller.require("register", full_name("*", namespace))
+    caller = current_caller()
+    if not caller.scopes.register_in(request.namespace):
+        caller.require("register", full_name("*", request.namespace))
     return handler(request)
 
 

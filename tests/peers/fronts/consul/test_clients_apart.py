@@ -12,6 +12,9 @@ from whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
+from gossamer.peers.fronts.consul._ids import Ids
+from gossamer.peers.fronts.consul._lists import Lists, Question
+from gossamer.peers.fronts.consul._nodes import Nodes
 from gossamer.peers.model import Registration
 
 SCOPES = {
@@ -194,12 +197,14 @@ async def test_keys_and_the_maintenance_of_a_node_have_no_namespace(
     assert (await guarded.put(f"{path}ns=default", **ADMIN)).status == 200
 
 
-@pytest.mark.parametrize("path", ["catalog/services", "health/state/any"])
+@pytest.mark.parametrize(
+    "path", ["catalog/services?", "health/state/any?", "catalog/services?filter=Node+matches+p1&"]
+)
 async def test_the_list_of_a_namespace_wakes_whoever_came_first(
     path: str, peer: Peer, guarded: Client
 ) -> None:
     assert (await guarded.put(f"{REGISTER}?ns=staging", DB, **A)).status == 403
-    index = (await guarded.get(f"{path}?ns=staging", **READER)).headers["x-consul-index"]
+    index = (await guarded.get(f"{path}ns=staging", **READER)).headers["x-consul-index"]
 
     async def register() -> None:
         await trio.sleep(1)
@@ -208,8 +213,45 @@ async def test_the_list_of_a_namespace_wakes_whoever_came_first(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(register)
         with trio.fail_after(2):
-            reply = await guarded.get(f"{path}?ns=staging&index={index}", **READER)
+            reply = await guarded.get(f"{path}ns=staging&index={index}", **READER)
     assert b'"db"' in reply.body
+
+
+async def test_a_follower_can_be_started_again(peer: Peer, autojump_clock: MockClock) -> None:
+    nodes = Nodes(peer, peer.name)
+    lists = Lists(peer, nodes, Ids(peer, nodes))
+    question = Question("catalog/services", "staging")
+    for name in ("a", "b"):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(lists.follow)
+            await trio.sleep(1)
+            known = await lists.wait(question)
+            peer.register(name, port=1, namespace="staging")
+            await trio.sleep(1)  # the follower has seen the change before the request waits
+            with trio.fail_after(1):
+                await lists.changed(question, known)
+            nursery.cancel_scope.cancel()
+
+
+async def test_a_list_ends_although_the_registry_changes_meanwhile(
+    peer: Peer, autojump_clock: MockClock
+) -> None:
+    nodes = Nodes(peer, peer.name)
+    lists = Lists(peer, nodes, Ids(peer, nodes))
+    question = Question("catalog/services", where="ServicePort == 1")  # it takes several slices
+    found = []
+
+    async def read() -> None:
+        found.append(await lists.wait(question))
+
+    async with trio.open_nursery() as nursery:
+        for number in range(40):
+            if number < 3:
+                nursery.start_soon(read)
+            peer.register("db", port=1, id="one", weight=number + 1)
+            await trio.lowlevel.checkpoint()
+        nursery.cancel_scope.cancel()
+    assert len(found) == 3
 
 
 async def test_many_namespaces_use_up_nothing(client: Client, autojump_clock: MockClock) -> None:

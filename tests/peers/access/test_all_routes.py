@@ -1,0 +1,191 @@
+"""No route or call of any interface reads or changes what the caller's token does not cover.
+
+The routes come from the peer's own tables, so a new one is tested at once. If it cannot be filled
+in, or does nothing even with all scopes, a test fails: add what it needs to `all_requests.py`.
+"""
+
+import re
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+pytest.importorskip("envoy")
+
+from all_requests import Entry, Http, Request, all_clusters, entries
+from guarded_peer import MARKERS, NAMESPACES, OWNER, GuardedPeer, open_guarded_peer
+
+pytestmark = [pytest.mark.long, pytest.mark.extras]
+
+
+class Token(NamedTuple):
+    """The scopes of a token, and the things that docs/security.md says they cover."""
+
+    scopes: Sequence[str] = ()
+    reads: Sequence[str] = ()
+    changes: Sequence[str] = ()
+    once: Sequence[str] = ("red",)
+    """The namespaces that its requests name."""
+    twice: Sequence[str] = ()
+    """Its own namespace and another one, which its requests name together."""
+
+
+def _of_namespace(namespace: str, other: str) -> Token:
+    within, tenant = f"{namespace}/" if namespace else "", namespace or "public"
+    scopes = [f"read:{within}".rstrip(":"), f"register:{within}*", f"traffic:{within}*"]
+    scopes += [f"kv:{verb}:nacos/{tenant}/" for verb in ("read", "write")]
+    things = [f"service {namespace}/*", f"rules {namespace}/*", f"key nacos/{tenant}/*"]
+    return Token(scopes, ["peer", *things], things, [*NAMESPACES, "*"], [namespace, other])
+
+
+_MINE = ["register:mine", "register:red/mine", "traffic:mine", "kv:read:mine/", "kv:write:mine/"]
+_READS = ["read", "read:red/", "read:blue/"]
+_KEYS = ["kv:read:", "kv:write:"]
+TOKENS = {
+    None: Token(once=()),
+    "nothing": Token(["register:nobody"], once=()),
+    "another-service": Token(_MINE, ["peer"], ["service */mine"]),
+    "reader": Token([*_MINE, *_READS], ["peer", "service *", "rules *"], ["service */mine"]),
+    "keys": Token(_KEYS, ["peer", "key *", "rules *"], ["key *"]),
+    "default-namespace": _of_namespace("", other="red"),
+    "named-namespace": _of_namespace("blue", other=""),
+}
+_EVERYTHING = [*_READS, *_KEYS, "operate", "register:*", "register:*/*", "traffic:*", "traffic:*/*"]
+
+_CONSTANT = re.compile(
+    r"""
+    consul\ \w+\ /v1/(session|txn|event|query|acl|agent/(join|force-leave|leave)).*
+    | .*/(peerreplication/.*|datacenters|coordinate/nodes|openapi.json|convergence)
+    | nacos\ HealthCheckRequest | .*(:listeners|\ Listener)
+    """,
+    re.VERBOSE,
+)
+"""Routes whose answers have nothing of the peer or its registry, whoever asks."""
+_OF_OPERATORS = re.compile(
+    r"http (POST|DELETE) /v1/(.*accept-loss|maintenance|members.*|join|part|leave|keys/.*)"
+)
+"""Changes for which this peer has nothing, or which would end it; they are judged by the status."""
+_REFUSALS = {400, 401, 403}
+
+
+@pytest.fixture
+async def peer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[GuardedPeer]:
+    scopes = {name: each.scopes for name, each in TOKENS.items() if name}
+    scopes |= {OWNER: _EVERYTHING, "orders": ["register:orders", "register:*/orders"]}
+    async with open_guarded_peer(scopes, tmp_path, monkeypatch) as guarded:
+        yield guarded
+
+
+class Effect(NamedTuple):
+    """What a request did."""
+
+    request: Request
+    status: int
+    read: set[str]
+    changed: set[str]
+
+
+async def walk(peer: GuardedPeer, requests: Sequence[Request], token: str | None) -> list[Effect]:
+    """Send requests; those that stay open then see a change of everything."""
+    sent, after = [], peer.state()
+    async with peer.visit():
+        for request in requests:
+            trio.lowlevel.current_clock().jump(0.002)  # else a heartbeat would change nothing
+            before, answer = after, await request.send(peer, token)
+            # To save time, what a refused request changes is found with a later one.
+            if request is requests[-1] or not answer.data.startswith(b"HTTP/1.1 4"):
+                after = peer.state()
+            changed = {each for each in before | after if before.get(each) != after.get(each)}
+            sent.append((request, answer, changed))
+        await trio.testing.wait_all_tasks_blocked()
+        if any(answer.is_open for _, answer, _ in sent):
+            peer.touch()
+            await trio.sleep(0.5)
+    return [
+        Effect(request, answer.status if isinstance(request, Http) else 0, answer.shows, changed)
+        for request, answer, changed in sent
+    ]
+
+
+async def disturbed(peer: GuardedPeer, entry: Entry) -> set[str]:
+    """Return the things that others find changed in what the interface remembers by itself."""
+    found = set()
+    async with peer.visit():
+        for namespace in NAMESPACES:
+            if entry.name.startswith("consul PUT"):
+                ns = f"?ns={namespace or 'default'}"
+                shown = await peer.send("consul", "GET", f"/v1/agent/service/orders-2{ns}")
+                # A token for `orders` alone must still reach its check.
+                path = f"/v1/agent/check/pass/orders-check{ns}"
+                beat = await peer.send("consul", "PUT", path, "orders")
+                if b'"Service":"orders"' not in shown.data or beat.status != 200:
+                    found.add(f"service {namespace}/orders")
+            elif entry.name.startswith("xds"):
+                clusters = await all_clusters(namespace).send(peer, OWNER)
+                if b"claimed" in clusters.data:
+                    found.add(f"service {namespace}/claimed")
+    return found
+
+
+def is_constant(entry: Entry) -> bool:
+    return entry.is_open or bool(_CONSTANT.fullmatch(entry.name))
+
+
+def beyond(things: Iterable[str], covered: Sequence[str]) -> list[str]:
+    return sorted(each for each in things if not any(fnmatchcase(each, one) for one in covered))
+
+
+def faults(entry: Entry, effects: Iterable[Effect], token: Token) -> Iterator[str]:
+    for request, status, read, changed in effects:
+        if things := beyond(read, token.reads):
+            yield f"reads {things}: {request}"
+        if things := beyond(changed, token.changes):
+            yield f"changes {things}: {request}"
+        if status == 500 or (_OF_OPERATORS.fullmatch(entry.name) and status not in _REFUSALS):
+            yield f"answers {status}: {request}"
+
+
+@pytest.mark.parametrize("name", TOKENS)
+async def test_a_token_reaches_only_what_it_covers(
+    peer: GuardedPeer, name: str | None, autojump_clock: MockClock
+) -> None:
+    """Also if a request names the token's own namespace beside another one."""
+    token, found = TOKENS[name], []
+    for entry in entries(peer):
+        requests = (
+            entry.requests(()) if is_constant(entry) else entry.requests(token.once, token.twice)
+        )
+        effects = await walk(peer, requests, name)
+        found += [f"{entry.name} {each}" for each in faults(entry, effects, token)][:1]
+        others = set() if is_constant(entry) else await disturbed(peer, entry)
+        if things := beyond(others, token.changes):
+            found.append(f"{entry.name} disturbs {things}")
+        if changed := others.union(*(each.changed for each in effects)):
+            await peer.restore(changed)
+    assert not found, "\n".join(found)
+
+
+async def test_all_scopes_reach_everything(peer: GuardedPeer, autojump_clock: MockClock) -> None:
+    """Each route reads or changes something, so the other test would see a missing check."""
+    idle, read, changed = [], set[str](), set[str]()
+
+    async def has_effect(entry: Entry) -> bool:
+        effects = await walk(peer, entry.requests(["red"]), OWNER)
+        read.update(*(each.read for each in effects))
+        changed.update(*(each.changed for each in effects))
+        if _OF_OPERATORS.fullmatch(entry.name):
+            return any(each.status not in _REFUSALS for each in effects)
+        may_only_read = not re.search("PUT|PATCH|DELETE", entry.name)
+        return any(each.changed or (may_only_read and each.read) for each in effects)
+
+    for entry in sorted(entries(peer), key=lambda each: bool(_OF_OPERATORS.fullmatch(each.name))):
+        if not is_constant(entry) and not await has_effect(entry):
+            await peer.restore(changed)  # an earlier route may have removed what this one needs
+            changed.clear()
+            idle += [] if await has_effect(entry) else [entry.name]
+    assert not idle
+    assert read >= {each for each in MARKERS if "blue" not in each}  # no request names blue

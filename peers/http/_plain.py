@@ -35,10 +35,10 @@ class PlainRequest(NamedTuple):
 
 def read_plain(received: bytes) -> PlainRequest | None:
     """Return the request that is exactly these bytes; None if h11 has to read them."""
-    head, _, body = received.partition(b"\r\n\r\n")
+    head, end, body = received.partition(b"\r\n\r\n")
     first, _, lines = head.partition(b"\r\n")
     line = _LINE.fullmatch(first)
-    if line is None or len(lines) > _HEADERS_BYTES:
+    if line is None or not end or len(lines) > _HEADERS_BYTES:
         return None
     headers, length = _read_headers(lines)
     if length != len(body):

@@ -35,6 +35,12 @@ def test_requests_of_common_clients_are_plain(sent: bytes) -> None:
     assert read_plain(sent) is not None
 
 
+def test_a_request_that_has_not_arrived_whole_is_not_plain() -> None:
+    """The rest of its head may have a token, a condition, or the length of a body."""
+    sent = PUT + CURL + b'If-Match: "1"\r\nContent-Length: 2\r\n\r\nhi'
+    assert [size for size in range(len(sent) + 1) if read_plain(sent[:size])] == [len(sent)]
+
+
 _LINES = st.sampled_from(
     [
         *(b"%b /a HTTP/1.1" % method for method in (b"GET", b"PUT", b"HEAD", b"CONNECT", b"get")),

@@ -1,4 +1,4 @@
-"""The programs in the manual of f97a7a7, run with this version on loopback.
+"""The programs in the manuals of f97a7a7 and b654ab5f, run with this version on loopback.
 
 `manuals/` has them as readers copied them; the tests replace only addresses and paths.
 """
@@ -35,7 +35,10 @@ _PAGES = {
     name: re.findall(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
     for name, text in re.findall(
         r"^## (\S+)\n(.*?)(?=^## |\Z)",
-        (Path(__file__).parent / "manuals" / "f97a7a7.md").read_text(),
+        "".join(
+            (Path(__file__).parent / "manuals" / f"{version}.md").read_text()
+            for version in ("f97a7a7", "b654ab5f")
+        ),
         re.DOTALL | re.MULTILINE,
     )
 }
@@ -93,15 +96,20 @@ def test_whole_programs(
     assert says in capsys.readouterr().out
 
 
-def test_programs_in_servers(seed: ThreadedPeer) -> None:
+@pytest.mark.parametrize("page", ["embed.md", "python.md"])
+def test_programs_in_servers(page: str, seed: ThreadedPeer) -> None:
     """Peers run in FastAPI, in Flask behind Gunicorn, in Celery, and in your own processes."""
     _, _, fast, gunicorn, flask, celery, work = _PAGES["embed.md"]
+    if page == "python.md":
+        fast, _, gunicorn, celery, work, cell = _PAGES[page]
+        _run(cell, seed)["peer"].close()
 
     async def serve() -> None:
         service = _run(fast, seed)
-        async with service["lifespan"](service["app"]) as state:
-            await state["peer"].wait_for("payments", timeout=60)
-            request = SimpleNamespace(state=SimpleNamespace(**state))
+        async with service["app"].router.lifespan_context(service["app"]) as state:
+            request = SimpleNamespace(state=SimpleNamespace(**state or {}), app=service["app"])
+            holder = request.app if page == "python.md" else request
+            await holder.state.peer.wait_for("payments", timeout=60)
             assert await service["payments"](request) == ["127.0.0.1"]
 
     asyncio.run(serve())
@@ -143,6 +151,30 @@ async def test_parts_of_programs_on_trio(seed: ThreadedPeer, tmp_path: Path) -> 
         await _go(_PAGES["using.md"][0], peer=peer, HttpCheck=HttpCheck)
         await _go(_PAGES["service.md"][0], peer=peer)
         assert all(each.owner != peer.name for each in peer.lookup("orders", all=True))
+
+
+async def test_a_service_starts_and_drains() -> None:
+    """It reports `UP`, and is in no lookup at its end."""
+    async with open_peer(PeerConfig(bind="127.0.0.1:0", profile="local")) as peer:
+        await _go(_PAGES["python.md"][1].replace("grace=10", "grace=0"), peer=peer)
+        assert not peer.lookup("orders")
+
+
+async def test_the_programs_of_a_balancer(seed: ThreadedPeer) -> None:
+    """They call, report, retry and hedge."""
+    fetched: list[str] = []
+
+    def fetch(_: object, path: str) -> int:
+        fetched.append(path)
+        return 200
+
+    async def fetch_async(instance: object, path: str) -> int:
+        return fetch(instance, path)
+
+    names: dict[str, Any] = {"peer": seed, "fetch": fetch, "fetch_async": fetch_async}
+    exec(compile("\n".join(_PAGES["balance.md"]), "the manual", "exec"), names)
+    assert await names["price"]() == 200
+    assert fetched == ["/health", "/cart", "/health", "/health", "/price"]
 
 
 async def test_the_program_on_trio_of_the_page_on_using(seed: ThreadedPeer) -> None:

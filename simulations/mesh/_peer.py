@@ -68,6 +68,8 @@ class SimulatedPeer:
         self.history: list[tuple[float, Event]] = []
         self.followers: list[Follower] = []
         """The followers of the current core; the first one records events for the mesh."""
+        self.follower: Callable[[list[Event]], None] | None = None
+        """Called with the events of the current core; the earlier form of `followers`."""
         self._mesh = mesh
         self._fabric = mesh.fabric
         self._rng = rng
@@ -160,6 +162,7 @@ class SimulatedPeer:
             earlier_mesh=self._mesh.earlier_mesh(self),
         )
         self.followers = [Observer(self._on_events)]
+        self.follower = None
         self._mesh.began(self)
         self._runner = self._make_runner(self._gossip)
         self._gossip.join(self._seeds, self._mesh.now)
@@ -375,6 +378,8 @@ class SimulatedPeer:
     def _on_events(self, events: Sequence[Event], now: float) -> None:
         self._inbox.work(self._inbox.costs.change * len(events))
         self._mesh.add_events(self, events)
+        if self.follower is not None:
+            self.follower(list(events))
         if any(type(event) is LeaveCompleted for event in events):
             self.at(now + self.config.drain, self._end_after_leave)
 

@@ -166,3 +166,17 @@ def test_policies_have_the_names_of_that_version(payments: ThreadedPeer) -> None
 def test_errors_of_ones_own_give_their_field_by_position() -> None:
     """Programs raise these errors themselves, for example in a fake peer."""
     assert gossamer.NotFound("there is no such service", "service").field == "service"
+
+
+def test_a_simulated_peer_has_its_one_follower() -> None:
+    """It gets the same events as the history."""
+    from gossamer.simulations import Mesh
+
+    mesh, events = Mesh(1), []
+    peer = mesh.add()
+    peer.history.clear()
+    peer.follower = events.extend
+    mesh.add(seeds=[peer.address])
+    mesh.run_for(30)
+    assert events
+    assert events == [event for _, event in peer.history]

@@ -97,7 +97,7 @@ def _path(name: str) -> str:
 
 def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: bool) -> None:
     """Change some rules of a service, or undo all if none is given."""
-    from gossamer.peers.model import BadInput, Traffic, full_name
+    from gossamer.peers.model import BadInput, Traffic, full_name, means_rules
 
     client, name = PeerClient(peer), full_name(service, peer.namespace)
     rules, condition = Traffic(), dict[str, Any]()
@@ -105,8 +105,13 @@ def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: b
         found = client.get(_path(name), {"details": "true"}).get("items", [])
         before: Row = next(iter(found), {})
         condition = {"stamp": before.get("stamp"), "is_new": not found}
+        value = str(before.get("value") or "").encode()
+        if not means_rules(value):
+            raise UserError(
+                f"The key {before['key']} has a value that is no rule: delete it first."
+            )
         try:
-            rules = Traffic.read(str(before.get("value") or "").encode()).change(changes)
+            rules = Traffic.read(value).change(changes)
         except BadInput as error:
             raise UserError(f"{error}.") from None
     written = client.ask("PUT", _path(name), str(rules).encode(), **condition)
@@ -143,13 +148,20 @@ def _describe(value: str) -> str:
 
 
 def _show(peer: PeerAt, service: str | None, *, as_json: bool) -> None:
-    from gossamer.peers.model import ALL_NAMESPACES, TRAFFIC_KEYS, full_name, split_name
+    from gossamer.peers.model import (
+        ALL_NAMESPACES,
+        TRAFFIC_KEYS,
+        full_name,
+        means_rules,
+        split_name,
+    )
 
     found = PeerClient(peer).get(path_of("kv", "gossamer", "traffic", ""), {"recurse": "true"})
     wanted = None if service is None else full_name(service, peer.namespace)
     rows = [
         {**each, "service": each["key"].removeprefix(TRAFFIC_KEYS)}
         for each in found.get("items", [])
+        if means_rules(str(each.get("value")).encode())
     ]
     if wanted is not None:
         rows = [each for each in rows if each["service"] == wanted]

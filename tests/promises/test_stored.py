@@ -121,6 +121,24 @@ def test_an_export_is_imported(stored: Path) -> None:
         assert lasting.items() <= found.items()
 
 
+@pytest.mark.sockets
+def test_an_import_writes_all_that_it_can(tmp_path: Path) -> None:
+    """Exports of f97a7a7 may have two spellings of a key, and any value where rules are now."""
+    values = {"gossamer/traffic/notes": "a note", "zu\u0308rich": "1", "z\u00fcrich": "2"}
+    every = {"gossamer/traffic/bad": "retries = many", **values}
+    items = [{"key": key, "value": value, "encoding": "utf-8"} for key, value in every.items()]
+    (tmp_path / "export.json").write_text(json.dumps({"items": items}))
+    with run_in_thread(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
+        peer.joined(timeout=60)
+        assert peer.http_address is not None
+        at = ["--http", format_address(peer.http_address)]
+        done = CliRunner().invoke(main, ["kv", "import", *at, str(tmp_path / "export.json")])
+        assert done.exit_code == 2
+        assert "Skipped gossamer/traffic/bad" in done.output
+        assert {each.key: each.text for each in peer.kv.items()} == values
+        assert "notes" not in CliRunner().invoke(main, ["traffic", *at]).output
+
+
 def test_settings_are_read(stored: Path) -> None:
     """Every kind of value is read, with dashes or underscores, and times with a unit."""
     config = PeerConfig.from_toml(stored / "settings.toml")

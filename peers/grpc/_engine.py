@@ -38,6 +38,8 @@ _PINGS_APART = 5000
 _MILLISECONDS = 1000
 # In bytes.
 _SMALL = 64 * 1024
+# In seconds: after a large message, until its memory is returned to the system.
+_TRIM_AFTER = 1.0
 
 
 class Engine(grpc.GenericRpcHandler):
@@ -56,6 +58,7 @@ class Engine(grpc.GenericRpcHandler):
         self._stopping = asyncio.Event()
         self._open = {"calls": 0, "streams": 0}
         self._waiting_bytes = 0
+        self._trims_soon = False
         self.started = trio.Event()
         """Set when clients can connect."""
 
@@ -137,6 +140,7 @@ class Engine(grpc.GenericRpcHandler):
         finally:
             self._open["calls"] -= 1
             self._waiting_bytes -= len(message)
+            self._note_used(message)
 
     async def _converse(self, name: str, _: object, context: _Context) -> None:
         call = await self._call(context)
@@ -170,9 +174,23 @@ class Engine(grpc.GenericRpcHandler):
         """Pass on the messages of a client, each when the one before it was taken."""
         try:
             while isinstance(message := await context.read(), bytes):
+                self._note_used(message)
                 await self._in_trio(partial(stream.give, message))
         finally:
             self._to_trio.post(stream.finish)
+
+    def _note_used(self, message: bytes) -> None:
+        if len(message) > _SMALL and not self._trims_soon:
+            self._trims_soon = True
+            asyncio.get_running_loop().call_later(_TRIM_AFTER, self._trim)
+
+    def _trim(self) -> None:
+        """Return free memory to the system: glibc keeps that of large messages for ever."""
+        self._trims_soon = False
+        with suppress(ImportError, OSError, AttributeError):  # other systems need no help
+            import ctypes
+
+            ctypes.CDLL(None).malloc_trim(0)
 
     async def _admit(self, kind: str, context: _Context) -> None:
         most = getattr(self._host.limits, kind)

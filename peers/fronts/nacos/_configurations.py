@@ -15,8 +15,6 @@ from gossamer.peers.http import (
     Pending,
     Request,
     Response,
-    current_caller,
-    current_caller_anew,
     encode_json,
 )
 from gossamer.peers.model import BadInput, NotFound, show_moment
@@ -29,8 +27,6 @@ from ._settings import Past, Setting, Settings
 # In seconds: the shortest and the longest time for which a request is held, and by how much the
 # answer comes earlier than the client expects it.
 _HELD_LEAST, _HELD_MOST, _EARLIER = 10.0, 600.0, 0.5
-# In seconds: how often the token of a request that is held is checked.
-_CHECK_EVERY = 2.0
 # Java's client divides its configurations into requests of 3,000.
 _LISTENED_MOST = 10_000
 _WORD, _LINE = "\x02", "\x01"
@@ -178,7 +174,8 @@ class ConfigurationRequests:
                 ends.append(self._settings.subscribe(*each.place, wake))
                 await pacer.step()
             while not (changed := await self._changed(known)) and trio.current_time() < until:
-                await _wait_for(news, until)
+                with trio.move_on_at(until):
+                    await news.wait()
                 news = trio.Event()
         finally:
             for end in ends:
@@ -193,16 +190,6 @@ class ConfigurationRequests:
                 changed.append(each)
             await pacer.step()
         return changed
-
-
-async def _wait_for(news: trio.Event, until: float) -> None:
-    """Wait for news, or until the caller has other scopes; raises 401 for a revoked token."""
-    scopes = current_caller().scopes
-    while not news.is_set() and trio.current_time() < until:
-        with trio.move_on_at(min(until, trio.current_time() + _CHECK_EVERY)):
-            await news.wait()
-        if current_caller_anew().scopes is not scopes:
-            return
 
 
 class _Known(NamedTuple):

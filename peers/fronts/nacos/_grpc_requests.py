@@ -292,7 +292,9 @@ def _text(fields: Fields, name: str) -> str:
 
 def _namespace(fields: Fields, outer: str = "") -> str:
     """Return the one namespace of a request, or of a part of a request that has `outer`."""
-    return agreed_namespace([_text(fields, name) for name in _NAMESPACE_FIELDS], outer)
+    return agreed_namespace(
+        [_text(fields, name) for name in _NAMESPACE_FIELDS if name in fields], outer
+    )
 
 
 def _number(fields: Fields, name: str) -> int:

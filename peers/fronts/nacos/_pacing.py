@@ -11,9 +11,10 @@ from gossamer.peers.http import Turns, encode_json
 _SLICE = 0.005
 # Items of a list that are encoded at once; an instance may have 8 KiB.
 _ITEMS = 200
+_NESTED = frozenset({dict, list})
 
 # Shared by all long work of a loop: a hundred requests must not take a slice each in one pass.
-_turns = trio.lowlevel.RunVar[Turns]("gossamer_nacos_turns")
+_turns = trio.lowlevel.RunVar[Turns | None]("gossamer_nacos_turns")
 
 
 async def take_turn() -> None:
@@ -26,7 +27,7 @@ async def take_turn() -> None:
 def is_long(document: object) -> bool:
     """Whether a document has a list that is too long to encode at once."""
     if isinstance(document, dict):
-        return any(is_long(each) for each in document.values() if isinstance(each, (dict, list)))
+        return any(map(is_long, [each for each in document.values() if type(each) in _NESTED]))
     return isinstance(document, list) and len(document) > _ITEMS
 
 

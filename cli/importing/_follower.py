@@ -283,6 +283,8 @@ class ImportFollower:
 
     async def _look_up(self, service: str) -> dict[str, Json]:
         """Return the instances of a service in the mesh, by id."""
+        if "/" in service:  # not copied: this is the name of a service in another namespace
+            return {}
         try:
             found = await self._ask("GET", path_of("services", service), query={"all": "true"})
         except NegativeAnswer as error:

@@ -65,8 +65,11 @@ def _find(
 
 
 @contextmanager
-def recorded_nacos(server: str) -> Iterator[str]:
-    """Serve on loopback until the block ends; return HOST:PORT."""
+def recorded_nacos(server: str, renamed: dict[str, str] | None = None) -> Iterator[str]:
+    """Serve on loopback until the block ends; return HOST:PORT.
+
+    `renamed` has texts of the answers, and what stands in their place.
+    """
     lines = _read(server)
 
     class Handler(BaseHTTPRequestHandler):
@@ -80,6 +83,8 @@ def recorded_nacos(server: str) -> Iterator[str]:
             form = self.rfile.read(int(self.headers["Content-Length"] or 0)).decode()
             token = self.headers["Authorization"]
             status, text = _find(lines, method, self.path, form, token)
+            for before, after in (renamed or {}).items():
+                text = text.replace(before, after)
             body = text.encode()
             self.send_response(status)
             self.send_header("Content-Length", str(len(body)))

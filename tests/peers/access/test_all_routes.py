@@ -39,7 +39,13 @@ def _of_namespace(namespace: str, other: str) -> Token:
     scopes = [f"read:{within}".rstrip(":"), f"register:{within}*", f"traffic:{within}*"]
     scopes += [f"kv:{verb}:nacos/{tenant}/" for verb in ("read", "write")]
     things = [f"service {namespace}/*", f"rules {namespace}/*", f"key nacos/{tenant}/*"]
-    return Token(scopes, ["peer", *things], things, [*NAMESPACES, "*"], [namespace, other])
+    return Token(
+        scopes,
+        ["peer", *things],
+        things,
+        sorted({namespace, other, "red", "*"}),
+        [namespace, other],
+    )
 
 
 _MINE = ["register:mine", "register:red/mine", "traffic:mine", "kv:read:mine/", "kv:write:mine/"]

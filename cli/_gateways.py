@@ -15,7 +15,7 @@ from ._client import PeerAt
 from ._completion import suggest_files, suggest_services
 from ._failures import UserError
 from ._groups import Command, CommandGroup
-from ._options import Seconds, namespace_option, not_empty, pairs, peers_options
+from ._options import Seconds, named_namespace, namespace_option, not_empty, pairs, peers_options
 from ._output import note
 
 if TYPE_CHECKING:
@@ -97,7 +97,7 @@ def render(
     from .gateways import OutputFile, PoolFollowing, Pools
     from .gateways._keeping import Keeping
 
-    pools = Pools(trusting=allow_empty, namespace=peers[0].namespace)
+    pools = Pools(trusting=allow_empty, namespace=named_namespace(peers[0]))
 
     async def work() -> None:
         try:
@@ -228,7 +228,7 @@ def sync(
 
     async def work() -> None:
         following = PoolFollowing(
-            peers, Pools(trusting=allow_empty, namespace=peers[0].namespace), note
+            peers, Pools(trusting=allow_empty, namespace=named_namespace(peers[0])), note
         )
         async with trio.open_nursery() as nursery:
             await nursery.start(following.serve)
@@ -304,7 +304,7 @@ def agent_check(
 
     if which is not None and len(services) > 1:
         raise click.UsageError("--id works with one service only; leave out the others, or --id.")
-    pools = Pools(namespace=peers[0].namespace)
+    pools = Pools(namespace=named_namespace(peers[0]))
 
     async def reply(stream: trio.SocketStream) -> None:
         try:

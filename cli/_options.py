@@ -10,8 +10,9 @@ import click
 
 from gossamer.peers.inputs import read_duration, read_server
 
-from ._client import ACCESS, DEFAULT_HTTP, read_peer
+from ._client import ACCESS, DEFAULT_HTTP, PeerAt, read_peer
 from ._completion import suggest_files, suggest_instances, suggest_services
+from ._failures import UserError
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -80,6 +81,16 @@ def namespace_option(function: Function) -> Function:
         return function(*args, **options)
 
     return cast(Function, command)
+
+
+def named_namespace(peer: PeerAt) -> str:
+    """Return the namespace of a command that needs one; raises `UserError`, also for `*`."""
+    from gossamer.peers.model import BadInput, one_namespace
+
+    try:
+        return one_namespace([peer.namespace])
+    except BadInput as error:
+        raise UserError(f"The {error}.") from None
 
 
 def pairs(_ctx: click.Context, _param: click.Parameter, texts: tuple[str, ...]) -> dict[str, str]:

@@ -15,7 +15,7 @@ from ._completion import suggest_services
 from ._failures import NegativeAnswer, UserError
 from ._groups import Command
 from ._missing import mistyped_service
-from ._options import namespace_option, not_empty, peer_options, service_argument
+from ._options import named_namespace, namespace_option, not_empty, peer_options, service_argument
 from ._output import Column, Row, moment, natural, note, print_json, say, show
 
 if TYPE_CHECKING:
@@ -99,7 +99,7 @@ def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: b
     """Change some rules of a service, or undo all if none is given."""
     from gossamer.peers.model import BadInput, Traffic, full_name, means_rules
 
-    client, name = PeerClient(peer), full_name(service, peer.namespace)
+    client, name = PeerClient(peer), full_name(service, named_namespace(peer))
     rules, condition = Traffic(), dict[str, Any]()
     if changes:
         found = client.get(_path(name), {"details": "true"}).get("items", [])
@@ -157,7 +157,7 @@ def _show(peer: PeerAt, service: str | None, *, as_json: bool) -> None:
     )
 
     found = PeerClient(peer).get(path_of("kv", "gossamer", "traffic", ""), {"recurse": "true"})
-    wanted = None if service is None else full_name(service, peer.namespace)
+    wanted = None if service is None else full_name(service, named_namespace(peer))
     rows = [
         {**each, "service": each["key"].removeprefix(TRAFFIC_KEYS)}
         for each in found.get("items", [])

@@ -93,3 +93,8 @@ def test_commands_have_a_namespace_of_their_own(peer: RunningPeer) -> None:
         assert made.code == 0
     shown = gossamer("events", "--kind", "instance", "--namespace", "blue", http=peer.http).out
     assert [" of blue/bills " in line for line in shown.splitlines()] == [True]
+
+
+def test_rules_are_for_one_namespace(peer: RunningPeer) -> None:
+    refused = gossamer("traffic", "orders", "--namespace", "*", http=peer.http)
+    assert refused.err.startswith("Error: The namespace '*' stands for all")

@@ -53,7 +53,7 @@ class Keeping:
     async def once(self, patience: float) -> None:
         """Write the text once; raises the errors that the command shows."""
         try:
-            text = await self._render(trio.current_time() + patience)
+            text = await self._render(patience)
             if self._file is None:
                 _print(text)
             else:
@@ -70,10 +70,10 @@ class Keeping:
             raise UserError(f"{self._file} cannot be written ({_explain(error)}).") from None
         self._report(self._left_out())
 
-    async def _render(self, deadline: float = math.inf) -> str:
+    async def _render(self, patience: float = math.inf) -> str:
         """Return the text when all its services are known; raises `Unfit` and `PoolUncertain`.
 
-        Raises `TooSlowError` if it still waits for peers at the deadline.
+        Raises `TooSlowError` if it has waited for peers for `patience` seconds in all.
         """
         while True:
             self._changed = self._following.changed
@@ -88,8 +88,10 @@ class Keeping:
                 except UserError as refusal:
                     # Instances may have made the template look up too much: do not exit for that.
                     raise Unfit(refusal.message.rstrip(".")) from None
+            deadline = trio.current_time() + patience
             with trio.fail_at(deadline):
                 await self._changed.wait()
+            patience = deadline - trio.current_time()
 
     async def _text(self, shown: frozenset[Subject] | None = None) -> str:
         return await self._template.isolated(self._following.pools, shown)

@@ -296,11 +296,15 @@ def import_command(
 
 
 def _import_key(client: PeerClient, item: Json, securing: dict[str, object]) -> None:
-    left = _seconds_left(item)
+    from gossamer.peers.model import TRAFFIC_KEYS, Traffic
+
+    left, data = _seconds_left(item), item["data"]
+    if str(item["key"]).startswith(TRAFFIC_KEYS) and not data.strip().strip(b"\"'"):
+        data = str(Traffic()).encode()  # earlier versions accepted an empty value for undone rules
     client.ask(
         "PUT",
         _path(str(item["key"])),
-        item["data"],
+        data,
         query={"ttl": None if left is None else max(left, 1), **securing},
         content_type=str(item["content_type"]) if item.get("content_type") else None,
     )

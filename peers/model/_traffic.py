@@ -199,9 +199,10 @@ def clean_rules(value: bytes) -> bytes:
 
     Files from Windows may have another encoding, and people read the value as it is.
     """
-    rules, text = Traffic.read(value, strictly=True), decode_text(value)
+    Traffic.read(value, strictly=True)
+    text = decode_text(value)
     # An empty value comes from a slip, such as a variable that is not set.
-    if not rules and text.strip().strip("\"'").lower() != UNDONE:
+    if not text.strip().strip("\"'"):
         raise BadInput(
             "value", f"the value has no traffic rule: to undo all rules, write '{UNDONE}'"
         )

@@ -3,12 +3,13 @@
 import json
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
 
 from gossamer.cli._failures import UserError
-from gossamer.cli._kv import _read_export, kv
+from gossamer.cli._kv import _import_key, _read_export, kv
 from gossamer.peers.consul import flags_of
 
 # The output of Consul 1.7.3 after `kv put app/straße größe`, two bytes, a folder and an empty
@@ -121,3 +122,11 @@ def test_home_and_negative_numbers_are_understood(
     number = ["put", "a", "-5.5", "--file", "-"]
     assert "Give either VALUE or --file" in CliRunner().invoke(kv, number).output
     assert "--tll" in CliRunner().invoke(kv, [*number, "--tll", "5"]).output
+
+
+@pytest.mark.parametrize(("key", "sent"), [("gossamer/traffic/orders", b"none"), ("app/a", b"")])
+def test_empty_traffic_rules_of_an_earlier_export_are_imported(key: str, sent: bytes) -> None:
+    """A peer refuses them as they are."""
+    client = Mock()
+    _import_key(client, {"key": key, "data": b""}, {})
+    assert client.ask.call_args.args[2] == sent

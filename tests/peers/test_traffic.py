@@ -70,7 +70,6 @@ def test_rules_are_read_and_written(text: bytes, rules: Traffic) -> None:
         ("timout = 1", "no traffic rule 'timout'; known are timeout, retries, canary"),
         ("", "no traffic rule: to undo all rules, write 'none'"),
         ('""\n', "to undo all rules"),
-        ("# retries = 1\n", "to undo all rules"),
         ("retries = 1\n" + "#" * 5000, "at most 4096 bytes"),
     ],
 )

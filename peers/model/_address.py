@@ -70,7 +70,7 @@ def numeric(host: str) -> str | None:
     the same address with and without a dual-stack socket.
     """
     # A text of a client may be as long as its request, and must not stay in the cache.
-    return None if isinstance(host, str) and len(host) > ADDRESS_LENGTH else _numeric(host)
+    return None if len(str(host)) > ADDRESS_LENGTH else _numeric(host)
 
 
 # Cached, since every change of an instance calls it, and many instances share a host.

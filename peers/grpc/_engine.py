@@ -175,7 +175,9 @@ class Engine(grpc.GenericRpcHandler):
         try:
             while isinstance(message := await context.read(), bytes):
                 self._note_used(message)
-                await self._in_trio(partial(stream.give, message))
+                # The error that ends a stream keeps these frames in a cycle, for a long time.
+                box, message = [message], b""
+                await self._in_trio(partial(_give, stream, box))
         finally:
             self._to_trio.post(stream.finish)
 
@@ -246,6 +248,10 @@ class Engine(grpc.GenericRpcHandler):
         except asyncio.CancelledError:  # the client has gone
             self._to_trio.post(scope.cancel)
             raise
+
+
+async def _give(stream: GrpcStream, box: list[bytes]) -> None:
+    await stream.give(box.pop())
 
 
 def _note_error(task: asyncio.Task[None]) -> None:

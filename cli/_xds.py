@@ -303,7 +303,7 @@ def _tls_socket(peers: Sequence[Address], tls: ClientTls) -> Mapping[str, Any]:
             }
             for host in dict.fromkeys(host for host, _ in peers)
         ]
-    context = {
+    context: dict[str, Any] = {
         "alpn_protocols": ["h2"],
         "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
         "validation_context": trust,
@@ -323,7 +323,7 @@ def _system_authorities() -> str:
 
     # OpenSSL's own file is missing on some systems that have Debian's.
     for each in (ssl.get_default_verify_paths().cafile, "/etc/ssl/certs/ca-certificates.crt"):
-        if each is not None and Path(each).is_file():
+        if each and Path(each).is_file():
             return each
     raise UserError("This system has no file of authorities; give that of the peers with --cacert.")
 

@@ -194,8 +194,8 @@ def test_odd_names_and_addresses_are_accepted(peers: Peers, clients: Clients) ->
             peer.ask("POST", "/v1/kv", {"values": rules})
     register("later", "plain", clients.http.port)
     new = clients.envoy()
-    # For the protocol, * is no name.
-    called = rng.sample([each for each in names if each != "*"], 30)
+    # gRPC cannot ask for these, since the protocol gives them other meanings.
+    called = rng.sample([each for each in names if each != "*" and each[:6] != "xdstp:"], 30)
     answers = dict(zip(called, clients.call(called, "--zone", "a"), strict=True))
     # The instance does not listen at the addresses of IPv6.
     failed = {name: each for name, each in answers.items() if each != "grpc" and "::1" not in each}

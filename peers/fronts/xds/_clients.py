@@ -369,6 +369,7 @@ class XdsClient:
         names: Iterable[str],
         changed: Mapping[str, Resource],
         _: Iterable[str],
+        /,
     ) -> Any:
         response = DiscoveryResponse(version_info=nonce, type_url=kind, nonce=nonce)
         for name in names if kind in _WHOLE else changed:
@@ -422,6 +423,7 @@ class DeltaXdsClient(XdsClient):
         _: Iterable[str],
         changed: Mapping[str, Resource],
         gone: Iterable[str],
+        /,
     ) -> Any:
         response = DeltaDiscoveryResponse(
             type_url=kind, nonce=nonce, removed_resources=sorted(gone)

@@ -183,13 +183,16 @@ class InstanceActions:
         mine = self._own.get(subject)
         if mine is None and len(self._own) >= self._limit:
             return shown.ttl is not None
+        # The copy may be published under the stamp of this call, so it needs the shown status.
+        assert entry is not None
+        report = self._memory.later_report(subject, entry, theirs, now)
+        report = report or entry.report(theirs.place, theirs) or theirs.report
         if theirs.permanent:
             if mine is None or mine.stamp != theirs.stamp:
-                copy = held_from(theirs, max(self._clock.time(now), theirs.held_since + 1))
+                copy = theirs if report == theirs.report else reported(theirs, report)
+                copy = held_from(copy, max(self._clock.time(now), theirs.held_since + 1))
                 self._own.publish(subject, adopted(copy, shown.owner, self._me), now)
         elif mine is None or not mine.repeats(record):
-            assert entry is not None
-            report = entry.report(theirs.place, theirs) or theirs.report
             reserve = replace(reported(theirs, report), stamp=max(theirs.stamp - 1, 1))
             reserve = adopted(reserve, shown.owner, self._me)
             self._own.publish(subject, reserve, now)

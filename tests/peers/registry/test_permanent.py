@@ -248,6 +248,18 @@ def test_without_an_address_it_keeps_the_first_one_of_its_peer(mesh: InstantMesh
     assert mesh["a"].registry.get("orders", "two").address == "10.0.0.1"
 
 
+def test_registering_again_does_not_bring_back_the_status_in_the_owners_record(
+    mesh: InstantMesh,
+) -> None:
+    mesh["a"].registry.report("orders", "one", "DOWN", now=mesh.now)
+    mesh.run(1.0)
+    mesh.kill("a")  # so it does not adopt the next report
+    mesh["c"].registry.report("orders", "one", "UP", now=mesh.now)
+    mesh.run(0.01)
+    register(mesh["b"])
+    assert [peer.ids() for peer in running(mesh)] == [["one"]] * 3
+
+
 @pytest.mark.parametrize("fields", [{"ttl": 30}, {"permanent": "yes"}, {"permanent": 1}])
 def test_a_lease_or_another_type_is_refused(mesh: InstantMesh, fields: dict) -> None:
     with pytest.raises(BadInput) as refusal:

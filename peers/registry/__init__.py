@@ -54,6 +54,7 @@ from ._repeats import Repeat as Repeat, RepeatKind as RepeatKind, Repeats as Rep
 from ._replication import (
     Deadlines as Deadlines,
     Remembered as Remembered,
+    RememberedPart as RememberedPart,
     Replication as Replication,
     SharedClock as SharedClock,
     Stamps as Stamps,

@@ -69,7 +69,9 @@ class InstanceActions:
         An override outlives the registration that it was set on, unless that was deregistered.
         """
         entry = self._view.entry(subject)
-        decision = NO_DECISION if entry is None else entry.decision()
+        decision = NO_DECISION
+        if entry is not None:
+            decision = self._view.decision_for(subject, entry, record.registered_ms)
         inherited = self._own.inherited.get(subject)
         if inherited is not None and inherited.stamp > decision.stamp:
             decision = inherited

@@ -4,7 +4,7 @@ All results depend only on these records, not on the order in which they arrived
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import field
 from enum import Enum
 from math import inf
@@ -256,8 +256,8 @@ class Entry:
                 highest = max(highest, intervention.stamp)
         return highest
 
-    def decision(self) -> Decision:
-        """Return the decision with the highest stamp.
+    def decision(self, without: Container[str] = ()) -> Decision:
+        """Return the decision with the highest stamp, apart from those of the peers in `without`.
 
         Of equal stamps, a decision in a record wins over one in an intervention; then the writer
         wins whose name sorts last.
@@ -267,18 +267,22 @@ class Entry:
         removal, so that older decisions stay void when the removal has been dropped.
         """
         # A fast path, since nearly every instance has one owner and no interventions.
-        if not self.interventions and isinstance(self._held, tuple):
+        if not self.interventions and isinstance(self._held, tuple) and not without:
             record = self._held[1]
             return Decision(record.override_stamp, record.override)
         removed = self._removed()
         best, best_rank = Decision(removed, None), (removed, True, "")
         for owner, record in self.records.items():
             rank = (record.override_stamp, True, owner)
-            if rank > best_rank and not self.has_ended(record):
+            if rank > best_rank and not self.has_ended(record) and owner not in without:
                 best, best_rank = Decision(record.override_stamp, record.override), rank
         for writer, each in self.interventions.items():
             rank = (each.stamp, False, writer)
-            if each.kind is not InterventionKind.REMOVE and rank > best_rank:
+            if (
+                each.kind is not InterventionKind.REMOVE
+                and rank > best_rank
+                and writer not in without
+            ):
                 best, best_rank = Decision(each.stamp, each.override), rank
         return best
 

@@ -120,6 +120,7 @@ class FormerLife:
             if not self._own.is_renewed(subject):
                 self._own.withdraw(subject, now)
         self._own.inherited.clear()
+        self._own.lapsed.clear()
         for each in self._decisions:
             each.forget_resumed(now)
 
@@ -160,6 +161,11 @@ class FormerLife:
         if record.ttl_ms is None or record.ttl_ms <= age * 1000:
             if record.override is not None:
                 self._own.inherited.keep(subject, decided)
+            if record.leased:
+                # An override from before the instance began has ended, unless it has it.
+                began = 0 if record.override else record.registered_ms << 16
+                stamp = max(decided.stamp, began)
+                self._own.lapsed.keep(subject, Decision(stamp, record.override))
             if not record.leased and record.source not in OWN_SOURCES and not record.lives_with:
                 self._notify(NotRestored(*subject), now)
         else:

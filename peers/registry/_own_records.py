@@ -98,6 +98,8 @@ class OwnRecords:
         self.host_names = HostNames(mesh.name)
         self.inherited = BoundedMap[Subject, Decision](config.instances)
         """Overrides for instances that are not registered here at present, but may return."""
+        self.lapsed = BoundedMap[Subject, Decision](config.instances)
+        """The last decisions on the instances whose leases ended while this peer was down."""
         self.taken_from: dict[Subject, str] = {}
         """The former owners of the leased instances that this peer took over."""
         self.repeated: dict[Subject, int] = {}
@@ -265,6 +267,7 @@ class OwnRecords:
     def _forget(self, subject: Subject) -> None:
         self.leases.end(subject)
         self.inherited.pop(subject, None)
+        self.lapsed.pop(subject, None)
         self.taken_from.pop(subject, None)
         self.repeated.pop(subject, None)
         self.resumed.pop(subject, None)

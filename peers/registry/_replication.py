@@ -18,6 +18,12 @@ class Remembered(Member):
     __slots__ = ()
 
 
+class RememberedPart(Part):
+    """Another owner's part as this peer's disk has it, which may be a minute behind."""
+
+    __slots__ = ()
+
+
 class SharedClock(Protocol):
     """The clock that all peers of a mesh share."""
 

@@ -9,12 +9,15 @@ For each own instance:
 - a lease has ended: the record is withdrawn, as soon as the leases of its reserves have ended too;
 - an override has ended: the record loses it.
 
+If a lease ended while this peer was down, another peer may continue the instance from its own disk.
+That copy is older, so this peer sends it the last decision on the override.
+
 If another peer ends an instance of this one, the log reports it, since the service may still run.
 """
 
 from collections.abc import Callable
 from dataclasses import replace
-from math import ceil
+from math import ceil, inf
 from typing import NamedTuple
 
 from gossamer.gossip import Poison, RecordTooLarge, frozen
@@ -205,6 +208,7 @@ class Upkeep:
         self._place = place
         self._poison = poison
         self._me = mesh.name
+        self._mesh = mesh
         self._clock = mesh.clock
         self._view = view
         self._own = own
@@ -213,6 +217,8 @@ class Upkeep:
         self._reminders = Reminders(mesh, view, memory, interventions, reports)
         self._notify = notify
         self.rivals = Rivals(mesh.name, view, notify)
+        # Own instances with an override that the mesh has not confirmed; see `View.decision_for`.
+        self._unconfirmed: dict[Subject, None] = {}
         self.expired = 0
         self.adopted = 0
 
@@ -236,6 +242,9 @@ class Upkeep:
         """Check the pending interventions and reports for an owner whose state changed."""
         self._interventions.review(owner, now)
         self._reports.review(owner, now)
+        # A record that equals the disk's is not read again, so nothing else marks these.
+        self._view.touched.update(self._unconfirmed)
+        self._unconfirmed.clear()
 
     def expire(self, now: float) -> None:
         """End leases, and drop interventions that are not needed any more."""
@@ -306,6 +315,8 @@ class Upkeep:
             decided_ms = written_at(self._own.inherited[subject].stamp)
             if any(each.registered_ms > decided_ms for each in entry.records.values()):
                 del self._own.inherited[subject]
+        if entry is not None and subject in self._own.lapsed:
+            self._send_last_decision(subject, entry, now)
         self._place(subject, entry, now)
         self._interventions.settle(subject, now)
         self._reports.settle(subject, now)
@@ -337,7 +348,10 @@ class Upkeep:
             return
         self.rivals.note(subject, mine, now)
         mine = self._follow(subject, entry, mine, now)
-        self.adopt(subject, mine, entry.decision(), report, now)
+        decision = self._view.decision_for(subject, entry, mine.registered_ms)
+        if decision != entry.decision():
+            self._unconfirmed[subject] = None
+        self.adopt(subject, mine, decision, report, now)
 
     def _follow(self, subject: Subject, entry: Entry, mine: Record, now: float) -> Record:
         """Give an own record the values of its service's latest registration, and return it.
@@ -387,7 +401,27 @@ class Upkeep:
     def _keep_override(self, subject: Subject, entry: Entry) -> None:
         for each in entry.interventions.values():
             if each.owner == self._me and each.kind is not InterventionKind.REMOVE:
-                self._own.inherited.keep(subject, entry.decision())
+                decision = self._view.decision_for(subject, entry, inf)
+                if decision.stamp:
+                    self._own.inherited.keep(subject, decision)
+                return
+
+    def _send_last_decision(self, subject: Subject, entry: Entry, now: float) -> None:
+        """Correct the override of an owner that has restarted since, and continues the instance."""
+        last, known = self._own.lapsed[subject], entry.decision()
+        if last.stamp <= known.stamp or last.override == known.override:
+            return
+        for name, record in entry.records.items():
+            member, owner = self._mesh.members.get(name), self._view.owner(name)
+            if member is None or owner is None or not owner.is_verified:
+                continue
+            if record.registered_ms <= written_at(last.stamp) < member.born:
+                del self._own.lapsed[subject]
+                kind = InterventionKind.STATUS if last.override else InterventionKind.CLEAR
+                try:
+                    self._interventions.write(subject, kind, last.stamp, last.override, name, now)
+                except RecordTooLarge:
+                    self._own.unpublished += 1
                 return
 
     def _end_lease(self, subject: Subject, now: float) -> None:

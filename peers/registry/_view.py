@@ -32,8 +32,18 @@ from ._reading import (
     RecordReader,
     Unread,
 )
-from ._records import INSTANCES, INTERVENTIONS, MAINTENANCE, REPORTS, Family, Record, Subject
-from ._replication import Deadlines, Replication
+from ._records import (
+    INSTANCES,
+    INTERVENTIONS,
+    MAINTENANCE,
+    REPORTS,
+    Family,
+    Record,
+    Subject,
+    instance_key,
+    intervention_key,
+)
+from ._replication import Deadlines, RememberedPart, Replication, written_at
 from ._returns import Returns
 from ._services import Services
 from ._showing import Expiries, Maintenances, show
@@ -191,6 +201,28 @@ class View:
         records = {} if entry is None else entry.records
         gone = [(each.stamp, name) for name, each in records.items() if not each.leased]
         return self.find_at(subject, max(gone)[1]) if gone else None
+
+    def decision_for(self, subject: Subject, entry: Entry, registered_ms: float) -> Decision:
+        """Return the decision for an own record of an instance that began at `registered_ms`.
+
+        An earlier override may have ended with an earlier instance, after this peer's disk was
+        written. So it counts only when the mesh confirms it.
+        """
+        decision = entry.decision()
+        if decision.override is None or written_at(decision.stamp) >= registered_ms:
+            return decision  # the usual case
+        if entry.has_permanent:
+            return decision  # the disk may have its only copy, and its removal stays
+        sources = [(name, instance_key(subject)) for name in entry.records]
+        sources += [(name, intervention_key(subject)) for name in entry.interventions]
+        return entry.decision({name for name, key in sources if not self._is_current(name, key)})
+
+    def _is_current(self, name: str, key: str) -> bool:
+        """Whether the value that was read under a key is the one that the mesh has."""
+        part = self._mesh.parts.get(name)
+        if part is None or isinstance(part, RememberedPart):
+            return False
+        return part.records.get(key) == self._owners[name].values.get(key)
 
     def owner(self, name: str) -> Owner | None:
         """Return the owner of a part."""

@@ -27,7 +27,7 @@ from gossamer.gossip import (
     Room,
     Status,
 )
-from gossamer.peers.registry import Remembered, SharedClock
+from gossamer.peers.registry import Remembered, RememberedPart, SharedClock
 
 from ._file import KeptPart, StoredState
 
@@ -192,7 +192,7 @@ class RestoredMesh:
 
 
 def _restore(owner: str, kept: KeptPart) -> Part:
-    part = Part(owner, kept.epoch)
+    part = RememberedPart(owner, kept.epoch)
     part.replace(kept.epoch, kept.version, kept.records)
     return part
 

@@ -330,3 +330,98 @@ async def test_heartbeats_keep_a_lease_while_joining_takes_longer(
             again.heartbeat("orders", "a")
         assert "not-joined" in _codes(again)
         assert [(each.owner, each.tags) for each in first.lookup("orders")] == [("p2", ("v2",))]
+
+
+# Overrides on a disk, which has the other peers' records as they were up to a minute before.
+
+
+def _overrides(*peers: Peer) -> list[bool]:
+    return [bool(each.override) for peer in peers for each in peer.lookup("orders", all=True)]
+
+
+async def _start_two(town: Town, disks: Path) -> tuple[Peer, Peer]:
+    first = await town.start(1, data_dir=disks / "1")
+    second = await town.start(2, data_dir=disks / "2")
+    await until(lambda: alive(first) == alive(second) == 2, 10)
+    return first, second
+
+
+async def _stop_second_with_override(town: Town, disks: Path) -> Peer:
+    """Return p1, which owns an instance with an override; the disk of p2 has both."""
+    first, second = await _start_two(town, disks)
+    _lease(first, "v1")
+    first.set_status("orders", "a", "DOWN")
+    await until(lambda: _overrides(second) == [True], 5)
+    await second.leave()
+    return first
+
+
+@pytest.mark.long
+async def test_a_new_registration_takes_no_ended_override_from_a_disk(
+    autojump_clock: MockClock, tmp_path: Path
+) -> None:
+    """The disk has the intervention, which its writer kept for a while after the lease."""
+    async with open_town() as town:
+        first, second = await _start_two(town, tmp_path)
+        third = await town.start(3)
+        third.register_or_replace(Registration(service="orders", id="a", port=1, ttl=3))
+        await until(lambda: all_see([first, second], "orders", "a"), 5)
+        first.set_status("orders", "a", "DOWN")
+        await until(lambda: _overrides(third) == [True], 5)
+        await until(lambda: not _overrides(second), 5)
+        await second.leave()
+        await trio.sleep(15)
+        town.network.cut(["10.0.0.1", "10.0.0.3"], ["10.0.0.2"])
+        second = await town.start(2, data_dir=tmp_path / "2")
+        _lease(second, "v2")
+        town.network.heal()
+        await until(lambda: not second.info().reasons and _overrides(first), 20)
+        assert _overrides(first, second) == [False, False]
+
+
+@pytest.mark.long
+async def test_a_new_registration_takes_an_override_that_the_mesh_confirms(
+    autojump_clock: MockClock, tmp_path: Path
+) -> None:
+    """The override waits for an absent owner, so the mesh has the same record as the disk."""
+    async with open_town() as town:
+        first, second = await _start_two(town, tmp_path)
+        third = await town.start(3)
+        third.register("orders", id="a", port=1)
+        await until(lambda: all_see([first, second], "orders", "a"), 5)
+        third.abort()
+        await until(lambda: alive(first) == 2, 30)
+        first.set_status("orders", "a", "DOWN")
+        await trio.sleep(1)
+        await second.leave()
+        town.network.cut(["10.0.0.1"], ["10.0.0.2"])
+        second = await town.start(2, data_dir=tmp_path / "2")
+        _lease(second, "v2")
+        town.network.heal()
+        await until(lambda: second.info().counters["overrides_adopted"] == 1, 20)
+        assert _overrides(first, second) == [True, True]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("then", ["nothing", "clear", "lapse"])
+async def test_the_disk_of_the_owner_decides_on_the_override_after_its_lease_is_over(
+    autojump_clock: MockClock, tmp_path: Path, then: str
+) -> None:
+    """All peers were down, and the service has continued at one with an older disk."""
+    async with open_town() as town:
+        first = await _stop_second_with_override(town, tmp_path)
+        if then == "clear":
+            first.clear_status("orders", "a")
+        elif then == "lapse":
+            await until(lambda: not _overrides(first), 40)
+            _lease(first, "v1")
+        await trio.sleep(1)
+        first.abort()
+        await first.left()
+        await trio.sleep(40)
+        second = await town.start(2, data_dir=tmp_path / "2")
+        _lease(second, "v2")
+        first = await town.start(1, data_dir=tmp_path / "1")
+        await until(lambda: _overrides(first), 20)
+        await trio.sleep(3)
+        assert _overrides(first, second) == [then == "nothing"] * 2

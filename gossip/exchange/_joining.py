@@ -5,6 +5,7 @@ A peer with seeds does so after a while, if none of them leads to another peer: 
 member of its mesh, and the others come later.
 It keeps trying its seeds, and when another peer appears there, the two meshes merge.
 A restarted peer waits as well, because its earlier mesh may look for it.
+No mesh looks for a peer that has left, so the peer also goes on trying its former members.
 
 A restarted peer may be meant for another mesh than before. Its seeds decide that: if all seeds
 that answer belong to another mesh, it drops everything that it remembers, and joins as a newcomer.
@@ -68,6 +69,7 @@ class Joining:
         """Whether this peer has exchanged state with another one."""
         self.is_first = False
         """Whether this peer has begun a mesh."""
+        self._has_parted = False
         self.begins_at: float | None = None
         """When this peer begins a mesh, if its seeds lead to no other peer until then."""
         self._seeds_first_until = now + SEEDS_FIRST
@@ -107,7 +109,7 @@ class Joining:
 
     def go_on(self, now: float) -> None:
         """Count as joined at once: this peer's mesh has just begun, and it looks for the others."""
-        self.is_first = True
+        self.is_first = self._has_parted = True
         self._look_whether_first(now)
         self._signals.began_mesh(now)
 
@@ -134,7 +136,7 @@ class Joining:
     def _former_members(self, now: float) -> list[Address]:
         """Return the addresses of former members that are to be tried, if it is time for that."""
         seeds = self._seeds
-        found = seeds.remembered() if seeds.lead_back and not self.is_first else []
+        found = seeds.remembered() if seeds.lead_back and not self._has_parted else []
         return found if seeds.were_tried or now >= self._seeds_first_until else []
 
     def _accepted(self, address: Address, now: float) -> None:

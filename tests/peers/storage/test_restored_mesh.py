@@ -246,6 +246,22 @@ async def test_what_a_member_had_that_left_meanwhile_is_not_shown(
         assert not again.info().reasons
 
 
+@pytest.mark.long
+async def test_a_peer_without_seeds_finds_its_former_members_after_a_long_cut(
+    autojump_clock: MockClock, tmp_path: Path
+) -> None:
+    """They do not look for it, since it has left; and it has become ready alone."""
+    async with open_town() as town:
+        first, second = await _start_two(town, tmp_path)
+        await second.leave()
+        town.network.cut(["10.0.0.1"], ["10.0.0.2"])
+        second = await town.start(2, data_dir=tmp_path / "2", join=())
+        await trio.sleep(60)
+        assert second.condition().joined
+        town.network.heal()
+        await until(lambda: alive(first) == alive(second) == 2, 40)
+
+
 # Heartbeats at a peer whose disk names a former owner.
 
 _OTHERS = ["10.0.0.1", "10.0.0.2"]

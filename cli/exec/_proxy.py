@@ -21,7 +21,8 @@ from gossamer.cli._output import note
 from gossamer.cli._xds import Address, ClientTls, configure_envoy, describe_node
 from gossamer.peers import HttpCheck, Peer, TcpCheck
 from gossamer.peers.inputs import Credentials
-from gossamer.peers.model import format_address, is_wildcard, parse_address
+from gossamer.peers.model import format_address, is_wildcard
+from gossamer.peers.settings import parse_bind
 
 from ._companion import CommandSpec
 
@@ -73,7 +74,7 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
 
     It finds the services of the namespace.
     """
-    host, port = spec.inbound or (parse_address(peer.config.bind, "bind")[0], 0)
+    host, port = spec.inbound or (parse_bind(peer.config.bind)[0], 0)
     inbound = host, port or find_port(host, 0, "--inbound")
     node = describe_node(peer.name, peer.config.zone, namespace)
     _check_access(peer, spec.access, namespace)

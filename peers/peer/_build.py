@@ -20,7 +20,7 @@ import trio
 from gossamer.gossip import ConditionChanged, EarlierMesh, Follower, Gossip, Observer, Poison
 from gossamer.peers.history import EventLog, Historian, MeshCourse
 from gossamer.peers.log import describe_event, logger
-from gossamer.peers.model import ConfigError, RegistryConfig, parse_address
+from gossamer.peers.model import ConfigError, RegistryConfig
 from gossamer.peers.network import (
     Endpoint,
     Network,
@@ -33,7 +33,7 @@ from gossamer.peers.network import (
 )
 from gossamer.peers.process import Supervisor
 from gossamer.peers.registry import KEY_NOTICE, KEY_VALUES, KEYS_RECORD, Ignored, Registry
-from gossamer.peers.settings import PeerConfig
+from gossamer.peers.settings import PeerConfig, parse_bind, ports_to_try
 
 from ._address_watch import AddressWatch
 from ._driver import Brake
@@ -355,14 +355,21 @@ def _resolver(config: PeerConfig, network: Network) -> Callable[[str], Awaitable
 
 
 async def _bind(config: PeerConfig, network: Network) -> Endpoint:
-    host, port = config.listens_at
-    try:
-        return await network.bind(host, port)
-    except (OSError, OverflowError) as error:
-        if config.takes_any_port and port and is_taken(error):
-            return await _bind(config.beside_others(), network)
-        given, _ = parse_address(config.bind, "bind")
-        raise bind_error("bind", given, port, error) from None
+    host, _ = config.listens_at
+    given, ports = parse_bind(config.bind)
+    # The system gives a UDP port to one socket only, so peers that start together need no lock.
+    for port in ports_to_try(config):
+        try:
+            return await network.bind(host, port)
+        except (OSError, OverflowError) as error:
+            has_others = port != 0 and (len(ports) > 1 or config.takes_any_port)
+            if not (has_others and is_taken(error)):
+                raise bind_error("bind", given, port, error) from None
+    raise ConfigError(
+        "bind",
+        f"all ports from {ports[0]} to {ports[-1]} are taken on {given}: give a wider range with"
+        " the setting bind",
+    )
 
 
 def _seal(config: PeerConfig, file: KeyFile) -> KeyedSeal:

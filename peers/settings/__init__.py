@@ -4,11 +4,13 @@ from ._config import (
     SEED_LIMIT as SEED_LIMIT,
     PeerConfig as PeerConfig,
     check_config as check_config,
+    ports_to_try as ports_to_try,
     read_toml as read_toml,
 )
 from ._fields import (
     ADDRESS_LIMIT as ADDRESS_LIMIT,
     Seed as Seed,
     SeedKind as SeedKind,
+    parse_bind as parse_bind,
     parse_seed as parse_seed,
 )

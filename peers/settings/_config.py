@@ -43,6 +43,7 @@ from ._fields import (
     check_word,
     default_name,
     overlap,
+    parse_bind,
     parse_seed,
     read_recursor,
     served_at,
@@ -77,6 +78,10 @@ class _FixedDefaultBind(_DefaultBind):
     __slots__ = ()
 
 
+# For the further peers of a host. The firewall in the manual opens these ports too.
+_FURTHER_BIND = _DefaultBind("0.0.0.0:7941-7960")
+
+
 @late_dataclass(frozen=True, slots=True, kw_only=True)
 class PeerConfig:
     """The settings of one peer.
@@ -92,8 +97,9 @@ class PeerConfig:
 
     bind: str = _DefaultBind("0.0.0.0:7940")
     """The address at which the peer listens for gossip, by UDP and TCP; port 0 means any free port.
-    `0.0.0.0` means all IPv4 addresses, and `[::]` all IPv4 and IPv6 addresses. The default is port
-    7940 at all addresses of both kinds, or any free port if that one is taken."""
+    Of a range, as in `0.0.0.0:7940-7960`, the peer takes the first free port. `0.0.0.0` means all
+    IPv4 addresses, and `[::]` all IPv4 and IPv6 addresses. The default is the first free port from
+    7940 to 7960, or else any free port, at all addresses of both kinds."""
 
     advertise: str | None = None
     """The address at which other peers reach this one, if it is not the bound address: an IP
@@ -260,9 +266,10 @@ class PeerConfig:
         """Return these settings with the host's name, and the port if it is not the default one.
 
         So a peer that runs beside a service has the same name after a restart.
+        With a range of ports the name has random digits, since the next start may get another port.
         """
-        _, port = parse_address(self.bind, "bind")
-        return self.merge(name=default_name(self.data_dir, port))
+        _, ports = parse_bind(self.bind)
+        return self.merge(name=default_name(self.data_dir, ports[0] if len(ports) == 1 else 0))
 
     def for_one_peer(self) -> Self:
         """Return these settings with the name as given, or with a unique one."""
@@ -271,15 +278,12 @@ class PeerConfig:
         return replace(self, name=self.name.claim(self.data_dir))
 
     def beside_others(self) -> Self:
-        """Return these settings with any free port for gossip, unless a port was given.
+        """Return these settings with the ports 7941 to 7960, or else any, unless `bind` was given.
 
-        So several peers can run on one host without settings for their ports.
+        So several peers can run on one host without settings for their ports, and 7940 stays free
+        for the host's own peer.
         """
-        return (
-            self.merge(bind=_DefaultBind("0.0.0.0:0"))
-            if isinstance(self.bind, _DefaultBind)
-            else self
-        )
+        return self.merge(bind=_FURTHER_BIND) if isinstance(self.bind, _DefaultBind) else self
 
     def gossip(self) -> GossipConfig:
         """Return the settings of the protocol's core."""
@@ -309,9 +313,12 @@ class PeerConfig:
 
     @property
     def listens_at(self) -> Address:
-        """The address at which to listen for gossip: an IP address or a name, and a port."""
-        host, port = parse_address(self.bind, "bind")
-        return "::" if isinstance(self.bind, _DefaultBind) else host, port
+        """The address at which to listen for gossip: an IP address or a name, and a port.
+
+        Of a range it has the first port; `peer.address` has the port that the peer took.
+        """
+        host, ports = parse_bind(self.bind)
+        return "::" if isinstance(self.bind, _DefaultBind) else host, ports[0]
 
     @property
     def takes_any_port(self) -> bool:
@@ -370,7 +377,7 @@ class PeerConfig:
             check_visible("zone", check_text("zone", self.zone, ZONE_LENGTH))
 
     def _check_bind(self) -> None:
-        parse_address(self.bind, "bind", GOSSIP_PORT)
+        parse_bind(self.bind)
         if is_without_port(self.bind):
             self._set("bind", f"{self.bind}:{GOSSIP_PORT}")
 
@@ -460,10 +467,15 @@ class PeerConfig:
 
     # Gossip uses UDP and TCP, and a front may use either, so no two of them can share a port.
     def _check_together(self) -> None:
-        binds = [("bind", self.bind)]
-        binds += [(name, text) for name, texts in self.fronts.items() for text in texts]
-        for (label, text), (other, other_text) in combinations(binds, 2):
-            at, other_at = parse_address(text, label), parse_address(other_text, other)
+        host, ports = parse_bind(self.bind)
+        binds: list[tuple[str, str, Address]] = []
+        if len(ports) == 1:
+            binds.append(("bind", self.bind, (host, ports[0])))
+        elif not isinstance(self.bind, _DefaultBind):
+            self._check_range()
+        for name, texts in self.fronts.items():
+            binds += [(name, text, parse_address(text, name)) for text in texts]
+        for (label, text, at), (other, other_text, other_at) in combinations(binds, 2):
             port = at[1]
             if overlap(at, other_at, dual=label == "bind" and numeric(self.listens_at[0]) == "::"):
                 raise ConfigError(
@@ -471,6 +483,16 @@ class PeerConfig:
                     f"{other} {other_text} and {label} {text} both use port {port}:"
                     " give them different ports",
                 )
+
+    def _check_range(self) -> None:
+        if self.advertise is not None and parse_advertise(self.advertise)[2]:
+            raise ConfigError(
+                "advertise",
+                f"advertise {self.advertise} and bind {self.bind} do not fit: leave out the port"
+                " of the first, and the peer announces the one that it takes",
+            )
+        if next(ports_to_try(self), None) is None:
+            raise ConfigError("bind", f"bind {self.bind} has only ports that other settings use")
 
 
 _signature = hide_self(PeerConfig.__init__)
@@ -481,6 +503,19 @@ PeerConfig.__signature__ = _signature.replace(  # type: ignore[attr-defined]
         for each in _signature.parameters.values()
     ]
 )
+
+
+def ports_to_try(config: PeerConfig) -> Iterator[int]:
+    """Yield the ports for gossip in the order in which a peer tries them; 0 means any."""
+    ports = list(parse_bind(config.bind)[1])
+    if config.takes_any_port:
+        ports += [*parse_bind(_FURTHER_BIND)[1], 0]
+    host, _ = config.listens_at
+    # The fronts bind later, and must find their ports free.
+    fronts = [parse_address(at, name) for name, texts in config.fronts.items() for at in texts]
+    for port in dict.fromkeys(ports):
+        if not any(overlap((host, port), at, dual=numeric(host) == "::") for at in fronts):
+            yield port
 
 
 def check_config(config: object) -> None:

@@ -9,6 +9,7 @@ file:PATH       a file with one seed in each line; the peer reads it again, so i
 """
 
 import os
+import re
 import socket
 from collections.abc import Sequence
 from enum import Enum
@@ -30,6 +31,29 @@ from gossamer.peers.model import (
 )
 
 GOSSIP_PORT = 7940
+
+_PORT_RANGE = re.compile(r"(?:(.*):)?([0-9]{1,9})-([0-9]{1,9})")
+
+
+def parse_bind(text: object) -> tuple[str, range]:
+    """Return the host and the ports of `HOST`, `HOST:PORT` or `HOST:FIRST-LAST`.
+
+    Raises `BadInput`.
+    """
+    found = _PORT_RANGE.fullmatch(text) if isinstance(text, str) else None
+    if found is None:
+        host, port = parse_address(text, "bind", GOSSIP_PORT)
+        return host, range(port, port + 1)
+    first, last = int(found[2]), int(found[3])
+    if not found[1]:
+        raise BadInput("bind", f"bind {text!r} has no host: did you mean 0.0.0.0:{first}-{last}?")
+    if not 0 < first <= last <= 65535:
+        raise BadInput(
+            "bind",
+            f"bind {text!r} is not a range of ports from 1 to 65535 with the lower one first, as in"
+            " 0.0.0.0:7940-7960",
+        )
+    return parse_address(f"{found[1]}:{first}", "bind")[0], range(first, last + 1)
 
 
 class DefaultName(str):

@@ -432,9 +432,9 @@ def test_a_wrong_keyword_is_told_the_right_one() -> None:
         PeerConfig(qqq=1)  # type: ignore[call-arg]
 
 
-def test_peers_beside_others_take_any_port_unless_one_was_given() -> None:
+def test_peers_beside_others_leave_the_usual_port_unless_one_was_given() -> None:
     """Workers of a server share settings, but cannot share a port for gossip."""
-    assert PeerConfig(name="a").beside_others().listens_at == ("::", 0)
+    assert PeerConfig(name="a").beside_others().listens_at == ("::", 7941)
     given = PeerConfig(name="a", bind="0.0.0.0:7940")
     assert given.beside_others() is given
 

@@ -14,7 +14,7 @@ PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsm
 usual: $(addprefix $(BUILD)/,.java .clients kubernetes consul-client envoy \
 	nacos-python-0.1.17 nacos-python-2.0.11 nacos-python-3.2.0)
 
-all: usual $(BUILD)/coredns
+all: usual $(BUILD)/coredns $(BUILD)/web-servers
 
 tools:
 	@missing=; for tool in $(TOOLS); do \
@@ -39,6 +39,13 @@ $(BUILD)/nacos-python-%: | tools
 	@echo "Installing a client of Nacos in Python, version $* ..."
 	@'$(PYTHON)' -m venv $@
 	@$@/bin/pip install --quiet --disable-pip-version-check --no-compile nacos-sdk-python==$* || { rm -rf $@; exit 1; }
+
+# They run with the packages of .venv. The tests name and leave out a server that is missing.
+$(BUILD)/web-servers:
+	@echo "Installing Granian and uWSGI ..."
+	@for server in granian pyuwsgi; do \
+		'$(PYTHON)' -m pip install --quiet --disable-pip-version-check --no-deps --target $@ $$server \
+		|| echo "There is no $$server, so nothing is tried with it."; done
 
 # Debian has no packages of Envoy, CoreDNS, Kubernetes and Consul.
 $(BUILD)/envoy: | tools

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from typing import TYPE_CHECKING, Any
 
@@ -33,6 +34,8 @@ _OF_PEER = (
     "join", "bind", "advertise", "bootstrap_wait", "cluster", "data_dir", "key_file", "config",
     "profile", "log_format",
 )  # fmt: skip
+# Settings that only one peer can have. A command that embeds a peer must not inherit them.
+_NOT_PASSED_ON = ("name", "bind", "advertise", "data_dir")
 # The values of options that are not given.
 _NOTHING: tuple[object, ...] = (None, (), {})
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -152,6 +155,7 @@ def exec_command(
         --env orders=ORDERS --wait 30 -- ./web
 
     The first example starts a peer of its own, the second one uses a running peer.
+    A peer of its own reads the variables of 'gossamer run', such as GOSSAMER_JOIN.
 
     On SIGTERM or SIGINT, all peers first stop listing the instance; then COMMAND gets the signal.
     A second signal reaches COMMAND immediately.
@@ -161,6 +165,7 @@ def exec_command(
     from gossamer.peers import GossamerError
     from gossamer.peers.health import read_plan
     from gossamer.peers.process import check_system
+    from gossamer.peers.settings import variable_for
 
     try:
         check_system()
@@ -194,6 +199,8 @@ def exec_command(
         )
     except GossamerError as error:
         raise UserError(in_flags(str(error))) from error
+    for setting in _NOT_PASSED_ON:
+        os.environ.pop(variable_for(setting), None)
     return supervise(spec)
 
 
@@ -248,8 +255,6 @@ def _own_peer(given: dict[str, Any], *, zone: str | None, with_xds: bool) -> Pee
     """Return the settings of the new peer, and configure its log."""
     from ._log import configure_logging
 
-    # Users want to read the output of the command.
-    given["log_level"] = given["log_level"] or "warning"
     file = given.pop("config")
     given |= {"zone": zone, "http": ("off",)}
     if with_xds:

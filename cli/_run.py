@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import gc
 import os
-import re
 import signal
 import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import click
+
+from gossamer.peers.inputs import rename_settings
 
 from ._client import DEFAULT_HTTP
 from ._completion import suggest_directories, suggest_files, suggest_words
@@ -54,8 +55,8 @@ _SECTIONS = {
 @click.option(
     "--bind",
     metavar="HOST:PORT",
-    help="Listen here for other peers, on UDP and TCP; port 0 takes any free one.  [default: port"
-    " 7940 of all IPv4 and IPv6 addresses]",
+    help="Listen here for other peers, on UDP and TCP; port 0 takes any free one, and a range such"
+    " as 7940-7960 its first free one.  [default: port 7940 of all IPv4 and IPv6 addresses]",
 )
 @click.option(
     "--advertise",
@@ -192,7 +193,7 @@ _SECTIONS = {
     "--config",
     metavar="FILE",
     shell_complete=suggest_files,
-    help="TOML file with these options as keys.  Options on the command line win.",
+    help="TOML file with these options as keys.  Options on the command line and variables win.",
 )
 @click.option(
     "--profile",
@@ -223,6 +224,9 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
     gossamer run --name b --join 127.0.0.1:7940 \\
         --bind 0.0.0.0:7941 --http 127.0.0.1:8762
 
+    Variables give the settings too: GOSSAMER_DATA_DIR for --data-dir, and so on, but
+    GOSSAMER_HTTP_BIND for --http. Lists have commas. The command line wins.
+
     The peer prints one line when it is ready, and writes its log to stderr.
     Ctrl-C or SIGTERM makes it leave the mesh gracefully; a second signal stops it immediately.
     SIGHUP makes it read its files of services, tokens and certificates again.
@@ -247,54 +251,53 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
     trio.run(_live, settings, as_json, strict_exception_groups=True)
 
 
-# Names of settings in a sentence: after "the setting", as its first word, or before an address.
-_SETTING = r"the setting (\w+)"
-_NAMED = r"the setting (\w+)|(?:^|(?<=; also, ))(\w+)(?= )|(?<= and )(\w+)(?= \S+:\d)"
+# The variables that gave settings to the peer of this process, by setting.
+_variables: dict[str, str] = {}
 
 
-def in_flags(sentence: str, named: str = _NAMED) -> str:
-    """Replace the names of settings in a sentence by the flags of this command."""
+def in_flags(sentence: str, *, everywhere: bool = True) -> str:
+    """Replace the names of settings in a sentence by their flags, or by the variables in use."""
     flags = {str(parameter.name): parameter.opts[0] for parameter in run.params}
-    return re.sub(named, lambda found: flags.get(found[found.lastindex or 0], found[0]), sentence)
+    return rename_settings(sentence, flags | _variables, everywhere=everywhere)
 
 
 def name_flags(sentence: str) -> str:
     """Replace only the names after "the setting", for sentences that other peers may have sent."""
-    return in_flags(sentence, _SETTING)
+    return in_flags(sentence, everywhere=False)
 
 
 def read_settings(
     path: str | None, given: dict[str, Any], *, lasting: bool = True
 ) -> tuple[PeerConfig, LogSettings]:
-    """Merge the options with the file at `path`; raises `GossamerError`.
+    """Merge the options, the variables and the file at `path`; raises `GossamerError`.
 
     With `lasting`, the default port and name are the same after each restart.
+    Without it the peer serves a command, and logs little: users want to read that one's output.
     """
-    from gossamer.peers import ConfigError, PeerConfig, read_toml
+    from gossamer.peers import ConfigError, PeerConfig
     from gossamer.peers.model import check_each
+    from gossamer.peers.settings import read_settings_file, read_variables, variable_for
 
-    for repeatable in ("join", "http", "consul", "nacos", "xds", "dns", "dns_recursor"):
-        given[repeatable] = given.get(repeatable) or None
-    written = {} if path is None else read_toml(path)
-    if given["http"] is None and "http" not in {**written, **written.get("serve", {})}:
-        given["http"] = DEFAULT_HTTP
-    flags = {
-        name: value
-        for name, value in given.items()
-        if value is not None and not name.startswith("log_")
-    }
+    flags = {name: value for name, value in given.items() if value not in (None, ())}
+    variables = read_variables(without=flags)
+    _variables.clear()
+    _variables.update({name: variable_for(name) for name in variables})
+    file, written = read_settings_file(path)
+    named = {*flags, *variables, *written, *written.get("serve", {})}
+    if "http" not in named:
+        flags["http"] = DEFAULT_HTTP
+    if "log_level" not in named and not lasting:
+        flags["log_level"] = "warning"
     found: list[Any] = []
     check_each(
-        lambda: found.append(LogSettings.read(given, written, path)),
-        lambda: found.append(
-            PeerConfig(**flags) if path is None else PeerConfig.from_toml(path, **flags)
-        ),
+        lambda: found.append(LogSettings.read(variables | flags, written, str(file))),
+        lambda: found.append(PeerConfig.from_env(path, **flags)),
         kind=ConfigError,
     )
     log, settings = found
     if lasting:
         settings = settings.at_usual_port()
-        if "name" not in {**written, **flags}:
+        if "name" not in named:
             settings = settings.named_by_port()
     return settings, log
 

@@ -22,6 +22,7 @@ from ._servers import (
     query_of as query_of,
     read_duration as read_duration,
     read_server as read_server,
+    rename_settings as rename_settings,
     split_authority as split_authority,
     suggest as suggest,
 )

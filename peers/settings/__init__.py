@@ -5,7 +5,9 @@ from ._config import (
     PeerConfig as PeerConfig,
     check_config as check_config,
     ports_to_try as ports_to_try,
+    read_settings_file as read_settings_file,
     read_toml as read_toml,
+    read_variables as read_variables,
 )
 from ._fields import (
     ADDRESS_LIMIT as ADDRESS_LIMIT,
@@ -13,4 +15,7 @@ from ._fields import (
     SeedKind as SeedKind,
     parse_bind as parse_bind,
     parse_seed as parse_seed,
+)
+from ._variables import (
+    variable_for as variable_for,
 )

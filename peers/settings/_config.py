@@ -1,7 +1,7 @@
-"""The configuration of a peer: arguments, flags, or a TOML file with the same names."""
+"""The configuration of a peer: arguments, flags, variables or a TOML file, with the same names."""
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import field, fields, replace
 from functools import partial
 from itertools import combinations
@@ -49,6 +49,7 @@ from ._fields import (
     served_at,
 )
 from ._toml import place_of, read_table, unknown_key
+from ._variables import name_variables, read_fields, read_variable, split_list
 
 # The peer tries all seeds again and again, so their number is limited.
 SEED_LIMIT = 64
@@ -238,11 +239,35 @@ class PeerConfig:
             return cls(**{**given, **overrides})
         except ConfigError as error:
             written = given.keys() - overrides.keys()
-            written = written.union(*(given.get(table, ()) for table in _TABLES))
+            for table in _TABLES:
+                own = given.get(table, {})
+                used = overrides.get(table, own)
+                written |= {
+                    key for key in own if isinstance(used, Mapping) and used.get(key) == own[key]
+                }
             if error.field is None or error.field.partition(".")[0] not in written:
                 raise
             where = place_of(path, error.field)
             raise ConfigError(error.field, f"{path}: {error}{where}") from None
+
+    @classmethod
+    def from_env(cls, path: str | os.PathLike[str] | None = None, **overrides: Any) -> Self:
+        """Return the settings in environment variables, such as `GOSSAMER_JOIN` for `join`.
+
+        Lists have commas, and the variable for `http` is `GOSSAMER_HTTP_BIND`.
+        `overrides` that are not None win, then the variables, then the file at `path` or in
+        `GOSSAMER_CONFIG`. Raises `ConfigError` that names the variable.
+        """
+        overrides = _given(overrides)
+        variables = read_variables(without=overrides)
+        given = {**variables, **overrides}
+        path, written = read_settings_file(path)
+        for table in variables.keys() & written.keys() & set(_TABLES):
+            given[table] = {**written[table], **variables[table]}
+        try:
+            return cls(**given) if path is None else cls.from_toml(path, **given)
+        except ConfigError as error:
+            raise name_variables(error, variables) from None
 
     def merge(self, **overrides: Any) -> Self:
         """Return these settings with some replaced; None leaves a setting unchanged."""
@@ -386,11 +411,16 @@ class PeerConfig:
             raise BadInput("join", f'join must be a list of HOST:PORT, as in ["{self.join}"]')
         if not isinstance(self.join, Sequence):
             raise BadInput("join", f"join must be a list of HOST:PORT, not {show_value(self.join)}")
-        if len(self.join) > SEED_LIMIT:
+        texts: list[str] = []
+        for each in self.join:
+            # The path of a file may have a comma.
+            several = isinstance(each, str) and "," in each and not each.startswith("file:")
+            texts += (several and split_list(each)) or [each]
+        if len(texts) > SEED_LIMIT:
             raise BadInput(
                 "join", f"join must name at most {SEED_LIMIT} seeds; two or three are enough"
             )
-        seeds = (parse_seed(seed).make_absolute().text for seed in self.join)
+        seeds = (parse_seed(seed).make_absolute().text for seed in texts)
         self._set("join", tuple(dict.fromkeys(seeds)))
 
     def _check_advertise(self) -> None:
@@ -532,6 +562,27 @@ def read_toml(path: str | os.PathLike[str]) -> dict[str, Any]:
     Raises `ConfigError` that names the file and the key.
     """
     return read_table(path, [*(each.name for each in fields(PeerConfig)), "service"])
+
+
+def read_settings_file(
+    path: str | os.PathLike[str] | None,
+) -> tuple[str | os.PathLike[str] | None, dict[str, Any]]:
+    """Return the path and the settings of the file at `path`, or else in `GOSSAMER_CONFIG`."""
+    if path is not None:
+        return path, read_toml(path)
+    path = at_home(read_variable("config"))
+    try:
+        return path, {} if path is None else read_toml(path)
+    except ConfigError as error:
+        raise type(error)(error.field or "config", f"GOSSAMER_CONFIG: {error}") from None
+
+
+def read_variables(without: Collection[str] = ()) -> dict[str, Any]:
+    """Return the settings that environment variables give, except those in `without`.
+
+    Raises `ConfigError` that names the variable.
+    """
+    return read_fields(fields(PeerConfig), without)
 
 
 def _given(overrides: Mapping[str, Any]) -> dict[str, Any]:

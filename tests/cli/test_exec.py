@@ -209,6 +209,26 @@ def test_a_name_that_is_taken_is_told(
     assert process.wait(LIMIT) in {2, 128 + signal.SIGTERM}
 
 
+@pytest.mark.parametrize("mode", [OWN, RUNNING])
+def test_the_command_inherits_only_variables_that_peers_can_share(
+    mode: str,
+    start: Callable[..., subprocess.Popen[str]],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    own = {"NAME": "a", "BIND": "127.0.0.1:0", "ADVERTISE": "127.0.0.1", "DATA_DIR": tmp_path / "d"}
+    for name, value in {**own, "ZONE": "z1"}.items():
+        monkeypatch.setenv(f"GOSSAMER_{name}", str(value))
+    seen = tmp_path / "seen"
+
+    process = start(mode, "--port", "1", "--", "sh", "-c", f"env > {seen}")
+
+    assert process.wait(LIMIT) == 0
+    names = {line.partition("=")[0] for line in seen.read_text().splitlines()}
+    assert {name for name in (*own, "ZONE") if f"GOSSAMER_{name}" in names} == {"ZONE"}
+    assert (tmp_path / "d").exists() == (mode == OWN)
+
+
 @pytest.mark.smoke
 def test_an_instance_goes_with_the_process_that_the_user_started(
     seed: RunningPeer, start: Callable[..., subprocess.Popen[str]], tmp_path: Path

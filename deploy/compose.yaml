@@ -6,9 +6,10 @@ x-peer: &peer
   # Each peer joins all three, so they find each other in any order, and after any restart.
   # Every container on this network can change the registry over HTTP.  To prevent that, use tokens:
   # docs/security.md.
-  command: >-
-    run --data-dir /var/lib/gossamer --key-file /run/secrets/mesh.key --http 0.0.0.0:8761
-    --join peer-1:7940 --join peer-2:7940 --join peer-3:7940
+  environment:
+    GOSSAMER_JOIN: peer-1,peer-2,peer-3
+    GOSSAMER_KEY_FILE: /run/secrets/mesh.key
+    GOSSAMER_HTTP_BIND: 0.0.0.0:8761
   secrets: [mesh.key]
   restart: unless-stopped
 

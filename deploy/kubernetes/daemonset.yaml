@@ -51,13 +51,12 @@ spec:
           image: gossamer:0.3.0
           args:
             - run
-            # A new pod has a new name, but the node keeps its name.
-            - --name=$(NODE)
             - --join=gossamer-node:7940
             - --key-file=/etc/gossamer/mesh.key
             - --http=0.0.0.0:8761
           env:
-            - name: NODE
+            # A new pod has a new name, but the node keeps its name.
+            - name: GOSSAMER_NAME
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
@@ -103,8 +102,8 @@ spec:
       app: gossamer-node
   ingress:
     - ports:
-        - {port: 7940, protocol: UDP}
-        - {port: 7940, protocol: TCP}
+        - {port: 7940, endPort: 7960, protocol: UDP}
+        - {port: 7940, endPort: 7960, protocol: TCP}
     - from:
         - podSelector: {}
       ports:

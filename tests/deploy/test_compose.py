@@ -1,20 +1,30 @@
 """The references between the services of the Compose file."""
 
-import re
-
+import pytest
 import yaml
-from deployed import COMPOSE
+from deployed import COMPOSE, composed
+
+from gossamer import PeerConfig
+
+
+def test_the_peers_read_their_variables(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A peer ignores a variable with a wrong name, so only its effect shows that it is right."""
+    for name, value in composed()["peer-1"]["environment"].items():
+        monkeypatch.setenv(name, value)
+    config = PeerConfig.from_env()
+    assert {seed.target for seed in config.seeds} == composed().keys() - {"web"}
+    assert (config.key_file, config.fronts) == (
+        "/run/secrets/mesh.key",
+        {"http": ("0.0.0.0:8761",)},
+    )
 
 
 def test_whatever_the_services_name_is_declared() -> None:
-    """Seeds and `GOSSAMER_HTTP` name services; all volumes and secrets are declared."""
+    """`GOSSAMER_HTTP` names a service; all volumes and secrets are declared."""
     document = yaml.safe_load(COMPOSE.read_text())
     services = document["services"]
-    asked = [
-        each["environment"]["GOSSAMER_HTTP"] for each in services.values() if "environment" in each
-    ]
-    seeds = [seed for each in services.values() for seed in re.findall(r"--join (\S+)", str(each))]
-    assert {address.partition(":")[0] for address in (*asked, *seeds)} <= services.keys()
+    asked = services["web"]["environment"]["GOSSAMER_HTTP"]
+    assert asked.partition(":")[0] in services
     for table in ("volumes", "secrets"):
         named = {
             str(each).partition(":")[0] for one in services.values() for each in one.get(table, ())

@@ -20,7 +20,11 @@ def test_a_mesh_lives_behind_the_firewall_of_the_page(quick_lab: Lab) -> None:
         command = ["ip", "netns", "exec", host.namespace, "nft", "-f", "-"]
         subprocess.run(command, input=rules, text=True, check=True)
     first = hosts[0].peer("first")
-    peers = [first, *(host.peer(host.name, "--join", hosts[0].seed) for host in hosts[1:])]
+    # The ends of the range that helpers use.
+    peers = [first] + [
+        host.peer(host.name, "--join", hosts[0].seed, "--bind", f"0.0.0.0:{ports}")
+        for host, ports in zip(hosts[1:], ("7941-7960", "7960"), strict=True)
+    ]
     everywhere(peers, lambda peer: peer.is_calm(3), 60)
     with pytest.raises(TimeoutError):  # dropped, not refused
         hosts[1].call(lambda: socket.create_connection((hosts[0].address, HTTP_PORT), timeout=1))

@@ -82,11 +82,8 @@ def command_lines() -> Iterator[tuple[str, list[str]]]:
     for start in re.findall(r"^CMD (\[.*\])$", _CONTAINERFILE.read_text(), re.MULTILINE):
         yield _CONTAINERFILE.name, json.loads(start)
     for name, service in composed().items():
-        match service["command"]:
-            case str(line):
-                yield name, shlex.split(line)
-            case [script]:
-                yield from ((name, words) for words in shell_commands(script))
+        for script in service.get("command", ()):
+            yield from ((name, words) for words in shell_commands(script))
     for name, each in manifests().items():
         if each["kind"] in WORKLOADS:
             container = peer_container(each)

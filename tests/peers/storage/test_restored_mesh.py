@@ -13,6 +13,7 @@ from whole_peers import Town, alive, all_see, ids, open_town, schedule_by_seed, 
 
 from gossamer.peers import Peer
 from gossamer.peers.model import NotFound, Registration
+from gossamer.simulations.network import ConstantLatency
 
 
 @pytest.fixture(autouse=True)
@@ -323,6 +324,8 @@ async def test_heartbeats_do_not_bring_back_the_values_of_a_disk(
             again.heartbeat("orders", "a")
             await trio.sleep(1)
         town.network.heal()
+        # So that a heartbeat comes while the removal is on its way.
+        town.network.fabric.add(ConstantLatency(0.03))
         with pytest.raises(NotFound):  # noqa: PT012 - one of these heartbeats is refused
             for _ in range(2000):
                 again.heartbeat("orders", "a")

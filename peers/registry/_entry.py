@@ -4,7 +4,7 @@ All results depend only on these records, not on the order in which they arrived
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import field
 from enum import Enum
 from math import inf
@@ -256,7 +256,7 @@ class Entry:
                 highest = max(highest, intervention.stamp)
         return highest
 
-    def decision(self, without: Container[str] = ()) -> Decision:
+    def decision(self, without: Collection[str] = ()) -> Decision:
         """Return the decision with the highest stamp, apart from those of the peers in `without`.
 
         Of equal stamps, a decision in a record wins over one in an intervention; then the writer

@@ -77,8 +77,8 @@ MUTANTS = (
     Mutant(
         "of two decisions about an instance, the earlier one wins",
         "peers/registry/_entry.py",
-        "if each.kind is not InterventionKind.REMOVE and rank > best_rank",
-        "if each.kind is not InterventionKind.REMOVE and rank < best_rank",
+        "and rank > best_rank\n",
+        "and rank < best_rank\n",
     ),
     Mutant(
         "of two values of a key, the one that arrived last wins",

@@ -6,6 +6,8 @@ A service without an `UP` instance gets NXDOMAIN, however: after an empty answer
 its old servers forever.
 But if a partition may hide the service from this peer, the answer is SERVFAIL: clients then ask
 another server, and gateways keep their servers.
+The same holds for new instances whose host names their owners still look up, after a short wait for
+the result: many resolvers cache an empty answer, whatever its time to live.
 """
 
 import logging
@@ -144,6 +146,10 @@ _OFFERS = 4096
 # but always the same one: HAProxy removes servers that it does not find again.
 _WHOLE = 1500
 _LEFT_OUT = 1024
+# In seconds: for how long after a registration its IP address is expected, and how long a question
+# waits for it. Most clients ask again after 2 s or more.
+_RESOLVING_FOR = 10.0
+_RESOLVING_WAIT = 1.0
 # Instances that are encoded in one slice, which takes 2 ms.
 _SLICE = 256
 _KEPT_BYTES = 32 * 1024 * 1024
@@ -268,7 +274,13 @@ class DnsAnswers:
     # Services
 
     def _of_service(
-        self, key: bytes, question: AskedName, asked: AskedService, kept: KeptReply | None
+        self,
+        key: bytes,
+        question: AskedName,
+        asked: AskedService,
+        kept: KeptReply | None,
+        *,
+        may_wait: bool = True,
     ) -> DnsReply | Later:
         found, tag = self._look_up(asked)
         if kept is not None and kept.found is found:
@@ -286,6 +298,10 @@ class DnsAnswers:
             return self._without_records(question) if leads else self._without_service(question)
         if question.kind not in _KINDS:
             return self._without_records(question)
+        if question.kind in (A, AAAA) and self._is_resolving(chosen):
+            if may_wait:
+                return partial(self._wait_for_ip, key, question, asked, found)
+            return self.refusal(dns.rcode.SERVFAIL)
         make = partial(self._make, question, found, chosen)
         made = self._kept.make_at_once(key, make())
         if made is not None:
@@ -295,6 +311,24 @@ class DnsAnswers:
             return (await self._kept.wait(key, lambda each: each.found is found, make)).reply
 
         return wait
+
+    def _is_resolving(self, chosen: Offered) -> bool:
+        """Whether no instance has an IP address, and one is so new that it may get one soon."""
+        if any(instance.ip is not None for instance, _ in chosen):
+            return False
+        latest = max(instance.updated_at for instance, _ in chosen)
+        return self._catalog.condition().time - latest < _RESOLVING_FOR
+
+    async def _wait_for_ip(
+        self, key: bytes, question: AskedName, asked: AskedService, found: Lookup
+    ) -> DnsReply | None:
+        reply: DnsReply | Later = self.refusal(dns.rcode.SERVFAIL)
+        index = found.index
+        with trio.move_on_after(_RESOLVING_WAIT):
+            while isinstance(reply, DnsReply) and reply.code == dns.rcode.SERVFAIL:
+                index = await self._catalog.changed(found.service, index)
+                reply = self._of_service(key, question, asked, None, may_wait=False)
+        return reply if isinstance(reply, DnsReply) else await reply()
 
     def _look_up(self, asked: AskedService) -> tuple[Lookup, str]:
         """Return the instances of the service in a name, and the tag that they must have."""

@@ -106,7 +106,7 @@ async def test_services_come_with_the_addresses_of_their_targets(
 
 
 async def test_an_instance_may_have_a_host_name(
-    resolver: Resolver, peer: Peer, caplog: pytest.LogCaptureFixture
+    resolver: Resolver, peer: Peer, caplog: pytest.LogCaptureFixture, autojump_clock: MockClock
 ) -> None:
     """An instance with a host name has an A record if it has an IP address too.
 
@@ -115,6 +115,8 @@ async def test_an_instance_may_have_a_host_name(
     """
     database = Registration(service="orders", id="db", address="db.example.com", port=80)
     peer.register_or_replace(database)
+    assert await resolver.code(ORDERS) == "SERVFAIL"  # its owner may still look the name up
+    await trio.sleep(10)
     assert await resolver.code(ORDERS) == await resolver.code(ORDERS, "AAAA") == "NODATA"
     assert await resolver.records(ORDERS, "SRV") == ["1 256 80 db.example.com."]
     assert caplog.text.count("DNS leaves out db of orders") == 1
@@ -123,6 +125,22 @@ async def test_an_instance_may_have_a_host_name(
     peer.register_or_replace(replace(database, ip="10.1.0.7"))
     assert await resolver.records(ORDERS) == ["10.1.0.1", "10.1.0.7"]
     assert "1 256 80 0a010007.addr.gossamer." in await resolver.records(ORDERS, "SRV")
+
+
+async def test_a_question_waits_for_the_address_of_a_new_host_name(
+    resolver: Resolver, peer: Peer, autojump_clock: MockClock
+) -> None:
+    """Resolvers would cache an empty answer."""
+    database = Registration(service="orders", id="db", address="db.example.com", port=80)
+    peer.register_or_replace(database)
+
+    async def resolve() -> None:
+        await trio.sleep(0.5)
+        peer.register_or_replace(replace(database, ip="10.1.0.7"))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(resolve)
+        assert await resolver.records(ORDERS) == ["10.1.0.7"]
 
 
 async def test_another_address_comes_first_each_time(resolver: Resolver, peer: Peer) -> None:

@@ -19,7 +19,7 @@ from gossamer.gossip import (
     SetAside,
 )
 from gossamer.peers.log import log_event, logger
-from gossamer.peers.model import GossamerError
+from gossamer.peers.model import BadInput, GossamerError
 from gossamer.peers.process import Supervisor
 from gossamer.peers.registry import (
     INSTANCES,
@@ -212,30 +212,37 @@ class SupervisedPoison(Poison):
     ) -> None:
         """As `Poison.take`."""
         super().take(error, by, owner, key, version)
-        self._supervisor.note(by, error)
+        if not _is_bad_foreign(error):
+            self._supervisor.note(by, error)
+
+
+# Any client may write this field, and only the interface that it names reads it.
+def _is_bad_foreign(error: Exception) -> bool:
+    return isinstance(error, BadInput) and error.field == "foreign"
 
 
 def _log_for(peer: str) -> Callable[[SetAside, Exception], None]:
     def log(found: SetAside, error: Exception) -> None:
-        logger.error(
-            "%s",
-            _sentence(found),
-            exc_info=error,
-            extra={"peer": peer, "event": "SetAside", "member": found.owner or None},
-        )
+        extra = {"peer": peer, "event": "SetAside", "member": found.owner or None}
+        if _is_bad_foreign(error):
+            logger.warning(
+                "%s leaves out %s until its client registers it anew: %s",
+                found.by, _name(found), error, extra=extra,
+            )  # fmt: skip
+        else:
+            logger.error(
+                "a fault in gossamer: %s fails on %s, which is set aside until it changes (%s);"
+                " please report it",
+                found.by, _name(found), found.reason, exc_info=error, extra=extra,
+            )  # fmt: skip
 
     return log
 
 
-def _sentence(found: SetAside) -> str:
-    """Return the missing record and the cause: otherwise users would blame the record."""
+def _name(found: SetAside) -> str:
+    """Return the words for a record or an event that is set aside."""
     whose = f" of {found.owner}" if found.owner else ""
-    if found.key:
-        family, _, names = found.key.partition("\n")
-        what = f"record {names.replace(chr(10), '/') or family}{whose} (version {found.version})"
-    else:
-        what = f"an event{whose}"
-    return (
-        f"a fault in gossamer: {found.by} fails on {what}, which is set aside until it changes"
-        f" ({found.reason}); please report it"
-    )
+    if not found.key:
+        return f"an event{whose}"
+    family, _, names = found.key.partition("\n")
+    return f"record {names.replace(chr(10), '/') or family}{whose} (version {found.version})"

@@ -32,6 +32,7 @@ from gossamer.peers.consul import (
 from gossamer.peers.http import HttpError, shorten
 from gossamer.peers.model import (
     CHECK_NAME_LENGTH,
+    BadInput,
     CheckDefinition,
     CheckState,
     CheckStatus,
@@ -309,14 +310,14 @@ def _raise(given: Fields, field: str, least: float) -> None:
 
 @lru_cache(maxsize=4096)
 def unpack(foreign: str) -> Document:
-    """Return the fields of Consul's clients that the registry lacks; raises `ValueError`."""
+    """Return the fields of Consul's clients that the registry lacks; raises `BadInput`."""
     if not foreign.startswith(FOREIGN_MARK):
         return {}
     with suppress(ValueError, RecursionError):
         kept: Document = json.loads(foreign.removeprefix(FOREIGN_MARK))
         if _has_form(kept, _KEPT):
             return kept
-    raise ValueError("its field foreign begins with 'consul', but has another form")
+    raise BadInput("foreign", "its field foreign begins with 'consul', but has another form")
 
 
 def _has_form(value: object, form: Any) -> bool:

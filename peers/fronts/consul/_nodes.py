@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from gossamer.peers.catalog import BoundedMap, Reading
-from gossamer.peers.model import IMPORT, Instance, NotFound, split_name
+from gossamer.peers.model import IMPORT, BadInput, Instance, NotFound, split_name
 
 from ._mapping import Node, show_host, show_peer, unpack
 
@@ -64,7 +64,7 @@ class Nodes:
         """Whether the fields of Consul in an instance can be read; if not, it is set aside."""
         try:
             unpack(instance.foreign)
-        except ValueError as error:
+        except BadInput as error:
             self._registry.set_aside(instance, error, by="consul")
             return False
         return True

@@ -288,3 +288,16 @@ async def test_an_instance_with_broken_fields_is_left_out(
         assert (await client.put("agent/check/pass/none")).status == 404
         await client.done("catalog/deregister", {"Node": "p1", "ServiceID": "db"})
     assert aside == {"bad"}
+
+
+async def test_a_broken_field_of_a_client_is_no_fault_of_the_peer(
+    town: Town, autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    peer = await town.start(1)
+    peer.register_or_replace(Registration(service="db", id="bad", port=2, foreign="consul["))
+    async with open_client(peer) as client:
+        assert await client.read("health/service/db") == []
+    assert "consul leaves out record db/bad of p1" in caplog.text
+    assert "a fault in gossamer" not in caplog.text
+    info = peer.info()
+    assert (len(info.set_aside), info.failing) == (1, ())

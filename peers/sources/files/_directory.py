@@ -146,6 +146,7 @@ class FileSource:
             if len(data) > _SMALL:
                 services = await trio.to_thread.run_sync(_parse, path, data, is_alone)
             else:
+                await trio.lowlevel.checkpoint()  # a thousand small files take 0.2 s
                 services = _parse(path, data, is_alone)
         except OSError as error:
             self._refuse(path, file, f"{path} cannot be read: {error.strerror}")

@@ -46,6 +46,8 @@ from ._statistics import DELAY, DELAY_BOUNDS
 # Reading the 3,000 instances of a part takes 0.15 s. A peer that answers no ping for that time
 # could become suspect.
 # So the view reads them in slices, and lookups show the former state until the last slice is read.
+# That rule is for changed records. If only the owner's state has changed, or its part is gone, each
+# instance stands alone, and lookups show them in steps of `SHOWN_SLICE`.
 # A slice is a number of records and not a time, so that simulations are deterministic.
 #
 # A part may also have thousands of records of the key-value store.
@@ -55,6 +57,8 @@ T = TypeVar("T")
 
 # The number of records in a slice, which takes 4 ms.
 SLICE = 64
+# Showing that many instances, and reporting their changes, takes 20 ms.
+SHOWN_SLICE = 512
 _OF_INSTANCES = frozenset({INSTANCES, INTERVENTIONS, REPORTS, MAINTENANCE, ACCEPTANCES, REPEATS})
 
 
@@ -67,6 +71,8 @@ class Unread:
     subjects: dict[Subject, None] = field(default_factory=dict)
     others: dict[str, None] = field(default_factory=dict)
     """Keys of records that do not affect instances."""
+    is_atomic: bool = False
+    """Whether lookups must show all its changes at one moment."""
 
     def __len__(self) -> int:
         return len(self.keys) + len(self.subjects) + len(self.others)

@@ -24,6 +24,7 @@ from ._entry import Decision, Entry, Owner, Rank, Standing, Variants
 from ._faulty import FaultyRecords
 from ._memory import Memory
 from ._reading import (
+    SHOWN_SLICE,
     SLICE,
     Arrived,
     Backlog,
@@ -258,6 +259,7 @@ class View:
             self._end(name)
             return
         unread = self.backlog.add(name, now, keys=keys)
+        unread.is_atomic |= part is not None and bool(unread.keys)
         if name == self._mesh.name:  # lookups show this peer's own changes immediately
             self._read(name, unread, len(unread), now)
 
@@ -274,14 +276,19 @@ class View:
         finally:
             self._is_reading_on = False
         if unread.has_instances:
+            if not unread.is_atomic and len(self._found) >= SHOWN_SLICE:
+                self._show_found(now)
             return None
         if unread:
             self.backlog.postpone(name)
+        self._show_found(now)
+        return name if had_instances or not unread else None
+
+    def _show_found(self, now: float) -> None:
         found, self._found = self._found, {}
         if not self._poison.attempt("registry", self.services.show_all, found):
             for subject in found:  # one by one, all but one can be shown
                 self._update(self.variants.spellings(subject), now)
-        return name if had_instances or not unread else None
 
     def _read(self, name: str, unread: Unread, most: int, now: float) -> None:
         keys, subjects = unread.take(most)

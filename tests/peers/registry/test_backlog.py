@@ -138,3 +138,28 @@ def test_the_instances_of_an_owner_that_dies_go_together() -> None:
         mesh.run_for(0.01)
         seen |= {len(registries.ids(peer, "orders")) for peer in others}
     assert seen == {0, 3 * SLICE}
+
+
+@pytest.mark.parametrize(("is_maintenance", "steps"), [(False, 2), (True, 4)])
+def test_only_a_change_of_the_owner_is_shown_in_steps(
+    is_maintenance: bool, steps: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Thousands of changes in one step would block the peer; changed records belong together."""
+    monkeypatch.setattr("gossamer.peers.registry._view.SHOWN_SLICE", SLICE)
+    reader = Reader(2 * SLICE + 1)
+
+    def read() -> set[int]:
+        seen = {reader.shown}
+        while reader.is_reading:
+            reader.registry.tick(reader.mesh.now)
+            seen.add(reader.shown)
+        return seen
+
+    seen = read()
+    if is_maintenance:
+        Registry(reader.owner.gossip, wall=reader.owner.wall).maintain(True, now=reader.mesh.now)
+        reader.mesh.run_for(5.0)
+        reader.hear(1)
+        seen = read()
+    assert len(seen) == steps
+    assert {0, 2 * SLICE + 1} <= seen

@@ -201,6 +201,7 @@ def changes(own: str) -> Iterator[tuple[str, bytes]]:
         whole = b"<instance>%b</instance>" % inner
         yield f"Eureka, XML, {name}", http("POST", "/eureka/apps/E", whole)
     yield "maintenance", http("PUT", "/v1/maintenance", {})
+    yield "services in maintenance", http("GET", "/v1/services?namespace=*")
     yield "end of maintenance", http("DELETE", "/v1/maintenance")
 
 

@@ -7,7 +7,7 @@ several namespaces has only those that the caller may read.
 
 import inspect
 import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
 from typing import Any, Generic, Protocol, Self, TypeVar, Unpack
@@ -187,6 +187,14 @@ class GuardedCatalog(Guarded):
         if namespace != ALL_NAMESPACES or (scopes := _scopes()) is EVERYTHING:
             return found
         return [each for each in found if _may_read_service(scopes, each.name)]
+
+    def each_service(self, namespace: str | None = None) -> Iterator[ServiceSummary]:
+        """As the catalog's."""
+        require_reading(namespace or "")
+        found = self.unguarded.each_service(namespace)
+        if namespace != ALL_NAMESPACES or (scopes := _scopes()) is EVERYTHING:
+            return found
+        return (each for each in found if _may_read_service(scopes, each.name))
 
     def watch(self, service: str | None = None) -> LookupWatch:
         """As the catalog's."""

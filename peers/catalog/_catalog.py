@@ -180,6 +180,10 @@ class Reading(Protocol):
         """
         ...
 
+    def each_service(self, namespace: str | None = None) -> Iterator[ServiceSummary]:
+        """Yield what `services` returns now; other tasks may run between two of them."""
+        ...
+
     def members(self) -> Sequence[MemberInfo]:
         """Return all members by name, this peer included.
 
@@ -525,6 +529,15 @@ class Operator(Protocol):
 
     def end_maintenance(self) -> None:
         """Put the peer back into service; does nothing if it is in service."""
+        ...
+
+    async def set_maintenance(
+        self, enabled: bool, reason: str | None = None, *, by: str | None = None
+    ) -> None:
+        """As `begin_maintenance` or `end_maintenance`, but other tasks run meanwhile.
+
+        It returns when lookups show all instances so; cancelling does not stop it halfway.
+        """
         ...
 
     def accept_loss(self, service: str | None = None) -> int:

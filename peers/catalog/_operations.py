@@ -110,6 +110,10 @@ def _forgot(name: str | None, result: int, **_: Any) -> str:
     return f"had the mesh forget {name or 'members that are gone'}: {result}"
 
 
+def _maintained(enabled: bool, **_: Any) -> str:
+    return "took this peer out of service" if enabled else "put this peer back into service"
+
+
 _SERVICE = "register:{service}"
 _NOT_JOINED = "this peer has not joined"
 _NOT_LEFT = "this peer has not left"
@@ -125,6 +129,7 @@ PEER: Operations = {
     "silence": _asks(ANYONE, subject=Subject.SERVICE),
     "ended": _asks(ANYONE, subject=Subject.NAMESPACE),
     "services": _reads(ANYONE, subject=Subject.SEVERAL),
+    "each_service": _reads(ANYONE, subject=Subject.SEVERAL),
     "members": _asks(ANYONE, subject=Subject.NONE),
     "each_member": _asks(ANYONE, subject=Subject.NONE),
     "check_runs": _asks(ANYONE, subject=Subject.SERVICE),
@@ -170,6 +175,7 @@ PEER: Operations = {
     "forget": _acts("operate", _forgot, subject=Subject.NONE),
     "begin_maintenance": _acts("operate", "took this peer out of service", subject=Subject.NONE),
     "end_maintenance": _acts("operate", "put this peer back into service", subject=Subject.NONE),
+    "set_maintenance": _waits("operate", _maintained, subject=Subject.NONE),
     "part": _waits(
         "operate",
         _parted,

@@ -4,7 +4,7 @@ The registry itself has full names, such as `staging/orders`. Interfaces of othe
 plain names beside a namespace, so this translates both ways.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from operator import attrgetter
@@ -91,13 +91,16 @@ class _Within:
         return self._show_all(found, all=all)
 
     def services(self) -> Sequence[ServiceSummary]:
-        found = self._catalog.services(self._namespace)
-        return [
+        return list(self.each_service())
+
+    def each_service(self) -> Iterator[ServiceSummary]:
+        found = self._catalog.each_service(self._namespace)
+        return (
             ServiceSummary(
                 split_name(each.name)[1], each.instances, each.up, each.statuses, each.unverified
             )
             for each in found
-        ]
+        )
 
     def ended(self) -> Sequence[tuple[float, Instance]]:
         return [(at, _show(each)) for at, each in self._catalog.ended(self._namespace)]

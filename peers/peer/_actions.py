@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Unpack, cast, overload
 
+import trio
+
 from gossamer.gossip import Gossip, Status
 from gossamer.peers.catalog import Changing, DeregisterFields, Operator, OverrideFields
 from gossamer.peers.log import logger
@@ -244,6 +246,14 @@ class Actions(Changing, Operator):
     def end_maintenance(self) -> None:
         with self._life.acting() as now:
             self._registry.maintain(False, now=now)
+
+    async def set_maintenance(
+        self, enabled: bool, reason: str | None = None, *, by: str | None = None
+    ) -> None:
+        with self._life.acting() as now:
+            subjects = self._registry.maintain_gradually(enabled, reason=reason, by=by, now=now)
+        with trio.CancelScope(shield=True):
+            await self._life.act_in_slices(self._registry.refresh, subjects)
 
     def accept_loss(self, service: str | None = None) -> int:
         with self._life.acting() as now:

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 import trio
 
@@ -48,6 +48,10 @@ _LEAVE_SLACK = 1.0
 _START = 2.0
 # If the thread computed for less than this part of a lag, the process was suspended.
 _HARDLY = 0.25
+# The instances that an action changes before other tasks run, which takes 5 to 20 ms.
+_SLICE = 64
+
+T = TypeVar("T")
 
 
 class Life:
@@ -236,6 +240,21 @@ class Life:
             raise
         finally:
             self._driver.drain()
+
+    async def act_in_slices(
+        self, action: Callable[[Sequence[T], float], object], items: Sequence[T]
+    ) -> None:
+        """Call an action with a few items at a time, until the peer leaves or stops.
+
+        Other tasks run between the slices.
+        """
+        for first in range(0, len(items), _SLICE):
+            if first:
+                await trio.lowlevel.checkpoint()
+            if not self.is_running:
+                return
+            with self.acting(publishes=False) as now:
+                action(items[first : first + _SLICE], now)
 
     def check_name(self) -> None:
         """Raise `Conflict` if another living process has this peer's name."""

@@ -25,6 +25,7 @@ from gossamer.peers.model import (
     MemberInfo,
     NoInstanceError,
     ServiceList,
+    ServiceSummary,
     Traffic,
     check_subject,
     check_whole,
@@ -146,6 +147,9 @@ class Lookups(Reading):
     def services(self, namespace: str | None = None) -> ServiceList:
         reasons = self._reasons  # first: in the peer's thread, they may end when services appear
         return ServiceList(self._registry.services(namespace), reasons)
+
+    def each_service(self, namespace: str | None = None) -> Iterator[ServiceSummary]:
+        return self._registry.each_service(namespace)
 
     def set_aside(self, what: Instance | MemberInfo, error: Exception, *, by: str) -> None:
         self._registry.set_aside(what, error, by=by)

@@ -136,6 +136,8 @@ async def _secure(gossip: Gossip, life: Life, durable: bool, replicas: int) -> N
 
 # In seconds: for callers that chose the instance just before the change.
 _LAST_CALLS = 0.2
+# Instances that are read before other tasks run.
+_READ_SLICE = 512
 _OUT = "OUT_OF_SERVICE"
 
 _Subject = tuple[str, str]
@@ -158,13 +160,23 @@ class Drains:
         seconds = check_grace("grace", grace)
         if not self._life.is_running:
             return  # they have ended with this peer
-        with self._life.acting(publishes=False) as now:
-            for instance in self._registry.finding.own("process"):
-                if not (instance.permanent or self._goes_on(instance)):
-                    with self._logged(instance.service, instance.id):
-                        self._take_out(instance, self._gossip.name, now)
+        with trio.CancelScope(shield=True):  # if cancelled, `_finish` ends all of them
+            own = []
+            for number, instance in enumerate(self._registry.finding.own("process"), 1):
+                own.append((instance.service, instance.id))
+                if number % _READ_SLICE == 0:
+                    await trio.lowlevel.checkpoint()
+            await self._life.act_in_slices(self._take_out_own, own)
         if self._leaving:
             await self._finish(list(self._leaving), seconds)
+
+    def _take_out_own(self, subjects: Iterable[_Subject], now: float) -> None:
+        me = self._gossip.name
+        for subject in subjects:
+            with suppress(NotFound), self._logged(*subject):  # it may have ended meanwhile
+                instance = self._registry.get(*subject, me)
+                if not (instance.permanent or self._goes_on(instance)):
+                    self._take_out(instance, me, now)
 
     def begin(
         self, service: str, id: str, grace: float, *, owner: str | None, stamp: str | None
@@ -210,9 +222,8 @@ class Drains:
                     extra={"peer": self._gossip.name},
                 )
         finally:
-            if self._life.is_running:
-                with self._life.acting(publishes=False) as now:
-                    self._end(subjects, now)
+            with trio.CancelScope(shield=True):
+                await self._life.act_in_slices(self._end, subjects)
 
     def _end(self, subjects: Iterable[_Subject], now: float) -> None:
         for subject in subjects:

@@ -141,9 +141,13 @@ class Registry:
 
     def services(self, namespace: str | None = None) -> list[ServiceSummary]:
         """Return every service of a namespace, or of all, that has an instance, by name."""
+        return list(self.each_service(namespace))
+
+    def each_service(self, namespace: str | None = None) -> Iterator[ServiceSummary]:
+        """Return an iterator of what `services` returns at the time of this call."""
         every = namespace == ALL_NAMESPACES
         wanted = check_namespace(namespace) if namespace and not every else ""
-        return [
+        return (
             ServiceSummary(
                 name,
                 len(snapshot.every),
@@ -153,7 +157,7 @@ class Registry:
             )
             for name, snapshot in sorted(self._services.snapshots.items())
             if every or split_name(name)[0] == wanted
-        ]
+        )
 
     def find(self, service: str, id: str) -> Instance | None:
         """Return one instance of any status, or None."""
@@ -394,6 +398,28 @@ class Registry:
 
         Raises `BadInput`.
         """
+        self._set_maintenance(wanted, reason, by, now)
+        self._commit(now)
+
+    def maintain_gradually(
+        self, wanted: bool, *, reason: str | None = None, by: str | None = None, now: float
+    ) -> list[Subject]:
+        """As `maintain`, but return the instances; lookups show each after `refresh`."""
+        self._set_maintenance(wanted, reason, by, now)
+        self.maintenances.skip(self._mesh.name)
+        self._commit(now)
+        return sorted(self._view.instances_of(self._mesh.name))  # service by service
+
+    def refresh(self, subjects: Iterable[Subject], now: float) -> None:
+        """Update these instances in lookups."""
+        self._begin(now)
+        for subject in subjects:
+            self._view.update(subject, now)
+        self._commit(now)
+
+    def _set_maintenance(
+        self, wanted: bool, reason: str | None, by: str | None, now: float
+    ) -> None:
         self._begin(now)
         with raising_unavailable():
             if wanted:
@@ -401,7 +427,6 @@ class Registry:
             else:
                 self.maintenances.end(now)
         self._view.read_own((MAINTENANCE,), now)
-        self._commit(now)
 
     # Calls of the driver
 

@@ -167,6 +167,10 @@ class Maintenances:
         changed, self._changed = list(self._changed), {}
         return changed
 
+    def skip(self, owner: str) -> None:
+        """Leave an owner out of the next `changed`: the caller updates its instances."""
+        self._changed.pop(owner, None)
+
     def decide(
         self, name: str, entry: Entry, decision: Decision, owners: Mapping[str, Owner]
     ) -> Decision:

@@ -10,7 +10,16 @@ from gossamer.peers.catalog import KEY_VALUES, MESH_KEYS, PEER, Operations
 from gossamer.peers.embedding import PeerMethods, ThreadedWatch
 
 # Only fronts use these, and they run on the peer's own event loop.
-OF_FRONTS = {"silence", "set_aside", "each_member", "own", "ended", "securing"}
+OF_FRONTS = {
+    "silence",
+    "set_aside",
+    "each_member",
+    "own",
+    "ended",
+    "securing",
+    "set_maintenance",
+    "each_service",
+}
 # Methods that only one form has, with the reason.
 BESIDES = {
     ThreadedPeer: {"close"},  # ends the thread of a peer that has no block

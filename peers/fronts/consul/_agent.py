@@ -15,6 +15,7 @@ from zlib import crc32
 from gossamer.peers.catalog import BoundedMap, Catalog, Reading, register_lasting
 from gossamer.peers.http import (
     HttpError,
+    Pending,
     Request,
     Response,
     current_caller,
@@ -60,11 +61,8 @@ _MEMBER_STATUSES = {"alive": 1, "suspect": 1, "left": 3, "dead": 4}
 class Maintenance(Protocol):
     """The part of `Operator` that takes this peer out of service, and puts it back."""
 
-    def begin_maintenance(self, reason: str | None = None, *, by: str | None = None) -> None:
-        """As `Operator.begin_maintenance`."""
-
-    def end_maintenance(self) -> None:
-        """As `Operator.end_maintenance`."""
+    async def set_maintenance(self, enabled: bool, reason: str | None = None) -> None:
+        """As `Operator.set_maintenance`."""
 
 
 class Agent:
@@ -166,14 +164,15 @@ class Agent:
             self._catalog.clear_status(found.service, found.id)
         return done()
 
-    def set_node_maintenance(self, request: Request) -> Response:
+    def set_node_maintenance(self, request: Request) -> Pending:
         """Take this peer out of service with all its services, or put it back."""
         is_on, reason = _read_maintenance(request)
-        if is_on:
-            self._maintenance.begin_maintenance(reason)
-        else:
-            self._maintenance.end_maintenance()
-        return done()
+
+        async def change() -> Response:
+            await self._maintenance.set_maintenance(is_on, reason)
+            return done()
+
+        return Pending(change, abandoned=False)
 
     def show_service(self, request: Request) -> Response:
         """Return one service of this peer."""

@@ -173,17 +173,17 @@ class Operations:
             raise missing(service, meant=self._catalog.lookup(service).meant)
         return json_response({"dropped": self._operator.accept_loss(service)})
 
-    def _begin_maintenance(self, request: Request) -> Response:
+    def _begin_maintenance(self, request: Request) -> Pending:
         """Take the peer out of service with all its instances; this outlasts restarts."""
-        self._operator.begin_maintenance(request.fields.get("reason"))
-        return self._maintenance()
+        reason = request.fields.get("reason")
+        return Pending(partial(self._set_maintenance, True, reason), abandoned=False)
 
-    def _end_maintenance(self, _: Request) -> Response:
+    def _end_maintenance(self, _: Request) -> Pending:
         """Put the peer back into service."""
-        self._operator.end_maintenance()
-        return self._maintenance()
+        return Pending(partial(self._set_maintenance, False, None), abandoned=False)
 
-    def _maintenance(self) -> Response:
+    async def _set_maintenance(self, enabled: bool, reason: str | None) -> Response:
+        await self._operator.set_maintenance(enabled, reason)
         found = self._operator.info().maintenance
         return json_response({"maintenance": None if found is None else found.to_json()})
 

@@ -1,8 +1,10 @@
 """Read-only routes: the peer itself, its members, its services."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Generator, Hashable, Mapping
+from dataclasses import dataclass
 from functools import partial
+from itertools import islice
 from typing import Annotated
 
 import trio
@@ -19,7 +21,9 @@ from gossamer.peers.http import (
     Request,
     Response,
     Route,
+    SharedAnswers,
     Streamed,
+    current_caller,
     encode_json,
     json_response,
     read_flag,
@@ -66,6 +70,8 @@ _INDEX = Parameter(
 )
 # Members that are encoded in one slice, which takes less than 1 ms.
 _MEMBERS = 100
+# The same for services, in 5 ms.
+_SERVICES = 500
 
 
 class MembersJson(DoubtJson):
@@ -82,6 +88,20 @@ class ServicesJson(DoubtJson):
     """Services with instances that are `UP` but unverified, and how many of these each has."""
 
 
+@dataclass(frozen=True, slots=True)
+class EncodedList:
+    """The services of a namespace as JSON, with the state that they belong to."""
+
+    index: int
+    reasons: tuple[Reason, ...]
+    body: bytes
+
+    @property
+    def size(self) -> int:
+        """The bytes that it takes."""
+        return len(self.body)
+
+
 class Views:
     """The routes that only read."""
 
@@ -91,8 +111,7 @@ class Views:
         self._limits = limits
         self._answers = AnswerCache(set_aside=self._set_aside)
         self._pace = Pace(catalog)
-        # All services as JSON, with the index of the registry that they belong to.
-        self._summary: tuple[int, tuple[Reason, ...], bytes] | None = None
+        self._lists = SharedAnswers[Hashable, EncodedList](answers=64, size=8 * 1024 * 1024)
 
     def routes(self) -> list[Route]:
         """Return the routes."""
@@ -168,33 +187,46 @@ class Views:
         namespace = request.namespace
         every = f"{namespace}/" if namespace else None
 
+        # Callers with other scopes see other namespaces.
+        key = namespace, current_caller().scopes if namespace else None
+
+        def is_new(index: int, kept: EncodedList) -> bool:
+            return kept.index >= index and kept.reasons == self._catalog.condition().reasons
+
+        async def encode() -> Response:
+            is_enough = partial(is_new, self._catalog.index(every))
+            make = partial(self._list, namespace, every)
+            return _respond(await self._lists.wait(key, is_enough, make))
+
         async def poll() -> Response:
             with trio.move_on_after(wait):
                 await self._catalog.changed(every, index or 0)
             await self._pace.keep(every, self._catalog.index(every))
-            return self._summarize(namespace)
+            return await encode()
 
         if wait and index is not None:
             return Pending(poll, abandoned=True)
-        return self._summarize(namespace)
+        kept = self._lists.find(key, partial(is_new, self._catalog.index(every)))
+        return Pending(encode, abandoned=False) if kept is None else _respond(kept)
 
-    def _summarize(self, namespace: str) -> Response:
-        index = self._catalog.index(f"{namespace}/" if namespace else None)
-        reasons = self._catalog.condition().reasons
-        if namespace:
-            return Response(200, self._list(namespace, reasons), headers=_index_header(index))
-        if self._summary is None or self._summary[:2] != (index, reasons):
-            self._summary = index, reasons, self._list(None, reasons)
-        return Response(200, self._summary[2], headers=_index_header(index))
-
-    def _list(self, namespace: str | None, reasons: tuple[Reason, ...]) -> bytes:
-        found = self._catalog.services(namespace)
-        services = [each.to_json() for each in found]
+    def _list(self, namespace: str, every: str | None) -> Generator[None, None, EncodedList]:
+        """Encode the services as they are now, in slices."""
+        index, reasons = self._catalog.index(every), self._catalog.condition().reasons
+        services = self._catalog.each_service(namespace or None)
+        pieces = []
         # A separate field: clients of earlier versions reject unknown fields in a summary.
-        unverified = {each.name: each.unverified for each in found if each.unverified}
-        return encode_json(
-            {**show_reasons(reasons), "services": services, "unverified": unverified}
+        unverified: dict[str, int] = {}
+        while found := list(islice(services, _SERVICES)):
+            pieces.append(encode_json([each.to_json() for each in found])[1:-1])
+            unverified |= {each.name: each.unverified for each in found if each.unverified}
+            if len(found) == _SERVICES:
+                yield
+        body = b'%b,"services":[%b],"unverified":%b}' % (
+            encode_json(show_reasons(reasons))[:-1],
+            b",".join(pieces),
+            encode_json(unverified),
         )
+        return EncodedList(index, reasons, body)
 
     def _lookup(self, request: Request) -> Answer:
         """Return the instances of a service.
@@ -286,7 +318,7 @@ def _read_index(query: Mapping[str, str]) -> int | None:
     return int(given)
 
 
-def _respond(answer: EncodedLookup) -> Response:
+def _respond(answer: EncodedLookup | EncodedList) -> Response:
     return Response(200, answer.body, headers=_index_header(answer.index))
 
 

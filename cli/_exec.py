@@ -15,7 +15,7 @@ from ._groups import Command
 from ._instances import register
 from ._log import LEVELS
 from ._options import SECONDS, access_options, checks, pairs, server, service_argument
-from ._run import in_flags, name_flags, read_settings, run
+from ._run import name_flags, read_settings, run, user_error
 from ._streams import never_wait
 
 if TYPE_CHECKING:
@@ -198,7 +198,7 @@ def exec_command(
             else _running_peer(peer._replace(namespace=fields["namespace"]), given),
         )
     except GossamerError as error:
-        raise UserError(in_flags(str(error))) from error
+        raise user_error(error) from error
     for setting in _NOT_PASSED_ON:
         os.environ.pop(variable_for(setting), None)
     return supervise(spec)

@@ -242,7 +242,7 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
         settings, log = read_settings(config, given)
         take_descriptors()
     except GossamerError as error:
-        raise UserError(in_flags(str(error))) from error
+        raise user_error(error) from error
     never_wait("stdout", "stderr")
     configure_logging(log.format, log.level, reword=name_flags)
 
@@ -251,19 +251,28 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
     trio.run(_live, settings, as_json, strict_exception_groups=True)
 
 
-# The variables that gave settings to the peer of this process, by setting.
-_variables: dict[str, str] = {}
+# The settings that variables gave to the peer of this process.
+_variables: dict[str, Any] = {}
 
 
-def in_flags(sentence: str, *, everywhere: bool = True) -> str:
-    """Replace the names of settings in a sentence by their flags, or by the variables in use."""
+def user_error(error: BaseException) -> UserError:
+    """Return an error about a peer in the user's words: with flags, and with variables in use."""
+    from gossamer.peers import ConfigError
+    from gossamer.peers.settings import name_variables
+
+    if isinstance(error, ConfigError):
+        error = name_variables(error, _variables)
+    return UserError(_in_flags(str(error), everywhere=True))
+
+
+def _in_flags(sentence: str, *, everywhere: bool) -> str:
     flags = {str(parameter.name): parameter.opts[0] for parameter in run.params}
-    return rename_settings(sentence, flags | _variables, everywhere=everywhere)
+    return rename_settings(sentence, flags, everywhere=everywhere)
 
 
 def name_flags(sentence: str) -> str:
     """Replace only the names after "the setting", for sentences that other peers may have sent."""
-    return in_flags(sentence, everywhere=False)
+    return _in_flags(sentence, everywhere=False)
 
 
 def read_settings(
@@ -276,12 +285,12 @@ def read_settings(
     """
     from gossamer.peers import ConfigError, PeerConfig
     from gossamer.peers.model import check_each
-    from gossamer.peers.settings import read_settings_file, read_variables, variable_for
+    from gossamer.peers.settings import read_settings_file, read_variables
 
     flags = {name: value for name, value in given.items() if value not in (None, ())}
     variables = read_variables(without=flags)
     _variables.clear()
-    _variables.update({name: variable_for(name) for name in variables})
+    _variables.update(variables)
     file, written = read_settings_file(path)
     named = {*flags, *variables, *written, *written.get("serve", {})}
     if "http" not in named:
@@ -328,7 +337,7 @@ async def _live(settings: PeerConfig, as_json: bool) -> None:
                         await peer.settled()
                     await peer.left()
             except GossamerError as error:
-                raise UserError(in_flags(str(error))) from error
+                raise user_error(error) from error
             nursery.cancel_scope.cancel()
 
 

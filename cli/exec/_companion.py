@@ -19,8 +19,8 @@ import click
 import trio
 
 from gossamer.cli._client import PeerAt
-from gossamer.cli._failures import UserError, sentence
-from gossamer.cli._run import in_flags
+from gossamer.cli._failures import sentence
+from gossamer.cli._run import user_error
 from gossamer.peers import GossamerError
 
 if TYPE_CHECKING:
@@ -178,7 +178,7 @@ async def _accompany(spec: CommandSpec, end: socket.socket) -> None:
 def _first(error: BaseException) -> click.ClickException:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
-    return error if isinstance(error, click.ClickException) else UserError(in_flags(str(error)))
+    return error if isinstance(error, click.ClickException) else user_error(error)
 
 
 # The supervisor may end at any moment, also while the peer still joins. So a task of its own reads

@@ -17,5 +17,6 @@ from ._fields import (
     parse_seed as parse_seed,
 )
 from ._variables import (
+    name_variables as name_variables,
     variable_for as variable_for,
 )

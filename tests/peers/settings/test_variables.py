@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from gossamer.cli import _run
-from gossamer.cli._run import in_flags, read_settings, run
+from gossamer.cli._run import read_settings, run, user_error
 from gossamer.peers import ConfigError, PeerConfig
 from gossamer.peers.settings import variable_for
 
@@ -126,12 +126,20 @@ def test_variables_replace_the_defaults_of_commands(export: Export) -> None:
     assert read_settings(None, {}, lasting=False)[1].level == "debug"
 
 
-def test_an_error_of_the_start_names_what_the_user_wrote(export: Export) -> None:
-    export(BIND="a:1", HTTP_BIND="a:2")
+@pytest.mark.parametrize(
+    ("field", "sentence", "said"),
+    [
+        ("bind", "change the setting bind", "change GOSSAMER_BIND"),
+        ("http", "change the setting http", "change --http"),
+        ("key_file", "key file /k is not there", "GOSSAMER_KEY_FILE: key file /k is not there"),
+    ],
+)
+def test_an_error_of_the_start_names_what_the_user_wrote(
+    export: Export, field: str, sentence: str, said: str
+) -> None:
+    export(BIND="a:1", HTTP_BIND="a:2", KEY_FILE="/k")
     read_settings(None, {"http": ("a:3",)})
-    assert (
-        in_flags("change the setting bind or the setting http") == "change GOSSAMER_BIND or --http"
-    )
+    assert user_error(ConfigError(field, sentence)).message == said
 
 
 def test_seeds_may_have_commas_everywhere() -> None:

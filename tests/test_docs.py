@@ -242,7 +242,7 @@ def test_the_tests_in_the_pages_pass(tmp_path: Path) -> None:
 def test_the_examples_of_http_clients_run(tmp_path: Path) -> None:
     """Each program in docs/clients.md prints the response of an instance."""
     blocks = _blocks(_ROOT / "docs" / "clients.md", "python")
-    assert len(blocks) == 2
+    assert len(blocks) == 3
     with peers_in(tmp_path) as peers, http_services("o1") as (service,):
         seed = peers.start("seed")
         seed.register("orders", "o1", port=service.port)

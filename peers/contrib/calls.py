@@ -27,6 +27,8 @@ from gossamer.peers.selection import Policy, PolicyName
 _BALANCERS_LIMIT = 1000
 # Sent by proxies, and by services that start or stop. A 500 may be the request's own fault.
 _UNAVAILABLE = frozenset({502, 503, 504})
+# These methods change nothing (RFC 9110, 9.2.1).
+_SAFE = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
 
 
 @contextmanager
@@ -53,6 +55,11 @@ class FailureKind(Enum):
     """The caller cancelled the request or made a mistake; the instance is not to blame."""
 
 
+def kind_of_break(method: str | None, *, has_stream: bool) -> FailureKind:
+    """Classify a connection that broke; a body from a file or generator can be sent only once."""
+    return FailureKind.BROKEN if method in _SAFE and not has_stream else FailureKind.FINAL
+
+
 class Attempts:
     """The attempts of one request; `instance` is the one to send it to."""
 
@@ -73,6 +80,13 @@ class Attempts:
     def seconds_left(self) -> float | None:
         """The time that the service's traffic rules leave for an answer; None without a rule."""
         return None if self._ends is None else max(self._ends - monotonic(), 0.0)
+
+    def target(self, scheme: str) -> tuple[str, str, int]:
+        """Return the scheme, host and port to connect to, for a URL with this scheme."""
+        instance = self.instance
+        # `http://orders/` only names the service; its instances say whether they use TLS.
+        scheme = "https" if instance.scheme == "https" else scheme
+        return scheme, instance.ip or instance.address, instance.port
 
     def retry(self, failure: FailureKind) -> bool:
         """End the failed attempt; return whether `instance` is another one to try."""

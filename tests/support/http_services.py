@@ -13,9 +13,14 @@ from typing import Any, cast
 
 from gossamer import ThreadedPeer
 
+_ECHOED = ("cookie", "authorization", "proxy-authorization")
+
 
 class HttpService:
-    """Answers each request with a JSON copy of it; serves in threads."""
+    """Answers each request with a JSON copy of it; serves in threads.
+
+    `/go?URL` sets a cookie, and redirects to the URL.
+    """
 
     def __init__(self, name: str, *, port: int = 0, tls: ssl.SSLContext | None = None) -> None:
         self.name = name
@@ -26,6 +31,8 @@ class HttpService:
         """The seconds until it answers."""
         self.breaks = False
         """Whether it reads requests and closes the connection instead of answering."""
+        self.cuts = False
+        """Whether it closes the connection in the middle of an answer."""
         self.connections: set[socket.socket] = set()
         self._server = _Server(self, port, tls)
         self.port: int = self._server.server_address[1]
@@ -85,12 +92,18 @@ class _Handler(BaseHTTPRequestHandler):
             "path": self.path,
             "body": body.decode(),
         }
+        said |= {name: self.headers[name] for name in _ECHOED if name in self.headers}
         answer = json.dumps(said).encode()
-        self.send_response(self.service.status)
+        path, _, query = self.path.partition("?")
+        self.send_response(307 if path == "/go" else self.service.status)
+        if path == "/go":
+            self.send_header("Location", query)
+            self.send_header("Set-Cookie", "cart=7; Path=/")
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(answer)))
         self.end_headers()
-        self.wfile.write(answer)
+        self.wfile.write(answer[:5] if self.service.cuts else answer)
+        self.close_connection |= self.service.cuts
 
     do_GET = do_POST = _answer  # noqa: N815
 

@@ -1,0 +1,259 @@
+"""A session and an adapter for requests that call services by name: `http://orders/`.
+
+1. Only the connection goes to the instance. The URL, `Host`, cookies, redirects and the name in the
+   certificate are those of the service.
+2. A request for a service goes to no proxy: a proxy would not get the instance's address.
+3. The call of an instance lasts until its response is read, closed or dropped.
+"""
+
+import sys
+import weakref
+from collections import deque
+from contextlib import suppress
+from contextvars import ContextVar
+from time import monotonic
+from typing import Any, NoReturn, Unpack
+from urllib.parse import urlsplit
+
+from gossamer.peers.balancing import Finder
+from gossamer.peers.model import GossamerError
+
+from .calls import Attempts, Balancing, FailureKind, ServiceCalls, kind_of_break, needs_extra
+
+with needs_extra("gossamer.contrib.requests", "requests"):
+    import requests
+    import urllib3
+    from requests import PreparedRequest, Response
+    from requests.adapters import HTTPAdapter
+    from urllib3.connection import HTTPSConnection
+
+_DEFAULT_PORTS = {"http": 80, "https": 443}
+# Each instance has a pool of connections. With the usual 10, a larger service would reuse few.
+_POOLS_LIMIT = 100
+# Seconds for which the connections to an instance are kept without a request, at least.
+_IDLE = 5.0
+# urllib3 refuses a timeout of 0.
+_SHORTEST_TIMEOUT = 0.001
+
+# Whether a connection with TLS could not be opened, in the present attempt of this thread.
+_handshake_failed = ContextVar("handshake_failed", default=False)
+
+
+def session(
+    peer: Finder,
+    *,
+    suffix: str | None = None,
+    retries: int = 3,
+    options: dict[str, Any] | None = None,
+    **balancing: Unpack[Balancing],
+) -> requests.Session:
+    """Return a `requests.Session` that finds `http://orders/` through a peer.
+
+        with session(peer) as client:
+            client.get("http://orders/42")
+
+    `suffix` and `retries` are as in `gossamer.contrib.httpx.transport`, and so are the hosts that
+    count as services. Without an instance, a request raises `requests.ConnectionError`.
+    `HTTPAdapter` gets `options`, and `gossamer.balance.Balancer` further arguments.
+    Raises `BadInput` that names the argument.
+    """
+    by_name = adapter(peer, suffix=suffix, retries=retries, options=options, **balancing)
+    made = requests.Session()
+    for scheme in _DEFAULT_PORTS:
+        made.mount(f"{scheme}://", by_name)
+    return made
+
+
+def adapter(
+    peer: Finder,
+    *,
+    suffix: str | None = None,
+    retries: int = 3,
+    options: dict[str, Any] | None = None,
+    **balancing: Unpack[Balancing],
+) -> HTTPAdapter:
+    """Return the adapter of `session`, for a session of your own; the arguments are the same.
+
+    Mount it for `http://` and `https://`, or for one service, as in `http://orders/`.
+    """
+    services = ServiceCalls(peer, suffix=suffix, retries=retries, **balancing)
+    return _Adapter(services, **{"pool_connections": _POOLS_LIMIT, **(options or {})})
+
+
+class _Addressed(PreparedRequest):
+    """The copy of a request that goes to one instance."""
+
+    def __init__(self, named: PreparedRequest, attempts: Attempts) -> None:
+        vars(self).update(vars(named))
+        url = urlsplit(named.url or "")
+        self.named = named
+        self.name = url.hostname
+        scheme, self.host, self.port = attempts.target(url.scheme)
+        # requests checks certificates only if the URL begins with `https`.
+        self.url = url._replace(scheme=scheme).geturl()
+        self.headers = named.headers.copy()
+        self.headers.setdefault("Host", self.name or "")
+        self.headers.pop("Proxy-Authorization", None)  # a session adds it after a redirect
+
+
+class _TlsConnection(HTTPSConnection):
+    """Notes a failed handshake: urllib3 raises the same errors before and after it has sent."""
+
+    def connect(self) -> None:
+        try:
+            super().connect()
+        except Exception:
+            _handshake_failed.set(True)
+            raise
+
+
+class _Adapter(HTTPAdapter):
+    """Sends requests for services to their instances, and all others as usual."""
+
+    def __init__(self, services: ServiceCalls, **options: Any) -> None:
+        super().__init__(**options)
+        self._services = services
+        # The garbage collector may run within a balancer's lock, so the next request ends these.
+        self._dropped: deque[Attempts] = deque()
+        # The instances that got requests since the last sweep, and in the time before it.
+        self._used: set[tuple[str, int]] = set()
+        self._used_before: set[tuple[str, int]] = set()
+        self._swept = monotonic()
+
+    def __getstate__(self) -> NoReturn:
+        raise TypeError("a session with a peer cannot be pickled: make one in each process")
+
+    def send(
+        self,
+        request: PreparedRequest,
+        stream: bool = False,
+        timeout: Any = None,
+        verify: Any = True,
+        cert: Any = None,
+        proxies: Any = None,
+    ) -> Response:
+        """Return the response of the first instance that gives one."""
+        self._tidy()
+        attempts = self._begin(request)
+        if attempts is None:
+            return super().send(request, stream, timeout, verify, cert, proxies)
+        while True:
+            _handshake_failed.set(False)
+            try:
+                addressed = _Addressed(request, attempts)
+                self._used.add((addressed.host.lower(), addressed.port))
+                response = super().send(addressed, stream, _limit(timeout, attempts), verify, cert)
+            except BaseException as error:
+                if not attempts.retry(_kind(request, error)):
+                    if isinstance(error, requests.RequestException):
+                        error.request = request
+                    raise
+            else:
+                attempts.receive_status(response.status_code)
+                vars(response)["instance"] = attempts.instance
+                self._end_with_body(response.raw, attempts)
+                return response
+
+    def build_connection_pool_key_attributes(
+        self, request: PreparedRequest, verify: Any, cert: Any = None
+    ) -> Any:
+        """Return where to connect to, and the settings of TLS."""
+        where, tls = super().build_connection_pool_key_attributes(request, verify, cert)
+        if isinstance(request, _Addressed):
+            where.update(host=request.host, port=request.port)
+            if where["scheme"] == "https":
+                tls["server_hostname"] = request.name
+        return where, tls
+
+    def get_connection_with_tls_context(
+        self, request: PreparedRequest, verify: Any, proxies: Any = None, cert: Any = None
+    ) -> Any:
+        """Return the pool of connections for a request."""
+        pool = super().get_connection_with_tls_context(request, verify, proxies, cert)
+        if isinstance(request, _Addressed) and pool.ConnectionCls is HTTPSConnection:
+            pool.ConnectionCls = _TlsConnection
+        return pool
+
+    def build_response(self, req: PreparedRequest, resp: Any) -> Response:
+        """Return a response to the request that the caller made."""
+        return super().build_response(req.named if isinstance(req, _Addressed) else req, resp)
+
+    def _begin(self, request: PreparedRequest) -> Attempts | None:
+        """Choose an instance; return None if the URL names no service."""
+        try:
+            url = urlsplit(request.url or "")
+            port = None if url.port == _DEFAULT_PORTS.get(url.scheme) else url.port
+        except ValueError:
+            return None  # requests has its own errors for such a URL
+        try:
+            return self._services.begin(url.hostname, port) if url.hostname else None
+        except GossamerError as error:
+            raise requests.ConnectionError(str(error), request=request) from error
+
+    # urllib3 releases the connection at the end of a body, and while it raises an error in a body.
+    def _end_with_body(self, body: urllib3.HTTPResponse, attempts: Attempts) -> None:
+        dropped = weakref.finalize(body, self._dropped.append, attempts)
+        # A strong reference would keep the connection of a dropped response open.
+        theirs = weakref.WeakMethod(body.release_conn)
+
+        def release() -> None:
+            if (method := theirs()) is not None:
+                method()
+            error = sys.exception()
+            if error is not None and not isinstance(error, Exception):
+                dropped()
+            elif dropped.detach():
+                has_failed = isinstance(error, urllib3.exceptions.HTTPError)
+                attempts.end(FailureKind.FINAL if has_failed else None)
+
+        body.release_conn = release  # type: ignore[method-assign]
+
+    def _tidy(self) -> None:
+        """End the calls of dropped responses, and give up the connections of idle instances."""
+        with suppress(IndexError):  # another thread was faster
+            while self._dropped:
+                self._dropped.popleft().end(FailureKind.CALLER)
+        if monotonic() - self._swept < _IDLE:
+            return
+        self._swept = monotonic()
+        idle = self._used_before - self._used
+        self._used_before, self._used = self._used, set()
+        pools = self.poolmanager.pools
+        for key in pools.keys():  # noqa: SIM118 - it refuses iteration
+            if (key.key_host, key.key_port) in idle:
+                with suppress(KeyError):
+                    del pools[key]  # it closes its connections when no request uses it
+
+
+def _limit(timeout: Any, attempts: Attempts) -> Any:
+    """Return the timeout of a request, shortened to the time that is left."""
+    left = attempts.seconds_left
+    if left is None:
+        return timeout
+    if isinstance(timeout, urllib3.Timeout):
+        limit = timeout.clone()
+    else:
+        connect, read = timeout if isinstance(timeout, tuple) else (timeout, timeout)
+        limit = urllib3.Timeout(connect=connect, read=read)
+    left = max(left, _SHORTEST_TIMEOUT)
+    limit.total = min(limit.total, left) if isinstance(limit.total, int | float) else left
+    return limit
+
+
+def _kind(request: PreparedRequest, error: BaseException) -> FailureKind:
+    """Classify an error that came before the response."""
+    blames = requests.ConnectionError, requests.Timeout, requests.exceptions.RetryError
+    if not isinstance(error, blames):
+        return FailureKind.CALLER
+    cause = error.args[0]
+    if isinstance(cause, urllib3.exceptions.MaxRetryError):
+        cause = cause.reason
+    # A refused connection is a `ConnectTimeoutError` too.
+    if _handshake_failed.get() or isinstance(cause, urllib3.exceptions.ConnectTimeoutError):
+        return FailureKind.UNSENT
+    is_broken = isinstance(cause, urllib3.exceptions.ProtocolError | urllib3.exceptions.SSLError)
+    # A timeout while the body is sent comes as a broken connection.
+    if not is_broken or any(isinstance(each, TimeoutError) for each in cause.args):
+        return FailureKind.FINAL
+    has_stream = not isinstance(request.body, bytes | str | None)
+    return kind_of_break(request.method, has_stream=has_stream)

@@ -42,9 +42,9 @@ $(BUILD)/nacos-python-%: | tools
 
 # They run with the packages of .venv. The tests name and leave out a server that is missing.
 $(BUILD)/web-servers:
-	@echo "Installing Granian and uWSGI ..."
-	@for server in granian pyuwsgi; do \
-		'$(PYTHON)' -m pip install --quiet --disable-pip-version-check --no-deps --target $@ $$server \
+	@echo "Installing Granian, and building uWSGI ..."
+	@for server in granian uwsgi; do \
+		'$(PYTHON)' -m pip install --quiet --disable-pip-version-check --no-deps --target $@/$$server $$server \
 		|| echo "There is no $$server, so nothing is tried with it."; done
 
 # Debian has no packages of Envoy, CoreDNS, Kubernetes and Consul.

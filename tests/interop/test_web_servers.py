@@ -71,6 +71,14 @@ urlpatterns = [path("who", lambda request: HttpResponse(who(request.META["gossam
 """,
 }
 _SETTINGS = 'ROOT_URLCONF = "shop.web"\nALLOWED_HOSTS = ["*"]\nSECRET_KEY = "x"\n'
+# uWSGI is no module of Python; pip puts it beside this one.
+_UWSGI = """
+import os, sys
+from importlib.util import find_spec
+
+program = os.path.join(os.path.dirname(find_spec("uwsgidecorators").origin), "bin", "uwsgi")
+os.execv(program, [program, *sys.argv[1:]])
+"""
 # Granian does not count calls: it recycles a worker that has too much memory.
 _LEAK = f"""
 def who(peer, plain=who, kept=[]):
@@ -116,11 +124,11 @@ _SERVERS = {
         "flask",
         f"shop.uwsgi --module shop.web:app --http-socket 127.0.0.1:PORT --processes {_WORKERS}"
         f" --master --lazy-apps --enable-threads --die-on-term --max-requests {_CALLS}"
-        f" --min-worker-lifetime 1 --disable-logging --binary-path {sys.executable}",
+        f" --min-worker-lifetime 1 --disable-logging --virtualenv {sys.prefix}",
     ),
 }
-# The packages of the servers that only `make interop-all` installs.
-_PACKAGES = {"granian": "granian", "uwsgi": "pyuwsgi"}
+# The servers that only `make interop-all` installs, with a module of each.
+_PACKAGES = {"granian": "granian", "uwsgi": "uwsgidecorators"}
 
 
 class Caller:
@@ -138,6 +146,8 @@ class Caller:
         self.must_be: str | None = None
         """What lookups must show now: "listed", "drained", or None while that changes."""
         self.counts: Counter[str] = Counter()
+        self.first: dict[str, float] = {}
+        """When the server was first "listed", and when it first "answered"."""
         self._port = port
         self._ends = threading.Event()
 
@@ -170,6 +180,8 @@ class Caller:
     def _look(self) -> None:
         must_be, found = self.must_be, self.peer.lookup("orders")
         self.ids.update(each.id for each in found)
+        if found:
+            self.first.setdefault("listed", time.monotonic())
         if must_be == self.must_be == "listed" and not found:
             self.counts["empty lookups"] += 1
         if must_be == self.must_be == "drained" and found:
@@ -223,6 +235,7 @@ class Caller:
             return "broken"  # uWSGI ends a body by closing the connection
         pid, name = text.strip('"').split()
         self.workers[int(pid)] = name
+        self.first.setdefault("answered", time.monotonic())
         return "answered"
 
 
@@ -318,15 +331,18 @@ def faults(event: str, counts: Counter[str], ended_workers: int) -> dict[str, in
     return {what: counts[what] for what, most in allowed.items() if counts[what] > most}
 
 
-def cell(event: str, counts: Counter[str]) -> str:
-    """Return the failed calls by name, and in brackets those of the direct calls."""
+def cell(event: str, counts: Counter[str], first: dict[str, float]) -> str:
+    """Return the failed calls by name, and in brackets the failed direct calls."""
     by_name, directly = (
         sum(counts[f"{how} {way}"] for how in ("refused", "broken", "wrong"))
         for way in ("by name", "directly")
     )
-    if event not in {"start", "stop", "drain_and_reload"}:
-        by_name += counts["unsent by name"]
-    return f"{by_name} ({directly})"
+    if event == "start":
+        return f"{by_name}, after {max(first['listed'] - first['answered'], 0):.1f} s"
+    if event == "stop":
+        return str(by_name)
+    unsent = 0 if event == "drain_and_reload" else counts["unsent by name"]
+    return f"{by_name + unsent} ({directly})"
 
 
 def write_application(directory: Path, server: Server, port: int, seed: str) -> None:
@@ -336,7 +352,7 @@ def write_application(directory: Path, server: Server, port: int, seed: str) -> 
         "__init__": "",
         "settings": _SETTINGS,
         "web": program + _WHO + server.more + _ROUTES[server.helper],
-        "uwsgi": "import sys, pyuwsgi\npyuwsgi.run(sys.argv[1:])\n",
+        "uwsgi": _UWSGI,
     }
     (directory / "shop").mkdir()
     for name, text in files.items():
@@ -353,10 +369,10 @@ def test_a_server_is_one_instance_all_its_life(
     """No lookup is empty, and no call fails that the server itself would not have failed."""
     server, port = _SERVERS[row], free_port()
     if row in _PACKAGES:
-        if PathFinder.find_spec(_PACKAGES[row], [*sys.path, str(_INSTALLED)]) is None:
+        if PathFinder.find_spec(_PACKAGES[row], [*sys.path, str(_INSTALLED / row)]) is None:
             pytest.skip(f"needs {server.title}; `make interop-all` installs it")
         monkeypatch.setenv("PYTHONPATH", os.environ.get("PYTHONPATH", "."))
-        monkeypatch.setenv("PYTHONPATH", str(_INSTALLED), prepend=os.pathsep)
+        monkeypatch.setenv("PYTHONPATH", str(_INSTALLED / row), prepend=os.pathsep)
     found, cells, log = {}, [], tmp_path / "servers.log"
     config = PeerConfig(name="caller", bind="127.0.0.1:0")
     with run_in_thread(config) as peer, servers_in(tmp_path) as start:
@@ -377,7 +393,7 @@ def test_a_server_is_one_instance_all_its_life(
                 ended ^= caller.workers.keys() - caller.living()
                 if broken := faults(event.__name__, counts, len(ended)):
                     found[event.__name__] = broken
-                cells.append(cell(event.__name__, counts))
+                cells.append(cell(event.__name__, counts, caller.first))
     print(f"\n| {server.title} | {' | '.join(cells)} |")  # noqa: T201 - the manual's table
     assert not found, f"see {log}"
     assert len(caller.ids) == 1

@@ -188,7 +188,8 @@ def _has_too_many_values(body: bytes) -> bool:
         return True
     # Without escaped quotes, every second piece between quotes is outside of all texts.
     outside = b"".join(plain.split(b'"')[::2])
-    return sum(map(outside.count, (b",", b"[", b"{"))) > JSON_VALUES
+    # Brackets that are never closed are bad JSON, on which the parser soon fails.
+    return sum(map(outside.count, (b",", b"]", b"}"))) > JSON_VALUES
 
 
 def _once_each(pairs: list[tuple[str, object]]) -> Mapping[str, object]:

@@ -26,7 +26,7 @@ SET_ASIDE = Statistic(
     "gossamer_set_aside_total",
     Kind.COUNTER,
     "errors",
-    "Records and events that this peer set aside because its own code failed on them.",
+    "Records and events that this peer set aside because it could not read or show them.",
 )
 
 

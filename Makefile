@@ -9,7 +9,7 @@ BIN := $(VENV)/bin
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help demo test test-all lint format docs \
-	long lowest interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
+	long lowest newest interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
 
 define HELP
 make demo      install in .venv, and show a small mesh at work
@@ -22,6 +22,7 @@ make docs      build the website of the manual in build/docs
 More tests:
   long         only the tests of test-all that are marked `long`
   lowest       some tests with the lowest versions of dependencies that are allowed
+  newest       the smoke tests with the wheel on the newest Python (needs micromamba)
   interop      other people's programs: clients of Eureka, Consul and Nacos, Envoy, resolvers
   interop-all  the same with more clients, versions and faults, and pyright
   pyright      check examples/ with the wheel, as editors do
@@ -80,6 +81,21 @@ LOWEST := tests/gossip/messages tests/gossip/sealing tests/peers/http tests/peer
 
 lowest: $(VENV)-lowest/.installed
 	$(VENV)-lowest/bin/pytest -n auto $(BY_FILE) -m "not processes" $(or $(TESTS),$(LOWEST))
+
+# Made anew each time, since conda-forge may have a later Python. The wheel is built from a copy, so
+# that no file of an earlier build gets into it, and the tests do not see src/.
+NEWEST := $(CURDIR)/build/newest
+
+newest:
+	@command -v micromamba >/dev/null 2>&1 || { \
+		echo "make: there is no 'micromamba'; install it, since it fetches the newest Python." >&2; exit 1; }
+	rm -rf "$(NEWEST)"
+	micromamba create --yes --quiet --prefix "$(NEWEST)/env" --override-channels --channel conda-forge python pip
+	mkdir "$(NEWEST)/copy"
+	cp -RL pyproject.toml README.md LICENSE src "$(NEWEST)/copy"
+	"$(NEWEST)/env/bin/python" -m pip wheel --quiet --no-deps --wheel-dir "$(NEWEST)" "$(NEWEST)/copy"
+	"$(NEWEST)/env/bin/python" -m pip install --quiet --root-user-action ignore "$$(ls "$(NEWEST)"/*.whl)[test]"
+	env -u PYTHONPATH "$(NEWEST)/env/bin/pytest" -o pythonpath=tests/support -m smoke
 
 interop: $(VENV)/.installed-test-all
 	@$(MAKE) --no-print-directory -C tests/interop -j 3 usual PYTHON="$(CURDIR)/$(BIN)/python"

@@ -414,7 +414,7 @@ class PeerConfig:
         texts: list[str] = []
         for each in self.join:
             # The path of a file may have a comma.
-            several = isinstance(each, str) and "," in each and not each.startswith("file:")
+            several = type(each) is str and "," in each and not each.startswith("file:")
             texts += (several and split_list(each)) or [each]
         if len(texts) > SEED_LIMIT:
             raise BadInput(

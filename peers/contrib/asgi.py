@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from typing import Any, Unpack
 
 from gossamer.peers.embedding import ThreadedPeer
@@ -11,7 +11,10 @@ from gossamer.peers.health import ServiceFields
 from gossamer.peers.model import check_grace
 from gossamer.peers.settings import PeerConfig
 
-from .serving import SignalDelay, announce
+from .serving import Listing, SignalDelay
+
+# In seconds. uvloop takes signals back when it starts again, as under Granian after the lifespan.
+_LOOP_STARTED = 0.2
 
 Lifespan = Callable[[Any], AbstractAsyncContextManager[Any]]
 """The type of the argument `lifespan` of FastAPI and Starlette."""
@@ -75,13 +78,30 @@ async def _registered(
             drains.append(loop.create_task(drain()))
             drains[0].add_done_callback(lambda _: pass_on())
 
-        loop.call_soon_threadsafe(begin)
+        if listing.link is None:
+            loop.call_soon_threadsafe(begin)
+        else:
+            listing.ask_to_stop(lambda: _call_soon(loop, begin))
 
-    announce(peer, service, fields)
+    listing = Listing(peer, service, grace, fields)
+    if listing.link is None:
+        listing.register()
+    else:
+        await asyncio.to_thread(listing.register)
     signals = SignalDelay(prepare)
+    signals.is_worker = listing.link is not None
     signals.begin()
+    again = loop.call_later(_LOOP_STARTED, signals.begin)
     try:
         yield
     finally:
+        again.cancel()
         signals.end()
+        if listing.link is not None:
+            listing.link.close()
         await drain()  # has nothing left to do after a signal
+
+
+def _call_soon(loop: asyncio.AbstractEventLoop, function: Callable[[], None]) -> None:
+    with suppress(RuntimeError):  # the worker has ended meanwhile
+        loop.call_soon_threadsafe(function)

@@ -1,18 +1,19 @@
 """Registers a web application while a server runs it, for the web frameworks of this room.
 
-**In each process that serves:** a peer has a thread, and threads do not survive a fork. With
-`--preload`, Gunicorn loads the application before it forks its workers, so each worker has to start
-a peer of its own.
+**As one instance:** its id follows from service, address and port. A server of one process
+registers it at its own peer. Workers come and go, so they leave it to a process that lives as long
+as their master; keeper.py has the rules. Where there can be no keeper, all workers register the
+same instance, which stays while one of them lives.
 
-**With an instance for each process:** the processes of a server share one port, and each registers
-an instance with the same address. So a process that ends, or is killed, removes only its own
-instance, and a server with four processes gets four times the calls of a server with one.
+**With a peer in each process that serves,** for lookups. A peer has a thread, and threads do not
+survive a fork. So if a master loads the application, each worker starts its peer after the fork.
 
 **Until the callers know that it stops:** servers close their port as soon as they receive a signal,
 and only then notify their application. Callers in between would be refused. So the signal reaches
 the server only after the service has been drained.
 """
 
+import _thread
 import os
 import signal
 import socket
@@ -20,8 +21,10 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from inspect import Parameter, iscoroutinefunction, signature
+from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
@@ -38,8 +41,12 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.settings import PeerConfig
 
+from .masters import find_master, preloading, uwsgi
+
 if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
+
+    from .link import KeeperLink
 
 # Seconds between two attempts to connect to a new server, at first and after `_PATIENCE`.
 _PAUSE = 0.05
@@ -49,15 +56,82 @@ _PATIENCE = 10.0
 _CONNECT_TIMEOUT = 2.0
 
 _STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
-# These event loops receive signals through a file descriptor: another handler delays nothing.
+# These event loops receive signals through a file descriptor, not through their handler.
 _LOOPS = ("asyncio", "uvloop")
 
 # The key of the peer in the environment of WSGI, and in the scope of ASGI.
 _KEY = "gossamer.peer"
 
 
+class Listing:
+    """The instance of a server, as one of its processes sees it."""
+
+    def __init__(
+        self, peer: PeerMethods, service: str, grace: float, fields: ServiceFields
+    ) -> None:
+        """Register nothing yet; call it in the server's own thread."""
+        self._peer = peer
+        self._service = service
+        self._fields = fields
+        self._made = time.time()
+        self._master = find_master()
+        self.link: KeeperLink | None = None
+        """The connection to the keeper; None if this process registers the instance itself."""
+        if self._master is not None and not fields.get("permanent"):
+            from . import link
+
+            try:
+                self.link = link.KeeperLink(peer, self._master, service, fields, grace)
+            except link.NoKeeper as why:
+                self._do_without(why)
+
+    def register(self) -> None:
+        """Register the server; with a `link`, this waits for the keeper."""
+        if self.link is not None:
+            from .link import NoKeeper
+
+            try:
+                self.link.open()
+            except NoKeeper as why:
+                self._do_without(why)
+        if self.link is None:
+            announce(self._peer, self._service, self._fields)
+
+    def ask_to_stop(self, release: Callable[[], None]) -> None:
+        """Have another thread call `release` when the keeper lets this worker stop."""
+        assert self.link is not None
+        assert self._master is not None
+        # `uvicorn --reload` stops its worker in the same way for a reload and for its own end.
+        if self._master.reloads and _has_changed_code(self._made):
+            _in_thread(release)
+        else:
+            self.link.ask_to_stop(release)
+
+    def _do_without(self, why: Exception) -> None:
+        self.link = None
+        logger.warning(
+            "%s is listed only while one of its workers runs, because it has no keeper: %s",
+            self._service,
+            why,
+            extra={"peer": self._peer.name},
+        )
+
+
+def _has_changed_code(since: float) -> bool:
+    for module in list(sys.modules.values()):
+        with suppress(OSError, TypeError, KeyError):
+            if Path(vars(module)["__file__"]).stat().st_mtime > since:
+                return True
+    return False
+
+
+# For signal handlers: `Thread.start` waits for the thread, which gevent forbids there.
+def _in_thread(function: Callable[[], None]) -> None:
+    _thread.start_new_thread(function, ())
+
+
 class ServedApplication:
-    """An application that is registered as a service in each process that serves it."""
+    """An application that is registered as a service while a server runs it."""
 
     def __init__(
         self, peer: PeerConfig | ThreadedPeer, service: str, grace: float, fields: ServiceFields
@@ -68,7 +142,8 @@ class ServedApplication:
         self._service = service
         self._fields = fields
         self._peer: ThreadedPeer | None = None
-        self._signals = SignalDelay(self._drain_in_thread)
+        self._signals = SignalDelay(self._prepare)
+        self._listing: Listing | None = None
 
     @property
     def peer(self) -> ThreadedPeer:
@@ -86,8 +161,12 @@ class ServedApplication:
             self._peer = start_peer(self._given.beside_others())
         else:
             self._peer = self._given
-        announce(self._peer, self._service, self._fields)
+        self._listing = Listing(self._peer, self._service, self._grace, self._fields)
+        self._listing.register()
+        self._signals.is_worker = self._listing.link is not None
         self._signals.begin()
+        if "granian" in sys.modules:
+            self._signals.begin_again_later()
 
     def close(self) -> None:
         """Undo `start`, in a process that turns out not to serve."""
@@ -125,8 +204,11 @@ class ServedApplication:
         return call
 
     # The main thread continues to serve requests.
-    def _drain_in_thread(self, pass_on: Callable[[], None]) -> None:
-        threading.Thread(target=self._drain, args=(pass_on,), name="gossamer drains").start()
+    def _prepare(self, pass_on: Callable[[], None]) -> None:
+        if self._listing is not None and self._listing.link is not None:
+            self._listing.ask_to_stop(partial(self._drain, pass_on))
+        else:
+            _in_thread(partial(self._drain, pass_on))
 
     # The peer leaves before the server stops, because some servers end without running `atexit`.
     # The last requests can still look up services: a closed peer answers from its last state.
@@ -154,33 +236,25 @@ def _is_asgi(application: Callable[..., Any]) -> bool:
 
 def when_serving(start: Callable[[], object]) -> None:
     """Call `start` now, or in each worker if this process only loads the application."""
-    config = _preloading()
-    if config is None:
+    if (server := uwsgi()) is not None and server.worker_id() == 0:
+        theirs = getattr(server, "post_fork_hook", lambda: None)
+        server.post_fork_hook = lambda: (server.worker_id() and start(), theirs())
+        return
+    application = preloading()
+    if application is None:
         start()
         return
-    theirs = config.post_worker_init
+    # Gunicorn makes its configuration anew at a reload, with all hooks; the application stays.
+    load, started_in = application.wsgi, os.getpid()
 
-    def begin(worker: object) -> None:
-        start()
-        theirs(worker)
+    def load_and_start() -> object:
+        nonlocal started_in
+        if started_in != os.getpid():
+            started_in = os.getpid()
+            start()
+        return load()
 
-    config.set("post_worker_init", begin)
-
-
-# Gunicorn passes its configuration to its own configuration file, but not to applications.
-def _preloading() -> Any:
-    """Return Gunicorn's configuration if this is called while it preloads the application."""
-    if "gunicorn.arbiter" not in sys.modules:
-        return None
-    frame = sys._getframe()
-    while frame.f_back is not None:
-        frame = frame.f_back
-        module = frame.f_globals.get("__name__", "")
-        if module.startswith("gunicorn.workers"):
-            return None
-        if module == "gunicorn.arbiter":
-            return frame.f_locals["self"].cfg
-    return None
+    application.wsgi = load_and_start
 
 
 def announce(peer: PeerMethods, service: str, fields: ServiceFields) -> Instance:
@@ -189,7 +263,7 @@ def announce(peer: PeerMethods, service: str, fields: ServiceFields) -> Instance
     The instance becomes `UP` as soon as its port accepts a connection. If `fields` have a status
     or a check, these decide instead.
     """
-    given: ServiceFields = {"id": f"{service}-{peer.name}", **fields}
+    given: ServiceFields = {**fields}
     is_own = "status" in fields or fields.get("check") is not None
     if not is_own:
         given["status"] = "STARTING"
@@ -252,38 +326,63 @@ class SignalDelay:
     """
 
     def __init__(self, prepare: Callable[[Callable[[], None]], object]) -> None:
+        self.is_worker = False
+        """Whether a second SIGTERM waits too: a worker may get one from systemd and its master."""
         self._prepare = prepare
         self._theirs: dict[int, Any] = {}
         self._is_preparing = False
+        self._is_ready = False
         self._is_passed_on = False
+        # For an event loop: the descriptor to which Python writes signals now, and the loop's own.
+        self._pipe: int | None = None
+        self._loop = -1
 
     def begin(self) -> None:
         """Replace the server's signal handlers; does nothing outside the main thread.
 
         Call it again after the server has set its handlers, if it does so late.
         """
-        if threading.current_thread() is not threading.main_thread():
+        # uWSGI has handlers in C, to which Python cannot pass a signal on.
+        if threading.current_thread() is not threading.main_thread() or uwsgi() is not None:
             return
         for number in _STOP_SIGNALS:
             theirs = signal.getsignal(number)
-            module = getattr(theirs, "__module__", None) or ""
-            if theirs in {None, signal.SIG_IGN, self._receive}:
-                continue
-            if not module.startswith(_LOOPS):
+            if _is_of_loop(theirs):
+                self._intercept()
+            elif theirs not in {None, signal.SIG_IGN, self._receive}:
                 self._theirs[number] = signal.signal(number, self._receive)
+
+    def begin_again_later(self) -> None:
+        """Call `begin` when the server has set its handlers, though it calls no more code here."""
+        if threading.current_thread() is not threading.main_thread():
+            return
+
+        def watch() -> None:
+            deadline = time.monotonic() + _PATIENCE
+            while signal.getsignal(signal.SIGTERM) == self._receive and time.monotonic() < deadline:
+                time.sleep(_PAUSE)
+            os.kill(os.getpid(), signal.SIGURG)
+
+        # Only the main thread can set handlers, and only a signal makes it do something.
+        if hasattr(signal, "SIGURG") and signal.getsignal(signal.SIGURG) == signal.SIG_DFL:
+            signal.signal(signal.SIGURG, lambda *_: self.begin())
+            threading.Thread(target=watch, daemon=True).start()
 
     def end(self) -> None:
         """Restore the server's signal handlers."""
         for number, theirs in self._theirs.items():
             if signal.getsignal(number) == self._receive:
                 signal.signal(number, theirs)
+        if self._pipe is not None:
+            present = signal.set_wakeup_fd(self._loop)
+            if present != self._pipe:
+                signal.set_wakeup_fd(present)
+            os.close(self._pipe)
+            self._pipe = None
 
     def _receive(self, number: int, frame: FrameType | None) -> None:
-        if not self._is_preparing:
-            self._is_preparing = True
-            self._prepare(partial(self._repeat, number))
+        if self._holds(number):
             return
-        self._is_passed_on = True
         theirs = self._theirs[number]
         if callable(theirs):
             theirs(number, frame)
@@ -291,8 +390,43 @@ class SignalDelay:
             signal.signal(number, theirs)
             signal.raise_signal(number)
 
+    def _holds(self, number: int) -> bool:
+        if not self._is_preparing:
+            self._is_preparing = True
+            self._prepare(partial(self._repeat, number))
+            return True
+        if self.is_worker and number == signal.SIGTERM and not self._is_ready:
+            return True
+        self._is_passed_on = True
+        return False
+
+    def _intercept(self) -> None:
+        if os.name != "posix":
+            return
+        if self._pipe is None:
+            reader, self._pipe = os.pipe()
+            os.set_blocking(self._pipe, False)
+            threading.Thread(target=self._forward, args=(reader,), daemon=True).start()
+        present = signal.set_wakeup_fd(self._pipe)
+        if present != self._pipe:
+            self._loop = present
+
+    def _forward(self, reader: int) -> None:
+        while found := os.read(reader, 1):
+            is_stop = found[0] in _STOP_SIGNALS and _is_of_loop(signal.getsignal(found[0]))
+            if not (is_stop and self._holds(found[0])):
+                with suppress(OSError):  # the loop has ended
+                    os.write(self._loop, found)
+        os.close(reader)
+
     # Sending the signal again reaches the main thread from any other, and wakes it. The server may
     # have ended by another signal: at Ctrl-C, Gunicorn sends SIGQUIT to its workers.
     def _repeat(self, number: int) -> None:
+        self._is_ready = True
         if not self._is_passed_on and threading.main_thread().is_alive():
             os.kill(os.getpid(), number)
+
+
+def _is_of_loop(handler: object) -> bool:
+    # The handler of `asyncio.run` for SIGINT is a `partial`, and an ordinary handler.
+    return (getattr(handler, "__module__", None) or "").startswith(_LOOPS)

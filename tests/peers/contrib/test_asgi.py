@@ -79,18 +79,18 @@ def test_a_graceful_stop_loses_no_request(peer: ThreadedPeer, tmp_path: Path) ->
 @pytest.mark.long
 @pytest.mark.processes
 def test_a_server_that_reloads_has_one_instance(peer: ThreadedPeer, tmp_path: Path) -> None:
-    """The old process leaves the mesh, and the new one registers under its own name."""
+    """It stays, with its override, when a file changes."""
     file, port = tmp_path / "shop.py", str(free_port())
     program = documented("asgi", "fresh", port, seed(peer))
     file.write_text(program)
     with servers_in(tmp_path) as start:
         start("uvicorn", "shop:app", "--reload", "--port", port)
         (first,) = peer.wait_for("fresh", timeout=60)
-        file.write_text(f"{program}\n# changed")
-        eventually(lambda: first.id not in {each.id for each in peer.lookup("fresh")}, 60)
-        (second,) = peer.wait_for("fresh", timeout=60)
-        assert (second.netloc, second.id != first.id) == (first.netloc, True)
-        assert statuses(peer)[first.owner] == "left"
+        peer.set_status("fresh", first.id, "OUT_OF_SERVICE")
+        file.write_text(program.replace("port=", "weight=7, port="))
+        eventually(lambda: peer.find("fresh", first.id).weight == 7, 60)
+        (second,) = peer.lookup("fresh", all=True)
+        assert (second.status, second.own_status) == ("OUT_OF_SERVICE", "UP")
 
 
 @pytest.mark.sockets
@@ -109,7 +109,7 @@ def test_the_own_lifespan_of_an_application_may_use_the_peer(peer: ThreadedPeer)
         async with lifespan(peer, "rooms", port=port, inner=own)(app) as state:
             assert state == {"rooms": 7}
             (instance,) = await asyncio.to_thread(peer.wait_for, "rooms", timeout=30)
-            assert (instance.id, instance.port) == (f"rooms-{peer.name}", port)
+            assert (instance.id, instance.port) == (f"rooms-127.0.0.1-{port}", port)
 
     with http_services("o1") as (service,):
         asyncio.run(live(service.port))

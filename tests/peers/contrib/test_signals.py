@@ -1,5 +1,6 @@
 """A server receives a signal to stop only after its service has been drained."""
 
+import asyncio
 import os
 import signal
 import subprocess
@@ -71,6 +72,42 @@ def test_a_second_signal_is_not_delayed(received: list[int]) -> None:
     ready[0]()
     assert (len(ready), received) == (1, [signal.SIGTERM])
     delay.end()
+
+
+def test_a_worker_waits_also_at_a_second_sigterm(received: list[int]) -> None:
+    """systemd signals all processes, and then the master signals its workers."""
+    ready: list[Callable[[], None]] = []
+    delay = SignalDelay(ready.append)
+    delay.is_worker = True
+    delay.begin()
+    stop()
+    stop()
+    assert (len(ready), received) == (1, [])
+    ready[0]()
+    assert received == [signal.SIGTERM]
+    delay.end()
+
+
+@pytest.mark.sockets
+def test_the_signal_of_an_event_loop_waits_too(received: list[int]) -> None:
+    """Other signals reach the loop meanwhile."""
+
+    async def serve() -> list[str]:
+        loop, seen = asyncio.get_running_loop(), asyncio.Queue[str]()
+        loop.add_signal_handler(signal.SIGTERM, seen.put_nowait, "stop")
+        loop.add_signal_handler(signal.SIGUSR1, seen.put_nowait, "other")
+        ready: list[Callable[[], None]] = []
+        delay = SignalDelay(ready.append)
+        delay.begin()
+        stop()
+        os.kill(os.getpid(), signal.SIGUSR1)
+        first = await seen.get()
+        ready[0]()
+        second = await seen.get()
+        delay.end()
+        return [first, second]
+
+    assert asyncio.run(serve()) == ["other", "stop"]
 
 
 def test_the_end_restores_the_handlers_of_the_server(received: list[int]) -> None:

@@ -1,7 +1,9 @@
 """Services of Flask and Django under their usual servers."""
 
+import json
 import os
 import signal
+from functools import partial
 from inspect import iscoroutinefunction
 from pathlib import Path
 from typing import Any
@@ -28,58 +30,58 @@ ROOT_URLCONF = "shop.urls"
 ALLOWED_HOSTS = ["*"]
 SECRET_KEY = "x"
 """
-_URLS = """
-from django.http import HttpResponse
-from django.urls import path
 
-urlpatterns = [path("", lambda request: HttpResponse(request.META["gossamer.peer"].name))]
+# Workers load it only while the file `may-load` exists; its check follows the file `sick`.
+_SLOW = """
+import os, time
+while not os.path.exists("may-load"):
+    time.sleep(0.01)
+
+from flask import Flask, request
+from gossamer import PeerConfig
+from gossamer.contrib.flask import register
+
+app = Flask(__name__)
+config = PeerConfig(bind="127.0.0.1:0", join=["{seed}"])
+check = lambda: not os.path.exists("sick")
+register(app, config, "slow", port={port}, check=check, every=0.05, fall=1)
+
+@app.get("/")
+def answer():
+    return [os.getpid(), request.environ["gossamer.peer"].name]
 """
 
 
 @pytest.mark.long
 @pytest.mark.processes
-@pytest.mark.parametrize(
-    ("module", "flags"),
-    [("flask", ["shop.wsgi:app", "--threads", "2"]), ("django", ["shop.wsgi", "--preload"])],
-)
-def test_each_worker_comes_and_goes_alone(
-    peer: ThreadedPeer, tmp_path: Path, module: str, flags: list[str]
-) -> None:
-    """A worker that is killed or stopped does not end the service while another one serves."""
-    port = str(free_port())
-    program = documented(module, module, port, "{}:{}".format(*peer.address))
-    files = {"__init__": "", "settings": _SETTINGS, "urls": _URLS, "wsgi": program}
-    (tmp_path / "shop").mkdir()
-    for name, text in files.items():
-        (tmp_path / "shop" / f"{name}.py").write_text(text)
-
-    def ids() -> set[str]:
-        return {each.id for each in peer.lookup(module)}
-
+def test_a_server_without_a_worker_stays_listed(peer: ThreadedPeer, tmp_path: Path) -> None:
+    """Its only worker ends before the next has loaded; that one runs the check from then on."""
+    port, seed = free_port(), "{}:{}".format(*peer.address)
+    (tmp_path / "shop.py").write_text(_SLOW.format(seed=seed, port=port))
+    gate = tmp_path / "may-load"
+    gate.touch()
     with servers_in(tmp_path) as start:
-        bound = ["--bind", f"127.0.0.1:{port}", "--workers", "2"]
-        server = start("gunicorn", *flags, *bound)
-        first = peer.wait_for(module, 2, timeout=60)
-        assert {each.netloc for each in first} == {f"127.0.0.1:{port}"}
-        assert len(first) == 2
+        server = start("gunicorn", "shop:app", "--bind", f"127.0.0.1:{port}")
+        (first,) = peer.wait_for("slow", timeout=60)
+        assert first.id == f"slow-127.0.0.1-{port}"
+        for reloads in (True, False):
+            gate.touch()
+            with urlopen(first.url(path="/"), timeout=60) as answer:
+                worker, name = json.load(answer)
+            gate.unlink()
+            os.kill(*((server.pid, signal.SIGHUP) if reloads else (worker, signal.SIGKILL)))
+            eventually(partial(_has_ended, peer, name), 30)
+            assert list(peer.lookup("slow")) == [first]
 
-        children = Path(f"/proc/{server.pid}/task/{server.pid}/children")
-        killed, stopped = map(int, children.read_text().split())
-        os.kill(killed, signal.SIGKILL)
-        eventually(lambda: len(ids() & {each.id for each in first}) == 1, 30)
-        eventually(lambda: len(ids()) == 2, 60)
-        os.kill(stopped, signal.SIGTERM)
-        eventually(lambda: not ids() & {each.id for each in first}, 30)
-        eventually(lambda: len(ids()) == 2, 60)
+        (tmp_path / "sick").touch()
+        gate.touch()
+        eventually(lambda: peer.find("slow", first.id).status == "DOWN", 60)
+        server.kill()
+        eventually(lambda: not peer.lookup("slow", all=True), 30)
 
-        last = {each.owner for each in peer.lookup(module)}
-        with urlopen(first[0].url(path="/")) as answer:
-            assert answer.read().decode() in last
-        server.terminate()
-        server.wait(60)
-        eventually(lambda: not ids(), 10)
-        members = {each.name: each.status for each in peer.members()}
-        assert {members[name] for name in last} == {"left"}
+
+def _has_ended(peer: ThreadedPeer, name: str) -> bool:
+    return any(each.name == name and each.status in {"left", "dead"} for each in peer.members())
 
 
 @pytest.mark.sockets
@@ -177,12 +179,12 @@ def test_django_serves_asgi(peer: ThreadedPeer, tmp_path: Path, server: tuple[st
         process = start(*words, "shop.asgi:application", bound, where)
         (instance,) = peer.wait_for("async", timeout=60)
         with urlopen(instance.url(path="/")) as answer:
-            assert answer.read().decode() == instance.owner
+            name = answer.read().decode()
         process.terminate()
         process.wait(60)
         eventually(lambda: not peer.lookup("async", all=True), 10)
         members = {each.name: each.status for each in peer.members()}
-        assert members[instance.owner] == "left"
+        assert members[name] == "left"
 
 
 class _Wrapped:

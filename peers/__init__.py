@@ -85,7 +85,7 @@ else:
     # Imported on use: code that imports only the registry, as the simulator does, loads no I/O
     # modules, and short commands load no runtime.
     _HOMES = {
-        "embedding": "ThreadedPeer WaitTimeout run_in_thread start_peer",
+        "embedding": "ThreadedPeer run_in_thread start_peer",
         "encryption": "KeyActions ValueKeys make_key read_key_file write_key_file",
         "health": (
             "Check CheckFailed CheckWarning CommandCheck GrpcCheck HttpCheck ProcessCheck "
@@ -96,7 +96,8 @@ else:
             "HistoryEvent IdTaken Instance InstanceStatus KeyValue KnownStatus Lookup "
             "METADATA_VALUE_LENGTH MemberInfo NoInstanceError NotFound Override PartedMember "
             "PeerInfo Preserved RECORD_BYTES Reason Registration RegistryConfig ServiceList "
-            "ServiceSummary TooLarge Traffic Unavailable WrongLoop format_address parse_address"
+            "ServiceSummary TooLarge Traffic Unavailable WaitTimeout WrongLoop format_address "
+            "parse_address"
         ),
         "network": "Endpoint Network SocketNetwork",
         "peer": "EventWatch KeyValues KeyWatch Peer Watch open_peer",

@@ -353,6 +353,8 @@ class Balancer:
                 knows = getattr(self._peer, "knows", None)
                 if knows is None:
                     raise
+                # An attached program would begin to follow each name that is tried.
+                knows = getattr(self._peer, "_knows_already", knows)
                 raise name_slip(error, found, self._rules.filter, knows) from None
 
     def end(self, target: Target, began: float, succeeded: bool | None) -> None:

@@ -1,8 +1,22 @@
-"""Clients for programs that ask a peer of another process."""
+"""Clients for programs that use a peer of another process."""
 
-from gossamer.peers.contrib.calls import needs_extra
+from typing import TYPE_CHECKING
 
-with needs_extra("gossamer.client", "httpx"):
+if TYPE_CHECKING:
+    from ._attached import (
+        AsyncAttachedPeer as AsyncAttachedPeer,
+        AttachedKeyValues as AttachedKeyValues,
+        AttachedPeer as AttachedPeer,
+        attach as attach,
+    )
+    from ._attachment import (
+        AttachedWatch as AttachedWatch,
+    )
+    from ._attempts import (
+        AccessDenied as AccessDenied,
+        NoAnswer as NoAnswer,
+        Unreachable as Unreachable,
+    )
     from ._clients import (
         AsyncClient as AsyncClient,
         AsyncClientKeyValues as AsyncClientKeyValues,
@@ -17,9 +31,33 @@ with needs_extra("gossamer.client", "httpx"):
         ClientKeyWatch as ClientKeyWatch,
         ClientWatch as ClientWatch,
     )
+else:
+    # Imported on use: an attached program needs no httpx.
+    _HOMES = {
+        "_attached": "AsyncAttachedPeer AttachedKeyValues AttachedPeer attach",
+        "_attachment": "AttachedWatch",
+        "_attempts": "AccessDenied NoAnswer Unreachable",
+        "_clients": "AsyncClient AsyncClientKeyValues Client ClientKeyValues",
+        "_watches": (
+            "AsyncClientEventWatch AsyncClientKeyWatch AsyncClientWatch ClientEventWatch "
+            "ClientKeyWatch ClientWatch"
+        ),
+    }
+    _LAZY = {name: home for home, names in _HOMES.items() for name in names.split()}
+    __all__ = tuple(_LAZY)
 
-from ._attempts import (
-    AccessDenied as AccessDenied,
-    NoAnswer as NoAnswer,
-    Unreachable as Unreachable,
-)
+    def __getattr__(name):
+        if name not in _LAZY:
+            raise AttributeError(f"module 'gossamer.client' has no attribute {name!r}")
+        from importlib import import_module
+
+        if _LAZY[name] in {"_clients", "_watches"}:
+            from gossamer.peers.contrib.calls import needs_extra
+
+            with needs_extra("gossamer.client", "httpx"):
+                import_module("httpx")
+        value = globals()[name] = getattr(import_module(f"{__name__}.{_LAZY[name]}"), name)
+        return value
+
+    def __dir__():
+        return sorted({*globals(), *_LAZY})

@@ -9,9 +9,7 @@ A change that was made but could not be secured is a 503 too: this one raises.
 
 import json
 from collections.abc import Generator, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
-
-import httpx
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gossamer.peers.inputs import Server, query_of, read_server
 from gossamer.peers.model import (
@@ -27,6 +25,9 @@ from gossamer.peers.model import (
 )
 
 from ._questions import Question, Reply, Result
+
+if TYPE_CHECKING:
+    import httpx
 
 
 class Unreachable(Unavailable):
@@ -64,7 +65,7 @@ def refusal(status: int, said: Mapping[str, Any]) -> GossamerError:
 
 _DEFAULT = "127.0.0.1:8761"
 # The fields of a 503 for a change that was made, but could not be secured as requested.
-_MADE = {"durable", "replicas"}
+MADE = {"durable", "replicas"}
 
 
 class Failure(NamedTuple):
@@ -123,19 +124,19 @@ class Peers:
                 if question.method == "GET" and outcome.status < 500 and _is_early(outcome):
                     early = early or outcome
                     continue
-                result = _read_reply(question, outcome)
+                result = read_reply(question, outcome)
             except (KeyError, TypeError, ValueError, AttributeError):
                 failures.append(f"{server.written} (not a Gossamer peer, or of another version)")
                 continue
             except GossamerError as error:
-                if outcome.status != 503 or error.field in _MADE:
+                if outcome.status != 503 or error.field in MADE:
                     raise
                 refused = error
                 continue
             self.prefer(server)
             return result
         if early is not None:
-            return _read_reply(question, early)
+            return read_reply(question, early)
         raise refused or Unreachable(
             f"no peer answers at {', '.join(failures)}: start one, or give the address of another"
         )
@@ -147,7 +148,8 @@ def _is_early(reply: Reply) -> bool:
     return is_starting(codes or reply.headers.get("x-gossamer-reasons", "").split(", "))
 
 
-def _read_reply(question: Question[Result], reply: Reply) -> Result:
+def read_reply(question: Question[Result], reply: Reply) -> Result:
+    """Return the result in a reply, or raise the error in it."""
     # A lookup of an unknown service is an empty result, as with an embedded peer.
     is_empty = reply.status == 404 and "instances" in reply.document
     if reply.status >= 400 and not is_empty and reply.status not in question.accepts:
@@ -175,7 +177,7 @@ def request_of(question: Question[Any], server: Server) -> dict[str, Any]:
     }
 
 
-def reply_of(response: httpx.Response) -> Reply | Failure:
+def reply_of(response: "httpx.Response") -> Reply | Failure:
     """Return a reply from a response whose body was read."""
     try:
         document = json.loads(response.content) if response.content else {}
@@ -184,8 +186,10 @@ def reply_of(response: httpx.Response) -> Reply | Failure:
     return Reply(response.status_code, response.headers, document)
 
 
-def failure_of(error: httpx.RequestError) -> Failure:
+def failure_of(error: "httpx.RequestError") -> Failure:
     """Return the failure for an error of httpx."""
+    import httpx
+
     never_sent = httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout
     late = isinstance(error, httpx.TimeoutException)
     why = "no answer in time" if late else str(error) or "it closed the connection"

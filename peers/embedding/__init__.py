@@ -1,5 +1,7 @@
 """A peer for programs that do not run on trio: with threads, and on asyncio."""
 
+from gossamer.peers.model import WaitTimeout as WaitTimeout
+
 from ._blocking import (
     ThreadedEventWatch as ThreadedEventWatch,
     ThreadedPeer as ThreadedPeer,
@@ -16,7 +18,6 @@ from ._methods import (
     Remote as Remote,
     Shows as Shows,
     Waits as Waits,
-    WaitTimeout as WaitTimeout,
 )
 from ._surface import PeerMethods as PeerMethods
 from ._thread import PeerThread as PeerThread, close_when_reloading as close_when_reloading

@@ -35,7 +35,7 @@ from typing import (
 import trio
 
 from gossamer.peers.catalog import Operation, Operations, Runs
-from gossamer.peers.model import BadInput, GossamerError, hide_self
+from gossamer.peers.model import BadInput, WaitTimeout, hide_self
 
 from ._bridge import RAISE, Bridge
 
@@ -44,10 +44,6 @@ Target_co = TypeVar("Target_co", covariant=True)
 Given = ParamSpec("Given")
 Result = TypeVar("Result")
 Result_co = TypeVar("Result_co", covariant=True)
-
-
-class WaitTimeout(GossamerError, TimeoutError):
-    """The time-out of a call has passed; nothing was changed."""
 
 
 class Remote(Generic[Target_co]):

@@ -331,7 +331,9 @@ class Connection:
             refusals.append(error)
             waiting.cancel()
 
-    async def _watch_client(self, waiting: trio.CancelScope) -> None:
+    async def _watch_client(
+        self, waiting: trio.CancelScope, on_input: Callable[[], object] | None = None
+    ) -> None:
         """Cancel `waiting` when the client goes away."""
         ahead = 0
         try:
@@ -341,6 +343,8 @@ class Connection:
                     break
                 ahead += len(data)
                 self._feed(data)
+                if on_input is not None:
+                    on_input()
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass
         waiting.cancel()
@@ -361,7 +365,7 @@ class Connection:
         if self._answering.has_body:
             completed = False
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._watch_client, nursery.cancel_scope)
+                nursery.start_soon(self._watch_client, nursery.cancel_scope, answer.on_input)
                 if self._admission.can_lose_rights:
                     nursery.start_soon(self._watch_caller, nursery.cancel_scope, [])
                 completed = await self._write_guarded(answer.write)

@@ -104,6 +104,8 @@ class Streamed:
     content_type: bytes
     write: Callable[[Send], Awaitable[None]]
     headers: Headers = ()
+    on_input: Callable[[], object] | None = None
+    """Called when the client sends more, such as an empty line before its next request."""
 
 
 Answer = Response | Pending | Streamed

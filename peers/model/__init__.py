@@ -91,6 +91,7 @@ from ._errors import (
     NotFound as NotFound,
     TooLarge as TooLarge,
     Unavailable as Unavailable,
+    WaitTimeout as WaitTimeout,
     WrongLoop as WrongLoop,
     forked as forked,
     missing as missing,

@@ -82,6 +82,10 @@ class Unavailable(GossamerError):
     """
 
 
+class WaitTimeout(GossamerError, TimeoutError):
+    """The time-out of a call has passed; nothing was changed."""
+
+
 def forked(name: str) -> Unavailable:
     """Return the error for a call, in a forked process, of a peer that its parent runs."""
     return Unavailable(

@@ -40,7 +40,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
     from gossamer.peers.fronts.dashboard import DashboardMount
     from gossamer.peers.fronts.eureka import BesideEureka, EurekaMount
     from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
-    from gossamer.peers.fronts.native import NativeMount
+    from gossamer.peers.fronts.native import FollowMount, NativeMount
     from gossamer.peers.fronts.prometheus import PrometheusMount
     from gossamer.peers.fronts.xds import XdsMount
     from gossamer.peers.http import HttpFront
@@ -49,6 +49,12 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
     mounts: list[Mount] = [
         NativeMount(access.guard_operator(peer)),
         KeyValueMount(access.guard_keys(peer.kv)),
+        FollowMount(
+            peer.name,
+            access.guard_keys(peer.kv),
+            lambda service, changed: peer._registry.subscribe(service or None, changed),
+            lambda prefix, changed: peer.kv._store.subscribe(prefix, changed),  # noqa: PLW0108 - lazy
+        ),
         NoLocks(),
         EurekaMount(),
         BesideEureka(),

@@ -1,17 +1,33 @@
-"""HTTP clients for programs that use a peer in another process."""
+"""For programs that use a peer in another process: `attach`, and HTTP clients."""
 
-from gossamer.peers.client import (
-    AccessDenied as AccessDenied,
-    AsyncClient as AsyncClient,
-    AsyncClientEventWatch as AsyncClientEventWatch,
-    AsyncClientKeyValues as AsyncClientKeyValues,
-    AsyncClientKeyWatch as AsyncClientKeyWatch,
-    AsyncClientWatch as AsyncClientWatch,
-    Client as Client,
-    ClientEventWatch as ClientEventWatch,
-    ClientKeyValues as ClientKeyValues,
-    ClientKeyWatch as ClientKeyWatch,
-    ClientWatch as ClientWatch,
-    NoAnswer as NoAnswer,
-    Unreachable as Unreachable,
-)
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from gossamer.peers.client import (
+        AccessDenied as AccessDenied,
+        AsyncAttachedPeer as AsyncAttachedPeer,
+        AsyncClient as AsyncClient,
+        AsyncClientEventWatch as AsyncClientEventWatch,
+        AsyncClientKeyValues as AsyncClientKeyValues,
+        AsyncClientKeyWatch as AsyncClientKeyWatch,
+        AsyncClientWatch as AsyncClientWatch,
+        AttachedKeyValues as AttachedKeyValues,
+        AttachedPeer as AttachedPeer,
+        AttachedWatch as AttachedWatch,
+        Client as Client,
+        ClientEventWatch as ClientEventWatch,
+        ClientKeyValues as ClientKeyValues,
+        ClientKeyWatch as ClientKeyWatch,
+        ClientWatch as ClientWatch,
+        NoAnswer as NoAnswer,
+        Unreachable as Unreachable,
+        attach as attach,
+    )
+else:
+    from gossamer.peers import client as _client
+
+    __all__ = _client.__all__
+    __getattr__ = _client.__getattr__
+
+    def __dir__():
+        return sorted({*globals(), *__all__})

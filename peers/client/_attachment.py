@@ -1,0 +1,328 @@
+"""The state of an attached program in this process, and the ways to wait for it.
+
+Threads and locks that wait are made at their first use in each process. So they exist after a
+fork, and are those of gevent if it has patched the process since.
+"""
+
+import math
+import os
+import threading
+from collections import OrderedDict
+from collections.abc import Callable, Iterable
+from contextlib import closing, suppress
+from functools import partial
+from time import monotonic
+from types import TracebackType
+from typing import Any, Generic, Self, TypeVar
+from weakref import WeakSet
+
+from gossamer.peers.model import BadInput, Reason, Unavailable, WaitTimeout
+
+from ._attempts import NoAnswer, Peers, Unreachable, read_reply
+from ._leases import Leases, running_loop
+from ._link import Link
+from ._questions import Question, Result
+from ._replica import Replica, Topic
+from ._wire import Access, Connection, why
+
+Found = TypeVar("Found")
+
+# In seconds: the longest wait for a first answer, if it stops an event loop.
+_IN_LOOP = 0.25
+# For requests that wait for disks or for other peers.
+_SLOW = 30.0
+_STOPPED = Reason("stopped", "this program is no longer attached: its answers are as old as that")
+
+
+class Attachment:
+    """The replica, the link and the leases of a program."""
+
+    def __init__(self, peers: Peers, access: Access, first_wait: float) -> None:
+        self.peers = peers
+        self.access = access
+        self.replica = Replica()
+        self.is_closed = False
+        self.leases: Leases | None = None
+        self._first_wait = first_wait
+        self._link: Link | None = None
+        _attachments.add(self)
+
+    @property
+    def link(self) -> Link:
+        """The link of this process; raises `Unavailable` after `close`."""
+        if self.is_closed:
+            raise stopped()
+        if self._link is None:
+            made = None
+            with self.replica.lock:
+                if self._link is None:
+                    made = self._link = Link(self.peers, self.access, self.replica, self._moved)
+            # Under gevent a start lets other greenlets run, so it must not hold the lock.
+            if made is not None:
+                made.start()
+        return self._link
+
+    def begin_leases(self) -> Leases:
+        """Return the leases of this process."""
+        if self.leases is None:
+            made = Leases(self.link, self.access.timeout)
+            with self.replica.lock:
+                self.leases = self.leases or made
+            if self.leases is not made:
+                made.close()
+        return self.leases
+
+    def _moved(self) -> None:
+        if self.leases is not None:
+            self.leases.wake()
+
+    def close(self) -> None:
+        """End the threads; answers stay."""
+        self.is_closed = True
+        if self.leases is not None:
+            self.leases.close()
+        if self._link is not None:
+            self._link.close()
+        self.replica.detach(_STOPPED)
+
+    def _after_fork(self) -> None:
+        if not self.is_closed:
+            for part in (self._link, self.leases):
+                if part is not None:
+                    part.abandon()
+            self._link = self.leases = None
+            self.replica.after_fork()
+
+    # Reading
+
+    def topic(self, text: str, *, wait: bool = True) -> Topic:
+        """Return a topic, for which the first call waits; raises if the peer refuses it."""
+        topic = self.replica.topics.get(text)
+        if topic is None or topic.is_awaited:
+            is_new, topic = topic is None, self.replica.follow(text)
+            if not self.is_closed:
+                if is_new:
+                    self.link.follow()
+                if wait:
+                    self.wait_briefly(partial(self.is_decided, topic))
+                    topic.is_awaited = False
+        if topic.refusal is not None and not topic.is_known:
+            raise type(topic.refusal)(*_arguments(topic.refusal))
+        return topic
+
+    def is_decided(self, topic: Topic) -> bool:
+        """Whether a topic has come, or there is no use in waiting for it."""
+        has_failed = self._link is not None and self._link.failure is not None
+        return topic.doubt is None or topic.refusal is not None or has_failed
+
+    def wait_briefly(self, is_done: Callable[[], bool]) -> None:
+        """Wait for a first answer."""
+        in_loop = running_loop() is not None
+        self.wait(is_done, min(self._first_wait, _IN_LOOP) if in_loop else self._first_wait)
+
+    def wait(self, is_done: Callable[[], bool], timeout: float) -> bool:
+        """Block until a condition holds, or the attachment ends; False after the time-out."""
+        event, ends = threading.Event(), monotonic() + timeout
+        self.replica.add_waiter(event.set)
+        try:
+            while not self.is_closed and self.link and not is_done():
+                left = ends - monotonic()
+                if left <= 0:
+                    return False
+                event.wait(min(left, 3600))
+                event.clear()
+            return True
+        finally:
+            self.replica.remove_waiter(event.set)
+
+    async def wait_async(self, is_done: Callable[[], bool], limit: float) -> bool:
+        """As `wait`, on asyncio or trio."""
+        loop, ends = running_loop(), monotonic() + limit
+        is_trio = hasattr(loop, "run_sync_soon")
+        if is_trio:
+            import trio
+
+            make: Any = trio.Event
+            call_soon = loop.run_sync_soon
+        else:
+            import asyncio
+
+            make, call_soon = asyncio.Event, loop.call_soon_threadsafe
+        event = make()
+
+        def wake() -> None:
+            with suppress(RuntimeError):  # the loop has ended
+                call_soon(lambda: event.set())  # noqa: PLW0108 - the event of that moment
+
+        self.replica.add_waiter(wake)
+        try:
+            while not self.is_closed and self.link and not is_done():
+                left = min(ends - monotonic(), 3600)
+                if left <= 0:
+                    return False
+                if is_trio:
+                    with trio.move_on_after(left):
+                        await event.wait()
+                else:
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(left):
+                            await event.wait()
+                event = make()
+            return True
+        finally:
+            self.replica.remove_waiter(wake)
+
+    # Requests
+
+    def ask(self, question: Question[Result]) -> Result:
+        """Send a request, and return its result."""
+        if question.is_personal and len(self.peers.in_order()) > 1:
+            raise BadInput("peers", "this operation is for one peer: attach to its address alone")
+        link = self.link
+        if question.query.get("replicas") or question.path in {"/v1/join", "/v1/part"}:
+            return self._ask_aside(question)
+        return link.finish(link.submit(question, self.access.timeout))
+
+    def _ask_aside(self, question: Question[Result]) -> Result:
+        """Send a request that may take long over a second connection, so that changes go on."""
+        with closing(self.connect(_SLOW)) as connection:
+            try:
+                connection.send(question)
+                connection.read_head()
+                reply = connection.read_reply()
+            except (OSError, ValueError) as error:
+                raise NoAnswer(
+                    f"{connection.server.written} ({why(error)}) may have made the change: read the"
+                    " present state before you repeat it"
+                ) from None
+        return read_reply(question, reply)
+
+    def connect(self, timeout: float) -> Connection:
+        """Return a second connection to the present peer; raises `Unreachable`."""
+        link = self.link
+        self.wait(lambda: link.peer is not None or link.failure is not None, self.access.timeout)
+        if link.peer is None or link.server is None:
+            raise Unreachable(str(link.failure or "no peer has answered in time: try again"))
+        try:
+            connection = Connection(link.server, self.access, self.access.timeout)
+        except OSError as error:
+            raise Unreachable(f"no peer answers at {link.server.written} ({why(error)})") from None
+        connection.socket.settimeout(timeout)
+        return connection
+
+
+def _arguments(error: Any) -> tuple[Any, ...]:
+    return (error.field, str(error)) if isinstance(error, BadInput) else (str(error), error.field)
+
+
+def stopped() -> Unavailable:
+    """Return the error for a call after `close`."""
+    return Unavailable("this program is no longer attached: attach again")
+
+
+def seconds(timeout: object, field: str = "timeout") -> float:
+    """Return a time-out, where None means no limit; raises `BadInput`."""
+    if timeout is None:
+        return math.inf
+    if isinstance(timeout, int | float) and timeout >= 0:
+        return timeout
+    raise BadInput(field, f"{field} must be a number of seconds, not {timeout!r}")
+
+
+_attachments: WeakSet[Attachment] = WeakSet()
+
+
+def _after_fork() -> None:
+    for each in _attachments:
+        each._after_fork()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)
+
+
+class AttachedWatch(Generic[Found]):
+    """An endless iterator, for `for` and `async for`: the present state, then each change.
+
+    A slow reader misses states in between, never the last one.
+    It ends when you close it or drop it, or when the program is no longer attached.
+    """
+
+    def __init__(self, attachment: Attachment, text: str, find: Callable[[Topic, str], Found]):
+        self._attachment = attachment
+        self._find = find
+        self._names: OrderedDict[str, None] = OrderedDict()
+        self._is_closed = False
+        attachment.topic(text, wait=False)
+        with attachment.replica.lock:
+            self._topic = topic = attachment.replica.follow(text)
+            topic.watches.add(self)
+            self.put(sorted(topic.services or topic.keys))
+            if topic.kind == "service" and attachment.is_decided(topic):
+                self.put([topic.name])
+
+    def put(self, names: Iterable[str]) -> None:
+        """Note that these services or keys have changed; for the replica."""
+        self._names.update(dict.fromkeys(names))
+
+    @property
+    def closed(self) -> bool:
+        """Whether it has ended."""
+        return self._is_closed or self._attachment.is_closed
+
+    def _is_ready(self) -> bool:
+        if self._topic.refusal is not None and not self._topic.is_known:
+            self._attachment.topic(self._topic.text, wait=False)  # raises
+        return bool(self._names) or self.closed
+
+    def wait(self, timeout: float | None = None) -> None:
+        """Block until there is an unread change, or the watch has ended; raises `WaitTimeout`."""
+        if not self._attachment.wait(self._is_ready, seconds(timeout)):
+            raise WaitTimeout(f"nothing has changed after {timeout:g} s: wait longer")
+
+    def take(self) -> Found | None:
+        """Return the next state if there is an unread change, without waiting."""
+        with self._attachment.replica.lock:
+            if not self._names:
+                return None
+            return self._find(self._topic, self._names.popitem(last=False)[0])
+
+    def skip(self) -> None:
+        """Skip all unread changes."""
+        self._names.clear()
+
+    def close(self) -> None:
+        """End it."""
+        self._is_closed = True
+        with self._attachment.replica.lock:
+            self._topic.watches.discard(self)
+        self._attachment.replica.notify()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Found:
+        while self._attachment.wait(self._is_ready, math.inf) and not self.closed:
+            if (found := self.take()) is not None:
+                return found
+        raise StopIteration
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Found:
+        while await self._attachment.wait_async(self._is_ready, math.inf) and not self.closed:
+            if (found := self.take()) is not None:
+                return found
+        raise StopAsyncIteration
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self.close()

@@ -1,0 +1,313 @@
+"""The registrations of an attached program, which a thread keeps alive.
+
+- Each has a lease, so that it ends if the program is killed; it is renewed three times in a lease.
+- It is registered again at each new peer, and when a peer has lost it, with its last status.
+- A check of the program runs here, and reports to a check with a `ttl` at the peer. So the peer
+  decides the status by its usual rules, and all peers show the result.
+- Changes hold `lock`, so that no renewal brings back an instance that has just been deregistered.
+"""
+
+import inspect
+import sys
+import threading
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from time import monotonic
+from typing import Any
+
+from gossamer.peers.inputs import Json
+from gossamer.peers.model import (
+    UNNAMED,
+    BadInput,
+    Check,
+    CheckFields,
+    CheckStatus,
+    CheckTarget,
+    GossamerError,
+    IdTaken,
+    Instance,
+    NotFound,
+    Plan,
+)
+
+from . import _questions as questions
+from ._link import Link, log
+from ._questions import Question
+
+TTL = 10.0
+"""The lease of a registration without `ttl`, in seconds."""
+_RETRY = 1.0
+
+
+def registration(service: str, fields: Json) -> Question[tuple[Instance, bool]]:
+    """Return the request that registers; its result also says whether the instance is new."""
+    given = dict(fields)
+    more = {name: given.pop(name) for name in ("ip", "owner", "foreign") if name in given}
+    question: Any = questions.register(service, **given)
+    return replace(  # type: ignore[no-any-return]
+        question,
+        body={**question.body, **more},
+        is_repeatable=fields.get("stamp") is None,  # the default id is the same each time
+        read=lambda reply: (question.read(reply), reply.status == 201),
+    )
+
+
+class Lease:
+    """A registration of this program."""
+
+    def __init__(self, instance: Instance, fields: Json, life: str) -> None:
+        self.instance = instance
+        # The next peer would fill in its own address and zone.
+        self.fields = {**fields, "id": instance.id, "address": instance.address}
+        self.fields.update(zone=instance.zone, stamp=None, durable=None, replicas=None)
+        self.fields.pop("owner", None)
+        self.life = life
+        """The peer at which it is registered; empty if that has lost it."""
+        self.due = monotonic() + self.period
+        self.check: LocalCheck | None = None
+        self.has_failed = False
+
+    @property
+    def period(self) -> float:
+        """The seconds between two renewals."""
+        return (self.instance.ttl or TTL) / 3
+
+
+class Leases:
+    """All registrations of this process."""
+
+    def __init__(self, link: Link, timeout: float) -> None:
+        self.lock = threading.RLock()
+        self.own: dict[tuple[str, str], Lease] = {}
+        self._link = link
+        self._timeout = timeout
+        self._woken = threading.Event()
+        self._is_closed = False
+        threading.Thread(target=self._run, name="gossamer renews", daemon=True).start()
+
+    def keep(self, lease: Lease, plan: Plan | None, *, is_change: bool) -> None:
+        """Renew a registration from now on, in place of the one with its id."""
+        subject = lease.instance.service, lease.instance.id
+        earlier = self.own.get(subject)
+        self.own[subject] = lease
+        check = None if earlier is None else earlier.check
+        if check is not None and (is_change or check.plan == plan):
+            lease.check = check
+        else:
+            if check is not None:
+                check.stop()
+            if plan is not None:
+                lease.check = LocalCheck(plan, lease.instance, partial(self._report_soon, subject))
+        self.wake()
+
+    def end(self, service: str, id: str) -> None:
+        """Stop renewing a registration, if it is this program's."""
+        lease = self.own.pop((service, id), None)
+        if lease is not None and lease.check is not None:
+            lease.check.stop()
+
+    def wake(self) -> None:
+        """Look at all registrations now."""
+        self._woken.set()
+
+    def close(self) -> None:
+        """Stop renewing, and end the thread."""
+        self._is_closed = True
+        for subject in list(self.own):
+            self.end(*subject)
+        self.wake()
+
+    def abandon(self) -> None:
+        """As `close`, in a forked process, where locks may be held for ever."""
+        self._is_closed = True
+        for lease in self.own.values():
+            if lease.check is not None:
+                lease.check.is_stopped = True
+        self.own = {}
+
+    def _report_soon(self, subject: tuple[str, str]) -> None:
+        with self.lock:
+            if (lease := self.own.get(subject)) is not None:
+                lease.due = 0.0
+        self.wake()
+
+    def _run(self) -> None:
+        while not self._is_closed:
+            self._woken.clear()
+            if self._link.peer is not None:
+                self._renew()
+            due = min((each.due for each in list(self.own.values())), default=None)
+            if self._link.peer is None or due is None:
+                self._woken.wait()
+            else:
+                self._woken.wait(max(due - monotonic(), 0))
+
+    def _renew(self) -> None:
+        link, now = self._link, monotonic()
+        sent = []
+        for subject, lease in list(self.own.items()):
+            if lease.life != link.life and (lease.due <= now or not lease.has_failed):
+                self._register_again(subject, lease)
+            # Those that are due soon go along, so that the stream is interrupted once for all.
+            if lease.life == link.life and lease.due <= now + lease.period / 2:
+                lease.due = now + lease.period
+                asked = [questions.heartbeat(*subject)]
+                if lease.check is not None and (result := lease.check.result) is not None:
+                    status, output = result
+                    asked.append(questions.report_check(*subject, UNNAMED, status, output=output))
+                sent += [(lease, link.submit(each, self._timeout)) for each in asked]
+        for lease, job in sent:
+            try:
+                link.finish(job)
+            except IdTaken:
+                pass  # the lease was renewed
+            except NotFound:
+                lease.life, lease.due = "", 0.0
+            except GossamerError as error:
+                self._note_failure(lease, error)
+            else:
+                lease.has_failed = False
+
+    def _register_again(self, subject: tuple[str, str], lease: Lease) -> None:
+        with self.lock:
+            if self.own.get(subject) is not lease:
+                return
+            life, fields = self._link.life, {**lease.fields}
+            service = fields.pop("service")
+            try:
+                job = self._link.submit(registration(service, fields), self._timeout)
+                lease.instance = self._link.finish(job)[0]
+            except GossamerError as error:
+                self._note_failure(lease, error)
+            else:
+                lease.life, lease.has_failed = life, False
+                lease.due = 0.0 if lease.check else monotonic() + lease.period
+
+    def _note_failure(self, lease: Lease, error: GossamerError) -> None:
+        lease.due = monotonic() + min(_RETRY, lease.period)
+        if not lease.has_failed and not self._is_closed:
+            lease.has_failed = True
+            log.warning(
+                "cannot renew %s of %s: %s", lease.instance.id, lease.instance.service, error
+            )
+
+
+# Checks of the program. Functions need no trio, which does not run under gevent.
+
+
+def read_plan(fields: Json) -> Plan | None:
+    """Take the arguments of a check out of those of `register`; raises `BadInput`."""
+    given = {name: fields.pop(name) for name in CheckFields.__annotations__ if name in fields}
+    check = given.pop("check", None)
+    if check is None:
+        if given:
+            name = next(iter(given))
+            raise BadInput(name, f"{name} is for a check: give check= too, or leave it out")
+        return None
+    if isinstance(check, type) or not (isinstance(check, Check) or callable(check)):
+        raise BadInput("check", "check must be a function, or an object such as HttpCheck()")
+    if inspect.isgeneratorfunction(check) or inspect.isasyncgenfunction(check):
+        raise BadInput("check", "check must return its result, and not yield")
+    if fields.get("permanent"):
+        raise BadInput("check", "a permanent instance outlives this program: define its checks=")
+    return Plan(check=check, **given)
+
+
+class LocalCheck:
+    """Runs a check again and again, each run in a thread, since it may block."""
+
+    def __init__(self, plan: Plan, instance: Instance, changed: Callable[[], object]) -> None:
+        self.plan = plan
+        self.result: tuple[CheckStatus, str] | None = None
+        """The status and its output; None until the check has decided."""
+        self.is_stopped = False
+        self._target = CheckTarget(instance.address, instance.port, ip=instance.ip)
+        self._changed = changed
+        self._await = _awaiting(plan.timeout)
+        self._stopped = threading.Event()
+        self._running: threading.Thread | None = None
+        threading.Thread(target=self._run, name="gossamer checks", daemon=True).start()
+
+    def stop(self) -> None:
+        """End it."""
+        self.is_stopped = True
+        self._stopped.set()
+
+    def _run(self) -> None:
+        good = bad = 0
+        while not self.is_stopped:
+            status, output = self._run_once()
+            good, bad = (0, bad + 1) if status == "critical" else (good + 1, 0)
+            is_decided = good >= self.plan.rise or bad >= self.plan.fall
+            if is_decided and (self.result is None or self.result[0] != status):
+                self.result = status, output[:1024]
+                if not self.is_stopped:
+                    self._changed()
+            self._stopped.wait(self.plan.every)
+
+    def _run_once(self) -> tuple[CheckStatus, str]:
+        results: list[tuple[CheckStatus, str]] = []
+        # A thread cannot be stopped: while the last call lasts, each run fails.
+        if self._running is None or not self._running.is_alive():
+            self._running = threading.Thread(
+                target=lambda: results.append(self._call()), name="gossamer check", daemon=True
+            )
+            self._running.start()
+        self._running.join(self.plan.timeout)
+        return results[0] if results else ("critical", f"no answer in {self.plan.timeout:g} s")
+
+    def _call(self) -> tuple[CheckStatus, str]:
+        check: Any = self.plan.check
+        try:
+            if isinstance(check, Check):
+                found: object = _run_in_trio(partial(check.run, self._target), self.plan.timeout)
+            elif inspect.isawaitable(found := check()):
+                found = self._await(found)
+        except BaseException as error:  # noqa: BLE001 - any error of the program fails its check
+            is_warning = any(each.__name__ == "CheckWarning" for each in type(error).__mro__)
+            return "warning" if is_warning else "critical", str(error) or type(error).__name__
+        if found is False:
+            return "critical", "the check returned False"
+        return "passing", found if isinstance(found, str) else ""
+
+
+def _run_in_trio(run: Callable[[], Any], timeout: float) -> object:
+    import trio
+
+    return trio.run(_bounded_in_trio, run, timeout)
+
+
+async def _bounded_in_trio(run: Callable[[], Any], limit: float) -> object:
+    import trio
+
+    with trio.move_on_after(limit):
+        return await run()
+    raise TimeoutError(f"no answer in {limit:g} s")
+
+
+def running_loop() -> Any:
+    """Return the loop of asyncio or the token of trio, if this thread runs one; else None."""
+    if (trio := sys.modules.get("trio")) is not None and trio.lowlevel.in_trio_task():
+        return trio.lowlevel.current_trio_token()
+    asyncio = sys.modules.get("asyncio")
+    return None if asyncio is None else asyncio._get_running_loop()
+
+
+def _awaiting(timeout: float) -> Callable[[Any], object]:
+    """Return a function for other threads that awaits on this thread's loop, or on a new one."""
+    loop = running_loop()
+
+    def wait(rest: Any) -> object:
+        if hasattr(loop, "run_sync_soon"):
+            import trio
+
+            return trio.from_thread.run(_bounded_in_trio, lambda: rest, timeout, trio_token=loop)
+        import asyncio
+
+        bounded = asyncio.wait_for(rest, timeout)
+        if loop is None:
+            return asyncio.run(bounded)
+        return asyncio.run_coroutine_threadsafe(bounded, loop).result()
+
+    return wait

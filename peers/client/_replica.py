@@ -1,0 +1,259 @@
+"""The services and keys that an attached program follows, in its own memory; free of I/O.
+
+`peers/fronts/native/_follow.py` describes topics and the lines that fill them.
+
+- The lines of a batch take effect together, at its end.
+- Lookups read `up` and `every` without a lock; all changes are made under `lock`, which nobody
+  holds while waiting.
+- A topic keeps its values while no peer sends it, with the reason `detached`.
+- Beyond `TOPICS_MOST`, the oldest topic without a watch is dropped.
+"""
+
+import threading
+from collections.abc import Callable, Iterable
+from itertools import count
+from typing import Any, Protocol
+from weakref import WeakSet
+
+from gossamer.peers.inputs import Json
+from gossamer.peers.model import (
+    GossamerError,
+    Instance,
+    KeyValue,
+    Lookup,
+    Reason,
+    Traffic,
+    Unavailable,
+    read_reasons,
+)
+
+from ._attempts import refusal
+
+TOPICS_MOST = 4096
+"""As many as a peer accepts from one client."""
+
+CONNECTING = Reason("detached", "no peer has answered yet")
+
+
+class Listener(Protocol):
+    """A watch."""
+
+    def put(self, names: Iterable[str]) -> None:
+        """Note that these services or keys have changed."""
+
+
+class Service:
+    """A service as a peer has sent it."""
+
+    __slots__ = ("every", "instances", "meant", "reasons", "rules", "up")
+
+    every: Lookup
+    up: Lookup
+
+    def __init__(self) -> None:
+        self.instances: dict[str, Instance] = {}
+        self.reasons: tuple[Reason, ...] = ()
+        self.meant: str | None = None
+        self.rules: Traffic | None = None
+
+
+class Topic:
+    """A service, a namespace, a key, or the keys under a prefix."""
+
+    def __init__(self, text: str) -> None:
+        self.text = text
+        self.kind, _, self.name = text.partition(":")
+        self.services: dict[str, Service] = {}
+        self.keys: dict[str, KeyValue] = {}
+        self.is_known = False
+        """Whether a peer has ever sent it."""
+        self.doubt: Reason | None = CONNECTING
+        """Why it is not up to date; None while a peer sends it."""
+        self.refusal: GossamerError | None = None
+        self.is_awaited = True
+        """Whether a read waits for it: only the first one does."""
+        self.watches: WeakSet[Listener] = WeakSet()
+
+
+class Replica:
+    """All topics of a program."""
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()
+        self.topics: dict[str, Topic] = {}
+        self.up: dict[str, Lookup] = {}
+        self.every: dict[str, Lookup] = {}
+        self.rules: dict[str, Traffic | None] = {}
+        self.reasons: tuple[Reason, ...] = ()
+        """The reasons of the peer itself."""
+        self.doubt: Reason | None = CONNECTING
+        """Why no peer sends anything; None while one does."""
+        self._indexes = count(1)
+        self._waiters: list[Callable[[], object]] = []
+
+    def follow(self, text: str) -> Topic:
+        """Return a topic; raises `Unavailable` if it is new, and all others have a watch."""
+        with self.lock:
+            if text not in self.topics:
+                if len(self.topics) >= TOPICS_MOST:
+                    self._drop_oldest()
+                topic = self.topics[text] = Topic(text)
+                topic.doubt = self.doubt or CONNECTING
+            return self.topics[text]
+
+    def _drop_oldest(self) -> None:
+        oldest = next((each for each in self.topics.values() if not each.watches), None)
+        if oldest is None:
+            raise Unavailable(
+                f"this program watches {TOPICS_MOST} services and keys: close a watch, or watch a"
+                " whole namespace or prefix",
+                field="topics",
+            )
+        del self.topics[oldest.text]
+        if oldest.kind == "service":
+            for shown in (self.up, self.every, self.rules):
+                shown.pop(oldest.name, None)
+
+    def lookup(self, topic: Topic, name: str, *, all: bool) -> Lookup:
+        """Return the lookup of a service of a topic."""
+        with self.lock:
+            service = topic.services.get(name)
+            if service is None:
+                return Lookup(name, reasons=self.reasons_of(topic))
+            return service.every if all else service.up
+
+    def reasons_of(self, topic: Topic) -> tuple[Reason, ...]:
+        """Return why the keys of a topic may be out of date."""
+        doubt = topic.doubt
+        return self.reasons if doubt is None else (*self.reasons, doubt)
+
+    # Waiting
+
+    def add_waiter(self, wake: Callable[[], object]) -> None:
+        """Have a function called after each change, in any thread."""
+        with self.lock:
+            self._waiters.append(wake)
+
+    def remove_waiter(self, wake: Callable[[], object]) -> None:
+        """Undo `add_waiter`."""
+        with self.lock:
+            if wake in self._waiters:
+                self._waiters.remove(wake)
+
+    def notify(self) -> None:
+        """Wake all that wait."""
+        for wake in tuple(self._waiters):
+            wake()
+
+    # Changes
+
+    def detach(self, reason: Reason) -> None:
+        """Keep all answers, with a reason to doubt them."""
+        with self.lock:
+            self.doubt = reason
+            for topic in self.topics.values():
+                self._doubt(topic, reason)
+        self.notify()
+
+    def after_fork(self) -> None:
+        """Send the next lookup of each service the slow way, where a new connection begins."""
+        self.lock = threading.RLock()
+        self._waiters.clear()
+        self.detach(CONNECTING)
+        for shown in (self.up, self.every, self.rules):
+            shown.clear()
+        for topic in self.topics.values():
+            topic.is_awaited = True
+
+    def _doubt(self, topic: Topic, reason: Reason | None) -> None:
+        if topic.doubt != reason:
+            topic.doubt = reason
+            self._publish(topic, list(topic.services))
+
+    def apply(self, lines: list[Any], synced: list[Json]) -> None:
+        """Apply a batch: documents, and instances and values that were read already."""
+        parts: list[tuple[Json, list[Any]]] = []
+        for line in lines:
+            if isinstance(line, dict) and "topic" in line:
+                parts.append((line, []))
+            else:
+                parts[-1][1].append(line)
+        with self.lock:
+            self.doubt, self.reasons = None, _reasons(synced)
+            for head, part in parts:
+                if (topic := self.topics.get(head["topic"])) is not None:
+                    self._apply(topic, head, part)
+        self.notify()
+
+    def _apply(self, topic: Topic, head: Json, lines: list[Any]) -> None:
+        if lines and isinstance(last := lines[-1], dict) and "refused" in last:
+            topic.refusal = refusal(last["refused"], last)
+            self._doubt(topic, Reason("detached", f"the peer refuses: {topic.refusal}"))
+            return
+        if not head["whole"] and topic.doubt is not None:
+            return  # it was dropped and followed again, and will come whole
+        topic.is_known, topic.refusal, topic.doubt = True, None, None
+        is_all = head["whole"] and not head.get("partial")
+        if topic.kind in {"key", "prefix"}:
+            self._apply_keys(topic, lines, is_all=is_all)
+        else:
+            self._apply_services(topic, lines, is_all=is_all)
+
+    def _apply_keys(self, topic: Topic, values: list[KeyValue], *, is_all: bool) -> None:
+        if is_all:
+            values += map(KeyValue.deleted, topic.keys.keys() - {each.key for each in values})
+        changed = []
+        for each in values:
+            if topic.keys.get(each.key) != (None if each.is_deleted else each):
+                changed.append(each.key)
+                topic.keys[each.key] = each
+                if each.is_deleted:
+                    del topic.keys[each.key]
+        for watch in topic.watches:
+            watch.put(changed)
+
+    def _apply_services(self, topic: Topic, lines: list[Any], *, is_all: bool) -> None:
+        changed = dict.fromkeys(topic.services if is_all else ())
+        for name in changed:
+            topic.services[name] = Service()
+        service = Service()
+        for line in lines:
+            if isinstance(line, Instance):
+                service.instances[line.id] = line
+                continue
+            name, rules = line["service"], line["traffic"]
+            changed[name] = None
+            if line["whole"]:
+                topic.services[name] = Service()
+            service = topic.services[name]
+            service.reasons, service.meant = _reasons(line["reasons"]), line["meant"]
+            service.rules = None if rules is None else Traffic.read(rules.encode())
+            for each in line["removed"]:
+                service.instances.pop(each, None)
+        self._publish(topic, list(changed))
+
+    def _publish(self, topic: Topic, names: list[str]) -> None:
+        for name in names:
+            service = topic.services[name]
+            every = sorted(service.instances.values(), key=_order)
+            reasons = service.reasons if topic.doubt is None else (*service.reasons, topic.doubt)
+            same: Json = {"reasons": reasons, "index": next(self._indexes), "meant": service.meant}
+            service.every = Lookup(name, every, **same)
+            service.up = Lookup(name, [each for each in every if each.status == "UP"], **same)
+            if topic.kind == "service":
+                self.rules[name] = service.rules
+                self.up[name], self.every[name] = service.up, service.every
+            elif not every:
+                del topic.services[name]
+        if topic.kind == "service" and not topic.services:
+            names = [topic.name]  # it has an empty answer, whose reasons have changed
+        for watch in topic.watches:
+            watch.put(names)
+
+
+def _order(instance: Instance) -> tuple[bool, str]:
+    return not instance.verified, instance.id
+
+
+def _reasons(shown: Any) -> tuple[Reason, ...]:
+    return read_reasons({"degraded": bool(shown), "reasons": shown})

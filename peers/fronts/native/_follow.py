@@ -1,0 +1,446 @@
+"""`POST /v1/follow`: the stream from which an attached program keeps its answers.
+
+A client follows *topics*: `service:orders`, `namespace:staging`, `key:app/mode` and `prefix:app/`.
+The stream has one JSON object a line. A topic comes whole at first, and then only its changes:
+
+    {"session": ID, "peer": NAME, "life": ID, "resumed": BOOL}      first
+    {"topic": TOPIC, "whole": BOOL}            the next lines belong to it
+    {"service": NAME, "reasons", "meant", "traffic", "whole", "removed": [ID]}
+    {"instance": INSTANCE}                     new or changed, of the service before
+    {"key": KEY_VALUE}
+    {"refused": STATUS, "error", "field"}      the caller may not read the topic
+    {"synced": [REASON]}                       apply all since the last one; also a sign of life
+
+**One connection.** Any byte from the client, such as an empty line, ends the stream in order. The
+client sends other requests, and then names its session to go on where it was, with the topics to
+add or to drop. So each change is an ordinary request, with its own scopes and limits.
+
+**Scopes** are checked for each topic whenever something of it is sent. A session has no rights.
+
+**Only a ready peer** answers, and it ends the stream when it leaves.
+"""
+
+import os
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from math import inf
+from typing import Annotated, Any, Protocol, TypedDict
+
+import trio
+
+from gossamer.peers.catalog import Catalog, KeyValueAccess
+from gossamer.peers.http import (
+    Contract,
+    HttpError,
+    Remedies,
+    Request,
+    Response,
+    Route,
+    Scopes,
+    Send,
+    Streamed,
+    current_caller,
+    current_caller_anew,
+    encode_json,
+    json_response,
+)
+from gossamer.peers.model import (
+    KEYS_ON_DISK,
+    KV_KEY_BYTES,
+    TRAFFIC_KEYS,
+    GossamerError,
+    KeyValue,
+    Lookup,
+    Reason,
+    Traffic,
+    one_name,
+    show_reasons,
+    split_name,
+)
+
+from ._shared import as_http, error_document
+
+TOPICS_MOST = 4096
+"""The topics of one session."""
+ALL_TOPICS_MOST = 200_000
+"""The topics of all sessions of a peer; each takes about 1 KiB."""
+# In one request, so that it does not stop the loop for long.
+_ADDED_MOST = 256
+_PAUSED_MOST = 1024
+_KINDS = ("service", "namespace", "key", "prefix")
+# In seconds: between two signs of life; for which a session waits for its client; and between two
+# batches while changes go on.
+_TICK = 2.0
+_PAUSE_MOST = 15.0
+_GATHERED = 0.01
+# Lines that are encoded in one slice, which takes 2 to 3 ms.
+_SLICE = 200
+_SLICE_BYTES = 128 * 1024
+# With these reasons a ready peer may not show all keys yet.
+_INCOMPLETE = frozenset({"catching-up", KEYS_ON_DISK})
+
+_Line = dict[str, Any]
+
+
+class Subscription(Protocol):
+    """Reports changes until it is closed."""
+
+    def close(self) -> None:
+        """End it."""
+
+
+Subscribe = Callable[[str, Callable[[str], None]], Subscription]
+"""Has a function called with each name that changes; values are read with the caller's scopes."""
+
+
+class FollowJson(TypedDict, total=False):
+    """The topics to follow: `service:NAME`, `namespace:NAME`, `key:KEY` or `prefix:PREFIX`."""
+
+    add: list[str]
+    drop: list[str]
+    session: Annotated[str | None, "The session of the last stream, whose topics stay."]
+
+
+class FollowMount:
+    """The sessions of attached programs."""
+
+    name = "follow"
+    prefixes = ("/v1/follow",)
+    skips_empty = False
+    remedies = Remedies(unknown_path="use POST /v1/follow", large_body="add fewer topics at once")
+
+    def __init__(self, peer: str, kv: KeyValueAccess, services: Subscribe, keys: Subscribe) -> None:
+        self.kv = kv
+        self.subscribe_services = services
+        self.subscribe_keys = keys
+        self.topics = 0
+        self._hello = {"peer": peer, "life": os.urandom(8).hex()}
+        self._paused: dict[str, _Session] = {}
+
+    def routes(self, catalog: Catalog) -> list[Route]:
+        """Return the route."""
+
+        def follow(request: Request) -> Streamed:
+            """Send the present state of services and keys, and then each change, as lines of JSON.
+
+            It is for `gossamer.client.attach`. An empty line from the client ends the stream.
+            """
+            return self._follow(catalog, request)
+
+        contract = Contract(body=FollowJson, answer=str, content_type="application/x-ndjson")
+        return [Route("POST", "/v1/follow", follow, contract)]
+
+    def refuse(self, error: HttpError) -> Response:
+        """Return an error in the form that all native errors have."""
+        return json_response(error_document(error), error.status)
+
+    def _follow(self, catalog: Catalog, request: Request) -> Streamed:
+        added, dropped = _read_topics(request, "add"), _read_topics(request, "drop")
+        name = request.fields.get("session")
+        if not isinstance(name, str | None):
+            raise HttpError(400, "session must be the text from the last stream.", "session")
+        if (why := _why_not_ready(catalog)) is not None:
+            raise HttpError(503, f"This peer is not ready: {why}.")
+        wake = _Wake()
+
+        async def write(send: Send) -> None:
+            self._expire()
+            resumed = self._paused.pop(name or "", None)
+            session = resumed or _Session(self, catalog)
+            is_paused = False
+            try:
+                for topic in dropped:
+                    session.drop(topic)
+                for topic in added:
+                    session.add(topic)
+                hello = {**self._hello, "session": session.id, "resumed": resumed is not None}
+                is_paused = await session.stream(hello, wake, send)
+            finally:
+                # After a broken stream, nobody knows what the client has.
+                if is_paused:
+                    session.ends_at = trio.current_time() + _PAUSE_MOST
+                    self._paused[session.id] = session
+                else:
+                    session.close()
+
+        headers = ((b"Cache-Control", b"no-store"), (b"X-Accel-Buffering", b"no"))
+        return Streamed(b"application/x-ndjson", write, headers, on_input=wake.interrupt)
+
+    def _expire(self) -> None:
+        now = trio.current_time()
+        while self._paused:
+            oldest = next(iter(self._paused.values()))
+            if oldest.ends_at > now and len(self._paused) < _PAUSED_MOST:
+                return
+            self.end(oldest)
+
+    def end(self, session: "_Session") -> None:
+        """End a session whose client has not come back."""
+        self._paused.pop(session.id, None)
+        session.close()
+
+
+def _read_topics(request: Request, field: str) -> list[str]:
+    topics = request.fields.get(field, [])
+    if not isinstance(topics, list) or len(topics) > _ADDED_MOST:
+        raise HttpError(400, f"{field} must be a list of at most {_ADDED_MOST} topics.", field)
+    for each in topics:
+        kind, colon, name = each.partition(":") if isinstance(each, str) else ("", "", "")
+        if kind not in _KINDS or not colon or len(name) > KV_KEY_BYTES:
+            raise HttpError(400, "A topic is service:, namespace:, key: or prefix:NAME.", field)
+        if kind == "service" and (not name or name.endswith("/")):
+            raise HttpError(400, "A topic service: needs the name of a service.", field)
+    return topics
+
+
+def _why_not_ready(catalog: Catalog) -> str | None:
+    condition = catalog.condition()
+    if condition.leaving:
+        return "it is leaving"
+    if condition.answers:
+        return None
+    return "; ".join(each.text for each in condition.reasons) or "it has not joined its mesh"
+
+
+def _lasting(reasons: Iterable[Reason]) -> tuple[Reason, ...]:
+    # `stalled` ends without a change, so it would stay in the client's answers.
+    return tuple(each for each in reasons if each.code != "stalled")
+
+
+class _Wake:
+    """Wakes the task of one stream."""
+
+    def __init__(self) -> None:
+        self.event = trio.Event()
+        self.is_interrupted = False
+
+    def interrupt(self) -> None:
+        self.is_interrupted = True
+        self.event.set()
+
+
+class _Topic:
+    """What a client has of a topic, and what has changed since."""
+
+    __slots__ = ("changed", "is_due", "keys", "kind", "name", "services", "subscription")
+
+    subscription: Subscription
+
+    def __init__(self, kind: str, name: str) -> None:
+        self.kind, self.name = kind, name
+        self.is_due = True  # whether it is to be sent whole
+        self.changed: dict[str, None] = {}
+        self.services: dict[str, tuple[Lookup, Traffic | None]] = {}
+        # The keys with traffic rules that were sent; the caller may not know of others there.
+        self.keys: set[str] = set()
+
+
+class _Session:
+    """The topics of one client."""
+
+    def __init__(self, mount: FollowMount, catalog: Catalog) -> None:
+        self.id = os.urandom(16).hex()
+        self.ends_at = inf
+        self._mount = mount
+        self._catalog = catalog
+        self._topics: dict[str, _Topic] = {}
+        self._dirty: dict[str, None] = {}
+        self._refused: dict[str, HttpError] = {}  # topics beyond the limits
+        self._scopes: Scopes | None = None
+        self._lacks_keys = False
+        self._wake = _Wake()
+        self._rules = mount.subscribe_keys(TRAFFIC_KEYS, self._rules_changed)
+
+    def add(self, text: str) -> None:
+        self.drop(text)
+        if len(self._topics) >= TOPICS_MOST or self._mount.topics >= ALL_TOPICS_MOST:
+            why = "This peer follows too many services and keys for its clients; use another."
+            self._refused[text] = HttpError(503, why, "topics")
+            return
+        kind, _, name = text.partition(":")
+        topic = self._topics[text] = _Topic(kind, one_name(name))
+        self._mount.topics += 1
+        self._dirty[text] = None
+        changed = partial(self._changed, text)
+        if kind in {"key", "prefix"}:
+            topic.subscription = self._mount.subscribe_keys(topic.name, changed)
+        else:
+            watched = topic.name if kind == "service" or not name else f"{topic.name}/"
+            topic.subscription = self._mount.subscribe_services(watched, changed)
+
+    def drop(self, text: str) -> None:
+        if (topic := self._topics.pop(text, None)) is not None:
+            topic.subscription.close()
+            self._mount.topics -= 1
+            self._dirty.pop(text, None)
+
+    def close(self) -> None:
+        self._rules.close()
+        for text in list(self._topics):
+            self.drop(text)
+
+    def _changed(self, text: str, name: str) -> None:
+        topic = self._topics.get(text)
+        if topic is None or (topic.kind == "key" and name != topic.name):
+            return
+        if self.ends_at < inf and trio.current_time() > self.ends_at:
+            # Not now: the registry is going through its subscriptions.
+            self.ends_at = inf
+            trio.lowlevel.current_trio_token().run_sync_soon(self._mount.end, self)
+        topic.changed[name] = self._dirty[text] = None
+        self._wake.event.set()
+
+    def _rules_changed(self, key: str) -> None:
+        service = key.removeprefix(TRAFFIC_KEYS)
+        self._changed(f"service:{service}", service)
+
+    async def stream(self, hello: _Line, wake: _Wake, send: Send) -> bool:
+        """Send until the client interrupts, and then return True; False if the peer leaves."""
+        self._wake, self.ends_at = wake, inf
+        await _send_lines([hello], self._batch(), send=send)
+        tick, pause_ends = trio.current_time() + _TICK, -inf
+        while True:
+            with trio.move_on_at(tick):
+                await wake.event.wait()
+            if not wake.is_interrupted and trio.current_time() < pause_ends:
+                await trio.sleep_until(pause_ends)
+            wake.event = trio.Event()
+            if wake.is_interrupted:
+                return True
+            if _why_not_ready(self._catalog) is not None:
+                return False
+            if trio.current_time() >= tick:
+                tick = trio.current_time() + _TICK
+                self._check_unknown()
+            await _send_lines(self._batch(), send=send)
+            pause_ends = trio.current_time() + _GATHERED
+
+    def _check_unknown(self) -> None:
+        """Look at unknown services again: no change is reported when a similar name appears."""
+        for text, topic in self._topics.items():
+            if any(not found for found, _ in topic.services.values()):
+                topic.changed.update(dict.fromkeys(topic.services))
+                self._dirty[text] = None
+
+    def _batch(self) -> Iterator[_Line]:
+        scopes, reasons = current_caller_anew().scopes, self._catalog.condition().reasons
+        lacks_keys = not _INCOMPLETE.isdisjoint(each.code for each in reasons)
+        has_new_scopes = self._scopes is not None and scopes.texts != self._scopes.texts
+        if has_new_scopes or (self._lacks_keys and not lacks_keys):
+            for text, topic in self._topics.items():
+                if has_new_scopes or topic.kind in {"key", "prefix"}:
+                    topic.is_due, self._dirty[text] = True, None
+        self._scopes, self._lacks_keys = scopes, lacks_keys
+        dirty, self._dirty = self._dirty, {}
+        refused, self._refused = self._refused, {}
+        # Changed keys are read in one step, since those of one `put_all` show together.
+        parts = [(text, self._read(self._topics[text])) for text in dirty]
+        for text, error in refused.items():
+            yield from ({"topic": text, "whole": False}, _refusal(error))
+        for text, (head, lines) in parts:
+            yield {"topic": text, **head}
+            try:
+                yield from lines
+            except (HttpError, GossamerError) as error:
+                self._topics[text].is_due = True
+                yield _refusal(error if isinstance(error, HttpError) else as_http(error))
+        yield {"synced": show_reasons(_lasting(reasons))["reasons"]}
+
+    def _read(self, topic: _Topic) -> tuple[_Line, Iterable[_Line]]:
+        is_whole, topic.is_due = topic.is_due, False
+        changed, topic.changed = topic.changed, {}
+        if topic.kind in {"service", "namespace"}:
+            return {"whole": is_whole}, self._services(topic, None if is_whole else changed)
+        if is_whole:
+            # The client keeps keys that this peer may still get.
+            return {"whole": True, "partial": self._lacks_keys}, self._all_keys(topic)
+        try:
+            current_caller().require("kv", f"read:{topic.name}")
+        except HttpError as error:
+            topic.is_due = True
+            return {"whole": False}, [_refusal(error)]
+        values = [found for key in changed if (found := self._key(topic, key)) is not None]
+        return {"whole": False}, ({"key": each.to_json()} for each in values)
+
+    def _key(self, topic: _Topic, key: str) -> KeyValue | None:
+        """Return the value or the deletion of a key; None if the caller may not know of it."""
+        try:
+            found = self._mount.kv.get(key)
+        except HttpError:
+            found = None
+        if key.startswith(TRAFFIC_KEYS):
+            if found is None and key not in topic.keys:
+                return None
+            (topic.keys.discard if found is None else topic.keys.add)(key)
+        return found or KeyValue.deleted(key)
+
+    def _all_keys(self, topic: _Topic) -> Iterator[_Line]:
+        kv = self._mount.kv
+        topic.keys.clear()
+        for each in kv.each(topic.name) if topic.kind == "prefix" else [kv.get(topic.name)]:
+            if each is not None:
+                if each.key.startswith(TRAFFIC_KEYS):
+                    topic.keys.add(each.key)
+                yield {"key": each.to_json()}
+
+    def _services(self, topic: _Topic, changed: Iterable[str] | None) -> Iterator[_Line]:
+        namespace = split_name(topic.name)[0] if topic.kind == "service" else topic.name
+        current_caller().require("read", f"{namespace}/" if namespace else "")
+        if changed is None:
+            topic.services.clear()
+        if topic.kind == "service":
+            changed = [topic.name]
+        elif changed is None:
+            changed = [each.name for each in self._catalog.services(namespace or None)]
+        for name in changed:
+            if current_caller().scopes.allow("read", name[: name.rfind("/") + 1]):
+                yield from self._service(topic, name)
+
+    def _service(self, topic: _Topic, name: str) -> Iterator[_Line]:
+        found, rules = self._catalog.lookup(name, all=True), self._catalog.traffic(name)
+        before, rules_before = topic.services.get(name, (None, None))
+        topic.services[name] = found, rules
+        if not found and topic.kind == "namespace":
+            del topic.services[name]
+        is_same = before is not None and rules is rules_before
+        if is_same and (before is found or (not found and _is_like(found, before))):
+            return
+        known = {each.id: each for each in before or ()}
+        changed = [each for each in found if known.pop(each.id, None) is not each]
+        yield {
+            "service": name,
+            "reasons": show_reasons(_lasting(found.reasons))["reasons"],
+            "meant": found.meant,
+            "traffic": None if rules is None else str(rules),
+            "whole": before is None,
+            "removed": list(known),
+        }
+        for instance in changed:
+            try:
+                shown = instance.to_json()
+            except Exception as error:  # noqa: BLE001 - it must not hide the others
+                self._catalog.set_aside(instance, error, by="http")
+            else:
+                yield {"instance": shown}
+
+
+def _is_like(found: Lookup, before: Lookup | None) -> bool:
+    return before is not None and found == before and found.meant == before.meant
+
+
+def _refusal(error: HttpError) -> _Line:
+    return {"refused": error.status, **error_document(error)}
+
+
+async def _send_lines(*parts: Iterable[_Line], send: Send) -> None:
+    """Send lines in slices, between which the peer does other work."""
+    lines: list[bytes] = []
+    size = 0
+    for part in parts:
+        for line in part:
+            if len(lines) >= _SLICE or size > _SLICE_BYTES:
+                await send(b"".join(lines))
+                lines, size = [], 0
+            lines.append(encode_json(line) + b"\n")
+            size += len(lines[-1])
+    await send(b"".join(lines))

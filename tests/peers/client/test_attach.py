@@ -1,0 +1,411 @@
+"""Programs that are attached to a peer: real sockets, since their link is a blocking thread."""
+
+import asyncio
+import os
+import socket
+import subprocess
+import sys
+import threading
+import time
+from contextlib import ExitStack
+
+import pytest
+import trio
+
+from gossamer import (
+    BadInput,
+    NoInstanceError,
+    PeerConfig,
+    TcpCheck,
+    Unavailable,
+    WaitTimeout,
+    run_in_thread,
+)
+from gossamer.balance import Balancer
+from gossamer.client import AccessDenied, Unreachable, attach
+from gossamer.peers.client import _link, _replica
+from gossamer.peers.fronts.native import _follow
+
+pytestmark = pytest.mark.sockets
+
+
+def until(condition):
+    ends = time.monotonic() + 20
+    while not (found := condition()):
+        assert time.monotonic() < ends
+        time.sleep(0.005)
+    return found
+
+
+def http(peer):
+    return "{}:{}".format(*peer.http_address)
+
+
+def ids(found):
+    return [each.id for each in found]
+
+
+def codes(found):
+    return [each.code for each in found.reasons]
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def start(stack):
+    def start(name="a", **settings):
+        settings = {"bind": "127.0.0.1:0", "http": "127.0.0.1:0", "profile": "local", **settings}
+        peer = stack.enter_context(run_in_thread(PeerConfig(name=name, **settings)))
+        if "join" not in settings:
+            peer.joined(20)
+        return peer
+
+    return start
+
+
+@pytest.fixture
+def peer(start):
+    return start()
+
+
+@pytest.fixture
+def program(peer, stack):
+    return stack.enter_context(attach([http(peer)], first_wait=20))
+
+
+@pytest.fixture
+def nobody():
+    """An address at which connections are refused."""
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        yield "{}:{}".format(*unused.getsockname())
+
+
+@pytest.mark.parametrize(
+    "asked",
+    [{}, {"all": True}, {"tag": "!v2"}, {"near": "z2"}, {"metadata": {"n": "1"}}, {"zone": "z0"}],
+)
+def test_lookups_are_those_of_the_peer(peer, program, asked):
+    for n in range(4):
+        fields = {"tags": [f"v{n}"], "zone": f"z{n}", "metadata": {"n": str(n)}}
+        peer.register("orders", port=80 + n, status="DOWN" if n == 3 else "UP", **fields)
+    found = program.lookup("orders", **asked)
+    assert found.to_json() == peer.lookup("orders", **asked).to_json()
+
+
+def test_a_watch_has_each_change_and_unchanged_instances_stay(peer, program):
+    peer.register("orders", id="1", port=1)
+    with program.watch("orders") as watch:
+        (first,) = next(watch)
+        peer.register("orders", id="2", port=2)
+        assert next(watch)[0] is first
+        peer.deregister("orders", "1")
+        assert ids(next(watch)) == ["2"]
+        with pytest.raises(WaitTimeout):
+            watch.wait(0)
+
+
+def test_namespaces_are_apart_and_can_be_watched_whole(peer, program):
+    peer.register("orders", id="plain", port=1)
+    program.register("orders", id="staged", port=2, namespace="staging")
+    assert ids(program.lookup("orders")) == ["plain"]
+    assert ids(program.lookup("orders", namespace="staging")) == ["staged"]
+    watch = program.watch(namespace="staging")
+    assert ids(next(watch)) == ["staged"]
+    program.deregister("orders", "staged", namespace="staging")
+    assert ids(next(watch)) == []
+
+
+def test_everything_shares_one_connection_and_writes_show_at_once(peer, stack, monkeypatch):
+    opened = []
+    connect = socket.create_connection
+    monkeypatch.setattr(socket, "create_connection", lambda *a: opened.append(a) or connect(*a))
+    program = stack.enter_context(attach(http(peer), first_wait=20))
+    for n in range(20):
+        assert not program.lookup(f"s{n}")
+        assert program.kv.get(f"k/{n}") is None
+        program.register(f"s{n}", id="1", port=80)
+        program.heartbeat(f"s{n}", "1")
+        program.kv.put(f"k/{n}", "v")
+        assert ids(program.lookup(f"s{n}")) == ["1"]
+        assert program.kv.get(f"k/{n}").text == "v"
+    assert len(opened) == 1
+
+
+def test_keys_are_followed_by_prefix(peer, program):
+    peer.kv.put_all({"app/a": "1", "app/b": "2", "other": "3"})
+    assert program.kv.keys("app/") == ("app/a", "app/b")
+    watch = program.kv.watch("app/")
+    assert [next(watch).text, next(watch).text] == ["1", "2"]
+    peer.kv.delete("app/a")
+    assert next(watch).is_deleted
+    assert program.kv.keys("app/") == ("app/b",)
+
+
+def test_balancers_follow_traffic_rules(peer, program):
+    peer.register("orders", id="old", port=1)
+    peer.register("orders", id="new", port=2, tags=["v2"])
+    balancer = Balancer(program, "orders")
+    assert program.traffic("orders") is None
+    peer.kv.put("gossamer/traffic/orders", 'canary = "v2 100%"\ntimeout = "500ms"')
+    assert until(lambda: program.traffic("orders")) == peer.traffic("orders")
+    for _ in range(10):
+        with balancer.call() as instance:
+            assert instance.id == "new"
+
+
+def test_a_balancer_of_an_unknown_service_follows_no_similar_names(program):
+    with pytest.raises(NoInstanceError), Balancer(program, "payments").call():
+        pass
+    assert list(program._replica.topics) == ["service:payments"]
+
+
+def test_a_lost_registration_returns_with_its_last_status(peer, program):
+    program.register("orders", id="1", port=80, ttl=1, tags=iter(["v2"]))
+    program.report("orders", "1", "DOWN")
+    peer.deregister("orders", "1")
+    (found,) = until(lambda: peer.lookup("orders", all=True))
+    assert (found.status, found.tags) == ("DOWN", ("v2",))
+
+
+def test_a_change_of_an_own_instance_is_kept(peer, program):
+    instance = program.register("orders", id="1", port=80, ttl=1, namespace="staging")
+    program.register_or_replace(instance.change(weight=5))
+    peer.deregister("staging/orders", "1")
+    assert until(lambda: peer.lookup("staging/orders"))[0].weight == 5
+
+
+@pytest.mark.parametrize("end", ["close", "drain"])
+def test_instances_end_with_the_program_but_permanent_ones_stay(peer, program, end):
+    program.register("orders", id="1", port=1)
+    program.register("orders", id="2", port=2, permanent=True)
+    getattr(program, end)()
+    assert ids(peer.lookup("orders", all=True)) == ["2"]
+
+
+def test_a_check_of_the_program_decides_the_status(peer, program):
+    well = threading.Event()
+    program.register("orders", id="1", port=80, check=well.is_set, every=0.01)
+    until(lambda: [each.status for each in peer.find("orders", "1").checks] == ["critical"])
+    assert peer.find("orders", "1").status == "STARTING"
+    well.set()
+    assert program.wait_for("orders", timeout=20)[0].checks[0].status == "passing"
+    well.clear()
+    until(lambda: peer.find("orders", "1").status == "DOWN")
+
+
+def test_the_kinds_of_checks_run_too(peer, program):
+    program.register("web", port=peer.http_address[1], check=TcpCheck())
+    assert program.wait_for("web", timeout=20)
+
+
+@pytest.mark.long
+def test_it_moves_to_the_next_ready_peer_with_its_registrations(start, stack, nobody):
+    first = start("a")
+    second = start("b", join=["{}:{}".format(*first.address)])
+    second.joined(20)
+    early = start("c", join=[nobody])
+    program = stack.enter_context(attach([http(first), http(early), http(second)], first_wait=20))
+    program.register("orders", id="1", port=80)
+    first.close()
+    until(lambda: [each.owner for each in program.lookup("orders")] == ["b"])
+    assert program.attached_to == "b"
+    assert not early.knows("orders")
+
+
+def test_it_keeps_its_answers_without_a_peer_and_goes_on_after_a_restart(start, peer, program):
+    peer.register("payments", id="1", port=1)
+    peer.kv.put("mode", "fast")
+    program.register("orders", id="2", port=2)
+    assert all([program.lookup("payments"), program.kv.get("mode"), program.services()])
+    address = http(peer)
+    peer.crash()
+    until(lambda: program.lookup("payments").degraded)
+    assert (ids(program.lookup("payments")), codes(program.kv.get("mode"))) == (["1"], ["detached"])
+    assert program.services().degraded
+    again = start(http=address)
+    assert ids(again.wait_for("orders", timeout=20)) == ["2"]
+    assert program.lookup("payments").to_json() == again.lookup("payments").to_json()
+    assert program.kv.get("mode") is None
+
+
+def test_without_any_peer_reads_say_so(stack, nobody):
+    program = stack.enter_context(attach(nobody, first_wait=600))
+    found = program.lookup("orders")
+    assert (ids(found), codes(found)) == ([], ["detached"])
+    assert nobody in found.reasons[0].text
+    with pytest.raises(Unavailable, match="not known whether"):
+        program.kv.get("mode")
+    with pytest.raises(Unreachable):
+        program.register("orders", port=80)
+
+
+def test_a_silent_peer_stops_an_event_loop_only_briefly_and_once(stack):
+    silent = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+    program = stack.enter_context(attach("{}:{}".format(*silent.getsockname()), first_wait=0))
+    program._attachment._first_wait = 600
+    waits = []
+    program._attachment.wait = lambda _, seconds: waits.append(seconds)
+
+    async def look_up():
+        return [program.lookup("orders").degraded for _ in range(3)]
+
+    assert (trio.run(look_up), waits) == ([True] * 3, [0.25])
+
+
+@pytest.mark.parametrize(
+    "run", [lambda main: asyncio.run(main()), trio.run], ids=["asyncio", "trio"]
+)
+def test_event_loops_await_it(peer, run):
+    async def is_well():
+        return True
+
+    async def main():
+        async with attach(http(peer)) as program:
+            await program.joined(20)
+            program.register("orders", id="1", port=80, check=is_well)
+            assert ids(await program.wait_for("orders", timeout=20)) == ["1"]
+            with pytest.raises(WaitTimeout):
+                await program.wait_for("payments", timeout=0.01)
+            watch = program.watch("orders")
+            await anext(watch)
+            await program.drain()
+            assert not await anext(watch)
+
+    run(main)
+
+
+@pytest.mark.processes
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_process_has_its_own_connection_and_instances(peer, program):
+    program.register("orders", id="parent", port=1)
+    assert program.lookup("orders")
+    if (child := os.fork()) == 0:
+        try:
+            is_fresh = not program.lookup("orders").degraded
+            program.register("orders", id="child", port=2)
+            is_seen = len(program.lookup("orders")) == 2
+            program.close()
+            os._exit(0 if is_fresh and is_seen else 1)
+        finally:
+            os._exit(2)
+    assert os.waitpid(child, 0)[1] == 0
+    program.register("orders", id="later", port=3)
+    assert ids(program.lookup("orders")) == ["later", "parent"]
+
+
+def test_an_earlier_release_is_named(start, monkeypatch):
+    monkeypatch.setattr(_follow.FollowMount, "routes", lambda *_: [])
+    with pytest.raises(Unavailable, match="earlier release: upgrade it"):
+        attach(http(start()), first_wait=20)
+
+
+def test_the_oldest_name_without_a_watch_is_dropped_at_the_limit(peer, program, monkeypatch):
+    monkeypatch.setattr(_replica, "TOPICS_MOST", 2)
+    monkeypatch.setattr(_follow, "TOPICS_MOST", 2)
+    for name in "abc":
+        peer.register(name, port=1)
+    watches = [program.watch("a")]
+    assert all(program.lookup(name) for name in "abcbc")
+    assert list(program._replica.topics) == ["service:a", "service:c"]
+    watches.append(program.watch("c"))
+    with pytest.raises(Unavailable, match="close a watch"):
+        program.lookup("b")
+
+
+def test_a_peer_follows_a_limited_number_of_names(program, monkeypatch):
+    monkeypatch.setattr(_follow, "ALL_TOPICS_MOST", 1)
+    assert not program.lookup("a").degraded
+    with pytest.raises(Unavailable, match="too many"):
+        program.lookup("b")
+
+
+def test_it_works_where_the_stream_cannot_be_interrupted(start, stack, monkeypatch):
+    monkeypatch.setattr(_follow._Wake, "interrupt", lambda _: None)  # as behind a proxy
+    monkeypatch.setattr(_link, "_INTERRUPT", 0.01)
+    program = stack.enter_context(attach(http(start()), first_wait=20))
+    assert not program.lookup("orders").degraded
+    program.register("orders", port=80)
+    assert len(program.lookup("orders")) == 1
+
+
+def test_it_follows_all_again_if_the_peer_has_lost_its_session(peer, program, monkeypatch):
+    monkeypatch.setattr(_follow, "_PAUSE_MOST", -1)
+    program.lookup("a"), program.lookup("b")
+    program.register("a", port=1)
+    assert len(program.lookup("a")) == 1
+
+
+class TestTokens:
+    READER, OTHER = "r" * 32, "o" * 32
+
+    @pytest.fixture
+    def file(self, tmp_path):
+        return tmp_path / "tokens"
+
+    @pytest.fixture
+    def peer(self, start, file):
+        self.write(file, "read kv:read:app/*")
+        peer = start(http_token_file=file)
+        peer.register("orders", port=1)
+        peer.register("orders", port=1, namespace="staging")
+        peer.kv.put_all({"app/a": "1", "secret": "2", "gossamer/traffic/own": "no rule"})
+        return peer
+
+    @pytest.fixture
+    def program(self, peer, stack):
+        return stack.enter_context(attach(http(peer), token=self.READER, first_wait=20))
+
+    def write(self, file, scopes):
+        file.write_text(f"[reader]\ntoken = {self.READER!r}\nscopes = {scopes.split()}\n")
+        file.chmod(0o600)
+
+    def test_a_wrong_token_is_refused(self, peer):
+        with pytest.raises(AccessDenied):
+            attach(http(peer), token=self.OTHER, first_wait=20)
+
+    def test_each_name_needs_its_scope(self, program):
+        for read in (
+            lambda: program.lookup("staging/orders"),
+            lambda: next(program.watch(namespace="staging")),
+            lambda: program.kv.get("secret"),
+            lambda: program.kv.items(""),
+            lambda: program.register("orders", port=2),
+        ):
+            with pytest.raises(AccessDenied):
+                read()
+        assert all([program.lookup("orders"), program.kv.get("app/a")])
+        assert program.kv.keys("gossamer/traffic/") == ()
+
+    def test_nothing_comes_after_a_scope_was_taken_away(self, peer, program, file):
+        assert all([program.lookup("orders"), program.kv.get("app/a")])
+        self.write(file, "read:staging/")
+        peer.reload()
+        peer.register("orders", port=2)
+        peer.kv.put("app/a", "later")
+        until(lambda: "refuses" in str(program.kv.get("app/a").reasons))
+        until(lambda: "refuses" in str(program.lookup("orders").reasons))
+        assert (len(program.lookup("orders")), program.kv.get("app/a").text) == (1, "1")
+
+
+@pytest.mark.parametrize("wrong", [{"timeout": 0}, {"first_wait": "2"}, {"token": "a b"}])
+def test_wrong_arguments_are_named(wrong, nobody):
+    with pytest.raises(BadInput) as refused:
+        attach(nobody, **wrong)
+    assert refused.value.field in wrong
+
+
+@pytest.mark.processes
+def test_it_loads_neither_trio_nor_httpx_nor_the_peer(peer):
+    peer.register("orders", port=1)
+    code = (
+        "import sys; from gossamer.client import attach;"
+        f"peer = attach({http(peer)!r}, first_wait=20); peer.choose('orders');"
+        "peer.register('a', port=1, check=lambda: True);"
+        "print({'trio', 'httpx', 'ssl', 'gossamer.peers.peer'} & set(sys.modules))"
+    )
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"

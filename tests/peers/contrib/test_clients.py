@@ -17,9 +17,10 @@ from certificates import certificate_for
 from http_services import Register, http_services, rules
 from processes import eventually
 
-from gossamer import BadInput, Instance, NoInstanceError, ThreadedPeer
+from gossamer import BadInput, Instance, NoInstanceError, PeerConfig, ThreadedPeer, run_in_thread
 from gossamer.balance import Balancer
-from gossamer.peers import Registration
+from gossamer.client import attach
+from gossamer.peers import Registration, format_address
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]
 
@@ -493,6 +494,27 @@ def test_traffic_rules_replace_the_retries_and_choose_a_canary(
         put('retries = 0\ncanary = "v2 100%"')
         assert client.ask("GET", "http://orders/").json()["by"] == "new"
     assert (breaks.asked, new.asked) == (["GET"], ["GET"])
+
+
+def test_an_attached_program_calls_as_a_peer_does(
+    open_client: Open, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its first request has the instances and the rules, and later ones follow changes."""
+    monkeypatch.setattr("gossamer.peers.client._attachment._IN_LOOP", 30)  # for a busy machine
+    config = PeerConfig(name="b", bind="127.0.0.1:0", http="127.0.0.1:0")
+    with run_in_thread(config) as own, http_services("a-old", "b-new") as (old, new):
+        Register(own)("orders", old)
+        Register(own)("orders", new, tags=["v2"])
+        Register(own)("Billing", old)
+        own.kv.put("gossamer/traffic/orders", 'canary = "v2 100%"')
+        with attach(format_address(own.http_address), first_wait=30) as program:
+            client = open_client(peer=program, policy=first)
+            assert client.ask("GET", "http://orders/").json()["by"] == "b-new"
+            assert client.ask("GET", "http://billing/").json()["by"] == "a-old"
+            with pytest.raises(client.unreachable, match="no instance of 'stock'"):
+                client.ask("GET", "http://stock/")
+            own.kv.put("gossamer/traffic/orders", "none")
+            eventually(lambda: client.ask("GET", "http://orders/").json()["by"] == "a-old", 30)
 
 
 @only_requests

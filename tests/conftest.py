@@ -15,6 +15,12 @@ from hypothesis import HealthCheck, settings
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
+# A developer's own `GOSSAMER_JOIN` would lead the peers of tests into a real mesh.
+_FOR_TESTS = {"DEBUG", "FUZZ_CASES", "INTEROP", "LAB", "PYRIGHT", "REQUESTS", "STARTS"}
+for _name in list(os.environ):
+    if _name.startswith("GOSSAMER_") and _name.removeprefix("GOSSAMER_") not in _FOR_TESTS:
+        del os.environ[_name]
+
 # Collecting the tests makes millions of objects, and little garbage.
 gc.set_threshold(20_000)
 

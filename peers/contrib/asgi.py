@@ -11,7 +11,8 @@ from gossamer.peers.health import ServiceFields
 from gossamer.peers.model import check_grace
 from gossamer.peers.settings import PeerConfig
 
-from .serving import Listing, SignalDelay
+from .serving import Listing
+from .signals import SignalDelay
 
 # In seconds. uvloop takes signals back when it starts again, as under Granian after the lifespan.
 _LOOP_STARTED = 0.2

@@ -20,7 +20,7 @@ back until the keeper answers. The first row that fits decides:
 |                                              | worker before they stop the old one |             |
 | none of these                                |                                     | drain       |
 
-The first two rows need no word from a worker, so they also hold for uWSGI and for killed workers.
+The first two rows need no word from a worker, so they also hold for one that is busy or killed.
 After a drain, a worker that stays for some seconds shows that the server goes on: the keeper
 registers it again.
 
@@ -35,7 +35,7 @@ import signal
 import socket
 import threading
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any
 
 from gossamer.peers.embedding import ThreadedPeer, start_peer
@@ -45,7 +45,7 @@ from gossamer.peers.settings import SEED_LIMIT, PeerConfig
 
 from .link import Hello, is_own_user, receive, send
 from .masters import Master, Process
-from .serving import announce
+from .serving import accepts, announce
 
 # All in seconds.
 _TICK = 0.1
@@ -98,8 +98,6 @@ class Keeper:
         finally:
             self._listener.close()
             self._drain()
-            if self._peer is not None:
-                self._peer.close()
 
     def _note_signal(self, *_: object) -> None:
         self._is_signalled = True
@@ -156,7 +154,7 @@ class Keeper:
             # A worker that was loading when its server stopped must not register it again.
             if self._drained_at is None or known is None:
                 self._register(hello)
-        except GossamerError as error:
+        except (GossamerError, TypeError) as error:
             send(link, "refused", error)
             self._drop(link)
             return
@@ -164,21 +162,24 @@ class Keeper:
             self._masters[hello.master.process] = hello.master
         self._hello = hello
         self._links[link] = _Worker(hello)
-        assert self._peer is not None
-        send(link, "welcome", (self._find(), format_address(self._peer.address)))
+        address = None if self._peer is None else format_address(self._peer.address)
+        send(link, "welcome", (self._find(), address))
 
     def _register(self, hello: Hello) -> None:
         before, former, found = self._hello, self._peer, self._find()
         if self._peer is None or before is None or before.settings != hello.settings:
             self._peer = _open_peer(hello)
-        is_up = found is not None and found.own_status == "UP"
-        if is_up and self._peer is former and before and before.fields == hello.fields:
+        is_same = self._peer is former and before is not None and before.fields == hello.fields
+        # As each registration, a new worker ends what the program has reported before.
+        if is_same and found is not None and found.own_status in {"STARTING", "UP"}:
             return
         fields: Any = dict(hello.fields)
         if hello.has_check:
             fields["check"] = self._check
-        if is_up and fields.get("status") in {None, "STARTING"}:
-            fields["status"] = "UP"
+        if found is not None and fields.get("status") in {None, "STARTING"}:
+            is_checked = "check" in fields or "status" in fields
+            if found.own_status == "UP" or (not is_checked and accepts(found)):
+                fields["status"] = "UP"
         self._instance = announce(self._peer, hello.service, fields)
         self._drained_at = None
         if former is not None and former is not self._peer:
@@ -235,9 +236,11 @@ class Keeper:
         )
 
     def _drain(self) -> None:
-        if self._drained_at is None and self._peer is not None and self._hello is not None:
-            with suppress(GossamerError):  # the server must be able to stop
-                self._peer.drain(grace=self._hello.grace)
+        peer, self._peer = self._peer, None
+        if peer is not None:
+            # The peer leaves now: with the master, a container or a unit of systemd ends too.
+            with suppress(GossamerError), closing(peer):  # the server must be able to stop
+                peer.drain(grace=0 if self._hello is None else self._hello.grace)
             self._drained_at = time.monotonic()
 
     def _is_needed(self, now: float) -> bool:

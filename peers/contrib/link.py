@@ -216,9 +216,10 @@ class KeeperLink:
         raise NoKeeper("its socket takes no connection")
 
     # The program may report on its instance right away, so its own peer has to know that.
-    def _meet(self, instance: Instance | None, keeper: str) -> None:
-        with suppress(GossamerError):
-            self._finish(self._peer.join([keeper]))
+    def _meet(self, instance: Instance | None, keeper: str | None) -> None:
+        if keeper is not None:
+            with suppress(GossamerError):
+                self._finish(self._peer.join([keeper]))
         deadline = time.monotonic() + _MEET
         while instance is not None and time.monotonic() < deadline:
             with suppress(GossamerError):

@@ -15,7 +15,6 @@ the server only after the service has been drained.
 
 import _thread
 import os
-import signal
 import socket
 import sys
 import threading
@@ -25,7 +24,6 @@ from contextlib import suppress
 from functools import partial
 from inspect import Parameter, iscoroutinefunction, signature
 from pathlib import Path
-from types import FrameType
 from typing import TYPE_CHECKING, Any
 
 from gossamer.peers.embedding import PeerMethods, ThreadedPeer, start_peer
@@ -42,6 +40,7 @@ from gossamer.peers.model import (
 from gossamer.peers.settings import PeerConfig
 
 from .masters import find_master, preloading, uwsgi
+from .signals import SignalDelay
 
 if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
@@ -54,10 +53,6 @@ _LONG_PAUSE = 1.0
 # Seconds until the log says that the server does not accept connections.
 _PATIENCE = 10.0
 _CONNECT_TIMEOUT = 2.0
-
-_STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
-# These event loops receive signals through a file descriptor, not through their handler.
-_LOOPS = ("asyncio", "uvloop")
 
 # The key of the peer in the environment of WSGI, and in the scope of ASGI.
 _KEY = "gossamer.peer"
@@ -165,8 +160,7 @@ class ServedApplication:
         self._listing.register()
         self._signals.is_worker = self._listing.link is not None
         self._signals.begin()
-        if "granian" in sys.modules:
-            self._signals.begin_again_later()
+        self._signals.begin_again_later()
 
     def close(self) -> None:
         """Undo `start`, in a process that turns out not to serve."""
@@ -276,7 +270,7 @@ def announce(peer: PeerMethods, service: str, fields: ServiceFields) -> Instance
 
 def _await_port(peer: PeerMethods, instance: Instance) -> None:
     began, pause = time.monotonic(), _PAUSE
-    while not _accepts(instance):
+    while not accepts(instance):
         if not peer.is_running:
             return
         try:
@@ -301,7 +295,8 @@ def _await_port(peer: PeerMethods, instance: Instance) -> None:
         pass  # the peer or the registration has ended
 
 
-def _accepts(instance: Instance) -> bool:
+def accepts(instance: Instance) -> bool:
+    """Return whether the port of an instance accepts a connection."""
     try:
         socket.create_connection((instance.address, instance.port), _CONNECT_TIMEOUT).close()
     except OSError:
@@ -316,117 +311,3 @@ def _set_up(peer: PeerMethods, instance: Instance) -> None:
             peer.register_or_replace(found.change(status="UP"))
         except Changed:
             continue
-
-
-class SignalDelay:
-    """Delays a signal to stop (SIGTERM, SIGINT) until the service is ready for it.
-
-    At the first signal, it calls `prepare` with a function that passes the signal on to the server.
-    A second signal reaches the server immediately.
-    """
-
-    def __init__(self, prepare: Callable[[Callable[[], None]], object]) -> None:
-        self.is_worker = False
-        """Whether a second SIGTERM waits too: a worker may get one from systemd and its master."""
-        self._prepare = prepare
-        self._theirs: dict[int, Any] = {}
-        self._is_preparing = False
-        self._is_ready = False
-        self._is_passed_on = False
-        # For an event loop: the descriptor to which Python writes signals now, and the loop's own.
-        self._pipe: int | None = None
-        self._loop = -1
-
-    def begin(self) -> None:
-        """Replace the server's signal handlers; does nothing outside the main thread.
-
-        Call it again after the server has set its handlers, if it does so late.
-        """
-        # uWSGI has handlers in C, to which Python cannot pass a signal on.
-        if threading.current_thread() is not threading.main_thread() or uwsgi() is not None:
-            return
-        for number in _STOP_SIGNALS:
-            theirs = signal.getsignal(number)
-            if _is_of_loop(theirs):
-                self._intercept()
-            elif theirs not in {None, signal.SIG_IGN, self._receive}:
-                self._theirs[number] = signal.signal(number, self._receive)
-
-    def begin_again_later(self) -> None:
-        """Call `begin` when the server has set its handlers, though it calls no more code here."""
-        if threading.current_thread() is not threading.main_thread():
-            return
-
-        def watch() -> None:
-            deadline = time.monotonic() + _PATIENCE
-            while signal.getsignal(signal.SIGTERM) == self._receive and time.monotonic() < deadline:
-                time.sleep(_PAUSE)
-            os.kill(os.getpid(), signal.SIGURG)
-
-        # Only the main thread can set handlers, and only a signal makes it do something.
-        if hasattr(signal, "SIGURG") and signal.getsignal(signal.SIGURG) == signal.SIG_DFL:
-            signal.signal(signal.SIGURG, lambda *_: self.begin())
-            threading.Thread(target=watch, daemon=True).start()
-
-    def end(self) -> None:
-        """Restore the server's signal handlers."""
-        for number, theirs in self._theirs.items():
-            if signal.getsignal(number) == self._receive:
-                signal.signal(number, theirs)
-        if self._pipe is not None:
-            present = signal.set_wakeup_fd(self._loop)
-            if present != self._pipe:
-                signal.set_wakeup_fd(present)
-            os.close(self._pipe)
-            self._pipe = None
-
-    def _receive(self, number: int, frame: FrameType | None) -> None:
-        if self._holds(number):
-            return
-        theirs = self._theirs[number]
-        if callable(theirs):
-            theirs(number, frame)
-        else:
-            signal.signal(number, theirs)
-            signal.raise_signal(number)
-
-    def _holds(self, number: int) -> bool:
-        if not self._is_preparing:
-            self._is_preparing = True
-            self._prepare(partial(self._repeat, number))
-            return True
-        if self.is_worker and number == signal.SIGTERM and not self._is_ready:
-            return True
-        self._is_passed_on = True
-        return False
-
-    def _intercept(self) -> None:
-        if os.name != "posix":
-            return
-        if self._pipe is None:
-            reader, self._pipe = os.pipe()
-            os.set_blocking(self._pipe, False)
-            threading.Thread(target=self._forward, args=(reader,), daemon=True).start()
-        present = signal.set_wakeup_fd(self._pipe)
-        if present != self._pipe:
-            self._loop = present
-
-    def _forward(self, reader: int) -> None:
-        while found := os.read(reader, 1):
-            is_stop = found[0] in _STOP_SIGNALS and _is_of_loop(signal.getsignal(found[0]))
-            if not (is_stop and self._holds(found[0])):
-                with suppress(OSError):  # the loop has ended
-                    os.write(self._loop, found)
-        os.close(reader)
-
-    # Sending the signal again reaches the main thread from any other, and wakes it. The server may
-    # have ended by another signal: at Ctrl-C, Gunicorn sends SIGQUIT to its workers.
-    def _repeat(self, number: int) -> None:
-        self._is_ready = True
-        if not self._is_passed_on and threading.main_thread().is_alive():
-            os.kill(os.getpid(), number)
-
-
-def _is_of_loop(handler: object) -> bool:
-    # The handler of `asyncio.run` for SIGINT is a `partial`, and an ordinary handler.
-    return (getattr(handler, "__module__", None) or "").startswith(_LOOPS)

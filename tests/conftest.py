@@ -5,10 +5,13 @@ import signal
 import sys
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import fields
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
+
+from gossamer.peers.settings import PeerConfig, variable_for
 
 # Images with Python often set this variable. Each of the hundreds of processes that tests start
 # would then compile all modules again, which doubles its start time.
@@ -16,10 +19,8 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
 # A developer's own `GOSSAMER_JOIN` would lead the peers of tests into a real mesh.
-_FOR_TESTS = {"DEBUG", "FUZZ_CASES", "INTEROP", "LAB", "PYRIGHT", "REQUESTS", "STARTS"}
-for _name in list(os.environ):
-    if _name.startswith("GOSSAMER_") and _name.removeprefix("GOSSAMER_") not in _FOR_TESTS:
-        del os.environ[_name]
+for _setting in (*(each.name for each in fields(PeerConfig)), "config"):
+    os.environ.pop(variable_for(_setting), None)
 
 # Collecting the tests makes millions of objects, and little garbage.
 gc.set_threshold(20_000)

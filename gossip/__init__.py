@@ -1,7 +1,7 @@
 """The protocol without I/O: membership, failure detection, dissemination, replication, repair."""
 
-from ._core import Gossip as Gossip
-from ._runner import Follower as Follower, Observer as Observer, Runner as Runner
+from typing import TYPE_CHECKING
+
 from .basis import (
     NAME_LIMIT as NAME_LIMIT,
     STAMP_LIMIT as STAMP_LIMIT,
@@ -35,36 +35,6 @@ from .basis import (
     show_value as show_value,
     slotted as slotted,
     split_tail as split_tail,
-)
-from .exchange import (
-    Absence as Absence,
-    EarlierMesh as EarlierMesh,
-    MissingPart as MissingPart,
-    Resolved as Resolved,
-)
-from .kernel import (
-    EPOCH_REACH as EPOCH_REACH,
-    FRAME_LIMIT as FRAME_LIMIT,
-    REFUSAL as REFUSAL,
-    Exchange as Exchange,
-    is_mass_loss as is_mass_loss,
-)
-from .messages import MARK_SIZE as MARK_SIZE
-from .parting import Parting as Parting, Trouble as Trouble
-from .replication import Receipt as Receipt, RecordTooLarge as RecordTooLarge
-from .sealing import (
-    FINGERPRINT_SIZE as FINGERPRINT_SIZE,
-    KEY_ID_MOST as KEY_ID_MOST,
-    PLAIN as PLAIN,
-    PROOF_SIZE as PROOF_SIZE,
-    RING_LIMIT as RING_LIMIT,
-    SECRET_SIZE as SECRET_SIZE,
-    Key as Key,
-    KeyRing as KeyRing,
-    Seal as Seal,
-    check_key_id as check_key_id,
-    describe_key as describe_key,
-    key_label as key_label,
 )
 from .state import (
     EPOCH_LIMIT as EPOCH_LIMIT,
@@ -103,6 +73,7 @@ from .state import (
     MeshesMerged as MeshesMerged,
     MeshLeft as MeshLeft,
     MissingChanged as MissingChanged,
+    MissingPart as MissingPart,
     NameConflict as NameConflict,
     NameTaken as NameTaken,
     NobodyMet as NobodyMet,
@@ -132,3 +103,63 @@ from .state import (
     is_loopback as is_loopback,
     site_of as site_of,
 )
+
+if TYPE_CHECKING:
+    from ._core import Gossip as Gossip
+    from ._runner import Follower as Follower, Observer as Observer, Runner as Runner
+    from .exchange import (
+        Absence as Absence,
+        EarlierMesh as EarlierMesh,
+        Resolved as Resolved,
+    )
+    from .kernel import (
+        EPOCH_REACH as EPOCH_REACH,
+        FRAME_LIMIT as FRAME_LIMIT,
+        REFUSAL as REFUSAL,
+        Exchange as Exchange,
+        is_mass_loss as is_mass_loss,
+    )
+    from .messages import MARK_SIZE as MARK_SIZE
+    from .parting import Parting as Parting, Trouble as Trouble
+    from .replication import Receipt as Receipt, RecordTooLarge as RecordTooLarge
+    from .sealing import (
+        FINGERPRINT_SIZE as FINGERPRINT_SIZE,
+        KEY_ID_MOST as KEY_ID_MOST,
+        PLAIN as PLAIN,
+        PROOF_SIZE as PROOF_SIZE,
+        RING_LIMIT as RING_LIMIT,
+        SECRET_SIZE as SECRET_SIZE,
+        Key as Key,
+        KeyRing as KeyRing,
+        Seal as Seal,
+        check_key_id as check_key_id,
+        describe_key as describe_key,
+        key_label as key_label,
+    )
+else:
+    # Imported on use: a program that only asks a peer needs the types above, and no protocol.
+    _HOMES = {
+        "_core": "Gossip",
+        "_runner": "Follower Observer Runner",
+        "exchange": "Absence EarlierMesh Resolved",
+        "kernel": "EPOCH_REACH FRAME_LIMIT REFUSAL Exchange is_mass_loss",
+        "messages": "MARK_SIZE",
+        "parting": "Parting Trouble",
+        "replication": "Receipt RecordTooLarge",
+        "sealing": (
+            "FINGERPRINT_SIZE KEY_ID_MOST PLAIN PROOF_SIZE RING_LIMIT SECRET_SIZE Key KeyRing "
+            "Seal check_key_id describe_key key_label"
+        ),
+    }
+    _LAZY = {name: home for home, names in _HOMES.items() for name in names.split()}
+
+    def __getattr__(name):
+        if name not in _LAZY:
+            raise AttributeError(f"module 'gossamer.gossip' has no attribute {name!r}")
+        from importlib import import_module
+
+        value = globals()[name] = getattr(import_module(f"{__name__}.{_LAZY[name]}"), name)
+        return value
+
+    def __dir__():
+        return sorted({*globals(), *_LAZY})

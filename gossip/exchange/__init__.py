@@ -2,7 +2,7 @@
 
 from ._border import Border as Border, Gate as Gate
 from ._exchanges import Exchanges as Exchanges
-from ._fetches import Fetches as Fetches, Missing as Missing, MissingPart as MissingPart
+from ._fetches import Fetches as Fetches, Missing as Missing
 from ._healing import PartitionHealing as PartitionHealing
 from ._invitations import Invitations as Invitations
 from ._joining import Exclusion as Exclusion, Joining as Joining

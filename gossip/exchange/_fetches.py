@@ -9,13 +9,12 @@ owner is gone.
 """
 
 from dataclasses import field
-from typing import NamedTuple
 
 from gossamer.gossip.basis import slotted
 from gossamer.gossip.kernel import Context
 from gossamer.gossip.paths import Paths
 from gossamer.gossip.replication import Replicas
-from gossamer.gossip.state import ConditionChanged, MissingChanged, Reason
+from gossamer.gossip.state import ConditionChanged, MissingChanged, MissingPart, Reason
 
 from ._exchanges import Exchanges
 from ._sync import SyncExchange
@@ -121,15 +120,6 @@ _DRAWN = 8
 _SHOWN = 20
 
 Head = tuple[int, int]
-
-
-class MissingPart(NamedTuple):
-    """A part that this peer could not fetch for a while."""
-
-    owner: str
-    since: int
-    """In Unix seconds, by this host's clock."""
-    why: str
 
 
 @slotted

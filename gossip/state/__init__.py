@@ -40,6 +40,7 @@ from ._events import (
     MeshesMerged as MeshesMerged,
     MeshLeft as MeshLeft,
     MissingChanged as MissingChanged,
+    MissingPart as MissingPart,
     NameConflict as NameConflict,
     NameTaken as NameTaken,
     NobodyMet as NobodyMet,

@@ -26,6 +26,15 @@ class Parted(NamedTuple):
 NEVER_PARTED = Parted()
 
 
+class MissingPart(NamedTuple):
+    """A part that this peer could not fetch for a while."""
+
+    owner: str
+    since: int
+    """In Unix seconds, by this host's clock."""
+    why: str
+
+
 class Reason(NamedTuple):
     """Why this peer's answers may be out of date or incomplete."""
 

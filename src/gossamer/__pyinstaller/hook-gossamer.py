@@ -9,3 +9,4 @@ datas = collect_data_files("gossamer") + copy_metadata("gossamer")
 hiddenimports = collect_submodules(
     "gossamer.peers", filter=lambda name: not name.startswith(_OPTIONAL)
 )
+hiddenimports += collect_submodules("gossamer.gossip")

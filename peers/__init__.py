@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from .embedding import (
         ThreadedPeer as ThreadedPeer,
-        WaitTimeout as WaitTimeout,
         run_in_thread as run_in_thread,
         start_peer as start_peer,
     )
@@ -59,6 +58,7 @@ if TYPE_CHECKING:
         TooLarge as TooLarge,
         Traffic as Traffic,
         Unavailable as Unavailable,
+        WaitTimeout as WaitTimeout,
         WrongLoop as WrongLoop,
         format_address as format_address,
         parse_address as parse_address,

@@ -196,6 +196,10 @@ def _native(port: str, route: Route, naming: Naming) -> Iterator[Http]:
         "addresses": [["10.0.0.2:7940"]],
         "members": [["nobody"]],
         "plain": [True],
+        "add": [
+            [f"service:{service}", f"namespace:{service.rpartition('/')[0]}", "namespace:*"]
+            + [f"{kind}:{key}" for kind in ("key", "prefix") for key in _keys(naming)]
+        ],
         "id": [1] * route.pattern.startswith("/v1/keys"),
         "values": [{key: value} for key in _keys(naming)[:3:2] for value in (_RULES, None)],
         "operations": [

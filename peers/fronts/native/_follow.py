@@ -45,6 +45,7 @@ from gossamer.peers.http import (
     json_response,
 )
 from gossamer.peers.model import (
+    ALL_NAMESPACES,
     KEYS_ON_DISK,
     KV_KEY_BYTES,
     TRAFFIC_KEYS,
@@ -154,6 +155,8 @@ class FollowMount:
                 for topic in added:
                     session.add(topic)
                 hello = {**self._hello, "session": session.id, "resumed": resumed is not None}
+                if not _may_see_peer():
+                    hello["peer"] = ""
                 is_paused = await session.stream(hello, wake, send)
             finally:
                 # After a broken stream, nobody knows what the client has.
@@ -200,6 +203,10 @@ def _why_not_ready(catalog: Catalog) -> str | None:
     if condition.answers:
         return None
     return "; ".join(each.text for each in condition.reasons) or "it has not joined its mesh"
+
+
+def _may_see_peer() -> bool:
+    return current_caller().scopes.allow("read", f"{ALL_NAMESPACES}/")
 
 
 def _lasting(reasons: Iterable[Reason]) -> tuple[Reason, ...]:
@@ -344,6 +351,8 @@ class _Session:
             except (HttpError, GossamerError) as error:
                 self._topics[text].is_due = True
                 yield _refusal(error if isinstance(error, HttpError) else as_http(error))
+        if not _may_see_peer():
+            reasons = tuple(Reason(each.code, "see the peer's info") for each in reasons)
         yield {"synced": show_reasons(_lasting(reasons))["reasons"]}
 
     def _read(self, topic: _Topic) -> tuple[_Line, Iterable[_Line]]:

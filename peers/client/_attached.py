@@ -267,6 +267,10 @@ class AttachedMethods:
             service = self.lookup(service).service
         return self._rules.get(service)
 
+    def index(self, service: str) -> int:
+        """Return the index of a service in this program, which grows with every change."""
+        return self.lookup(service).index
+
     def watch(
         self, service: str | None = None, *, namespace: str | None = None
     ) -> AttachedWatch[Lookup]:
@@ -309,6 +313,7 @@ class AttachedMethods:
     clear_status = _asks(_in_namespace(questions.clear_status))
     set_status = _asks(_in_namespace(questions.set_status))
     report_check = _asks(questions.report_check)
+    check_runs = _asks(questions.check_runs)
     info = _asks(questions.info)
     events = _asks(questions.events)
     accept_loss = _asks(questions.accept_loss)
@@ -507,6 +512,15 @@ class AttachedMethods:
 
         return is_enough
 
+    def _differs(self, service: str, index: int) -> Callable[[], bool]:
+        name = check_subject(service, "id")[0]
+
+        def differs() -> bool:
+            topic = self._attachment.topic(f"service:{name}", wait=False)
+            return self._replica.lookup(topic, name, all=True).index != index
+
+        return differs
+
     def _after(self, is_in_time: bool, timeout: float | None, late: str) -> None:
         if not self.is_running:
             raise stopped()
@@ -541,6 +555,12 @@ class AttachedPeer(AttachedMethods):
         is_in_time = self._attachment.wait(self._enough(service, count), seconds(timeout))
         self._after(is_in_time, timeout, _too_few(service, count))
         return self.lookup(service)
+
+    def changed(self, service: str, index: int, timeout: float | None = None) -> int:
+        """Return the index of a service as soon as it is not `index`."""
+        is_in_time = self._attachment.wait(self._differs(service, index), seconds(timeout))
+        self._after(is_in_time, timeout, f"service {service!r} has not changed")
+        return self.index(service)
 
     def drain(self, *, grace: float = 10.0, timeout: float | None = None) -> None:
         """End the instances of this program without failing a call, as `Peer.drain` does."""
@@ -596,6 +616,18 @@ class AsyncAttachedPeer(AttachedMethods):
         is_in_time = await self._attachment.wait_async(is_enough, seconds(timeout))
         self._after(is_in_time, timeout, _too_few(service, count))
         return self.lookup(service)
+
+    async def changed(
+        self,
+        service: str,
+        index: int,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> int:
+        """Return the index of a service as soon as it is not `index`."""
+        differs = self._differs(service, index)
+        is_in_time = await self._attachment.wait_async(differs, seconds(timeout))
+        self._after(is_in_time, timeout, f"service {service!r} has not changed")
+        return self.index(service)
 
     async def drain(
         self,

@@ -305,6 +305,7 @@ class Link:
 
     def _stream(self, connection: Connection) -> bool:
         """Follow until there is something to send; return whether the stream has ended in order."""
+        began = monotonic()
         connection.send(self._follow_request())
         if (status := connection.read_head()) != 200:
             raise _refused(status, connection.read_reply())
@@ -313,11 +314,12 @@ class Link:
         batch: list[Any] = []
         is_synced = is_interrupted = False
         heard = monotonic()
+        patience = self._patience + 2 * (heard - began)
         while not self._is_closed:
             if is_synced and not is_interrupted and (self._jobs or self._has_new_topics):
                 connection.socket.sendall(b"\r\n")
                 is_interrupted, heard = True, monotonic()
-            left = heard + (self._patience if is_interrupted else _SILENCE) - monotonic()
+            left = heard + (patience if is_interrupted else _SILENCE) - monotonic()
             if not connection.wait(left, self._alarm):
                 with suppress(BlockingIOError):
                     self._alarm.recv(4096)
@@ -333,11 +335,12 @@ class Link:
                     raise Unavailable("it is leaving")
                 self._patience = _INTERRUPT
                 return connection.is_reusable
-            if not (is_interrupted and self._patience == _INTERRUPT_AGAIN):
-                heard = monotonic()
             *lines, rest = (rest + piece).split(b"\n")
             for line in lines:
                 is_synced |= self._receive(connection, json.loads(line), batch)
+            # A peer finishes its batch before it ends the stream; a proxy goes on with more.
+            if batch or rest or not is_interrupted:
+                heard = monotonic()
         return True
 
     def _follow_request(self) -> Question[None]:
@@ -386,10 +389,11 @@ class Link:
         if self._is_attached and self.life == hello["life"]:
             return
         self._peers.prefer(connection.server)
+        self._patience = _INTERRUPT
         if self.life or self.failure is not None:
             log.info("attached to peer %s at %s", hello["peer"], connection.server.written)
         self.server, self.local_host = connection.server, connection.local_host
-        self.peer, self.life = hello["peer"], hello["life"]
+        self.peer, self.life = hello["peer"] or connection.server.written, hello["life"]
         self._is_attached, self.failure = True, None
         self._moved()
 

@@ -13,6 +13,7 @@ from gossamer.peers.catalog import DeregisterFields, StatusFields
 from gossamer.peers.inputs import Json, path_of
 from gossamer.peers.model import (
     BadInput,
+    CheckRun,
     CheckStatus,
     EventFields,
     EventFilter,
@@ -221,6 +222,14 @@ def report_check(
     body = {"status": status, "output": output}
     path = _path(service, id, "checks", check)
     return Question(method="PUT", path=path, body=body, read=lambda _: None)
+
+
+def check_runs(service: str, id: str) -> Question[tuple[CheckRun, ...]]:
+    def read(reply: Reply) -> tuple[CheckRun, ...]:
+        shown = reply.document["checks"]
+        return tuple(CheckRun(*(each[name] for name in CheckRun._fields)) for each in shown)
+
+    return Question(path=_path(service, id, "checks"), read=read)
 
 
 @spelled_out()

@@ -109,6 +109,14 @@ def test_a_watch_has_each_change_and_unchanged_instances_stay(peer, program):
             watch.wait(0)
 
 
+def test_changed_waits_for_another_index(peer, program):
+    index = program.index("orders")
+    with pytest.raises(WaitTimeout):
+        program.changed("orders", index, 0)
+    peer.register("orders", port=1)
+    assert program.changed("orders", index, 20) > index
+
+
 def test_namespaces_are_apart_and_can_be_watched_whole(peer, program):
     peer.register("orders", id="plain", port=1)
     program.register("orders", id="staged", port=2, namespace="staging")
@@ -194,6 +202,7 @@ def test_a_check_of_the_program_decides_the_status(peer, program):
     assert peer.find("orders", "1").status == "STARTING"
     well.set()
     assert program.wait_for("orders", timeout=20)[0].checks[0].status == "passing"
+    assert program.check_runs("orders", "1")[0].result == "passing"
     well.clear()
     until(lambda: peer.find("orders", "1").status == "DOWN")
 
@@ -406,6 +415,6 @@ def test_it_loads_neither_trio_nor_httpx_nor_the_peer(peer):
         "import sys; from gossamer.client import attach;"
         f"peer = attach({http(peer)!r}, first_wait=20); peer.choose('orders');"
         "peer.register('a', port=1, check=lambda: True);"
-        "print({'trio', 'httpx', 'ssl', 'gossamer.peers.peer'} & set(sys.modules))"
+        "print({'trio', 'httpx', 'ssl', 'gossamer.gossip._core'} & set(sys.modules))"
     )
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"

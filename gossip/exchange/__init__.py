@@ -1,5 +1,7 @@
 """Exchanges of state over streams: joining a mesh, healing partitions, repairing differences."""
 
+from gossamer.gossip.state import MissingPart as MissingPart
+
 from ._border import Border as Border, Gate as Gate
 from ._exchanges import Exchanges as Exchanges
 from ._fetches import Fetches as Fetches, Missing as Missing

@@ -285,6 +285,8 @@ def _cluster_of_peers(peers: Sequence[Address], tls: ClientTls | None) -> Mappin
     name = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions"
     found = {
         **_cluster(_PEERS, "STRICT_DNS", peers),
+        # By default Envoy prefers IPv6, but a peer at `localhost` listens only at 127.0.0.1.
+        "dns_lookup_family": "V4_PREFERRED",
         "typed_extension_protocol_options": {name: options},
     }
     return found if tls is None else {**found, "transport_socket": _tls_socket(peers, tls)}

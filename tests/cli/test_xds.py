@@ -37,3 +37,9 @@ def test_what_cannot_work_is_refused(flags: tuple[str, ...], said: str) -> None:
     refused = gossamer("xds", "bootstrap", "grpc", *flags)
     assert refused.code == 2
     assert said in refused.err
+
+
+def test_envoy_prefers_ipv4_for_the_name_of_a_peer() -> None:
+    """Else it tries only `::1` for `localhost`, where no peer listens."""
+    found = json.loads(gossamer("xds", "bootstrap", "envoy", "--peer", "localhost:1").out)
+    assert found["static_resources"]["clusters"][0]["dns_lookup_family"] == "V4_PREFERRED"

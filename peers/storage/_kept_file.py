@@ -23,10 +23,14 @@ from pathlib import Path
 
 from gossamer.gossip import Operation
 from gossamer.peers.log import logger
+from gossamer.peers.model import shorten
 from gossamer.peers.registry import (
+    INSTANCES,
+    KEY_VALUES,
     VALUES,
     RecordRefused,
     RecordUnknown,
+    family_of,
     is_of_later_version,
     last_renewed_at,
 )
@@ -50,6 +54,9 @@ _MARK = "\nkept "
 _VALUE = f"{VALUES}\n"
 # In CBOR, an array of ten items. A write of a key with fewer items names no instance.
 _TEN_ITEMS = b"\x8a"
+_, _PIECES, _ = KEY_VALUES
+# The records that an offer names.
+_NAMED = 5
 
 
 def _to_keep(
@@ -214,12 +221,36 @@ def with_dropped(content: StoredState, name: str) -> StoredState:
     return content._replace(parts=parts)
 
 
-def renew_offers(directory: Path, name: str, read: Callable[[], StoredState]) -> list[Path]:
-    """Give each offered file the content of `registry.db`, which `read` returns; return the files.
+def _describe(dropped: Mapping[str, KeptPart]) -> str:
+    """Return the number of dropped records, with the first few in words."""
+    keys = (key for owner, part in dropped.items() if owner != CHECKS for key in part.records)
+    # Instances come first. The pieces of a large value count as its key.
+    names = sorted({_name(key) for key in keys if family_of(key) != _PIECES})
+    first = ", ".join(shorten(name) for _, name in names[:_NAMED])
+    rest = f", and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
+    return f"{len(names)} in all: {first}{rest}"
 
+
+def _name(key: str) -> tuple[int, str]:
+    family, names = family_of(key), key.split("\n")[1:]
+    if family == INSTANCES:
+        return 0, f"instance {'/'.join(names)}"
+    if family == VALUES:
+        return 1, f"key {names[-1]}"
+    if family in KEY_VALUES:
+        return 3, f"deletions of keys ({'/'.join(names)})"
+    if len(names) == 2 and "/" in names[0]:
+        return 2, f"status of {'/'.join(names)}"
+    return 2, f"change '{' '.join(names)}'"
+
+
+def renew_offers(directory: Path, name: str, read: Callable[[], StoredState]) -> dict[Path, str]:
+    """Give each offered file the content of `registry.db`, which `read` returns.
+
+    Return the files, each with a description of its dropped records.
     A file of which the peer has all records again is removed.
     """
-    offered = []
+    offered = {}
     for path in sorted(directory.glob(f"{KEPT_NAME}.*")):
         if not path.suffix[1:].isdecimal():
             continue
@@ -237,7 +268,7 @@ def renew_offers(directory: Path, name: str, read: Callable[[], StoredState]) ->
                 if dropped:
                     file.write(WriteBatch(changes, list(content.parts), members, synced=True))
             if dropped:
-                offered.append(path)
+                offered[path] = _describe(dropped)
             else:
                 path.unlink()
         except (Unusable, sqlite3.Error, OSError) as error:

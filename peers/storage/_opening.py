@@ -130,8 +130,8 @@ def _offer_dropped(directory: Path, name: str, second: KeptFile, kept: StoredSta
     """Log the files with own records that an earlier version has dropped."""
     with suppress(sqlite3.Error, OSError):  # the first write tries again, and reports the error
         second.open()
-    for path in renew_offers(directory, name, lambda: kept):
-        _offer(path, "add those that the earlier version dropped to the present ones")
+    for path, which in renew_offers(directory, name, lambda: kept).items():
+        _offer(path, f"add those that the earlier version dropped ({which}) to the present ones")
 
 
 def _offer(path: Path, purpose: str) -> None:

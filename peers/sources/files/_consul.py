@@ -4,7 +4,7 @@
 
 It returns them in the form of `[[service]]` tables. Letter case and underscores of fields do not
 matter, as in Consul. Fields for Consul's own proxies are ignored; unknown fields of a check are
-refused. A service and its checks may name one namespace.
+refused. A service and its checks may name one namespace; so may the file, for all its services.
 """
 
 from collections import defaultdict
@@ -40,12 +40,13 @@ def read_definitions(document: object) -> Iterator[tuple[Fields, Fields]]:
     """
     top = read_fields(document, "the file")
     tables = [*as_list(top.get("service")), *as_list(top.get("services"))]
+    outer = list(namespaces_in(document, depth=1))
     services = []
     # By namespace: the name of the service with each id.
     names = defaultdict[str, dict[Any, Any]](dict)
     for table in tables:
         each = check_texts(read_fields(table, "a service"), "id", "name")
-        each["namespace"] = namespace = _namespace(table)
+        each["namespace"] = namespace = _namespace(table, outer)
         names[namespace][each.get("id") or each.get("name")] = each.get("name")
         services.append(each)
     for check in [*as_list(top.get("check")), *as_list(top.get("checks"))]:
@@ -54,7 +55,7 @@ def read_definitions(document: object) -> Iterator[tuple[Fields, Fields]]:
             continue  # a check of the host; here peers watch each other
         found = [each for each in services if wanted == (each.get("id") or each.get("name"))]
         if len({each["namespace"] for each in found}) > 1 or any(namespaces_in(check)):
-            found = [each for each in found if each["namespace"] == _namespace(check)]
+            found = [each for each in found if each["namespace"] == _namespace(check, outer)]
         if not found:
             raise BadInput(
                 "checks", f"a check is for the service {wanted!r}: move it to that service"
@@ -63,8 +64,8 @@ def read_definitions(document: object) -> Iterator[tuple[Fields, Fields]]:
     return (_service(each, names[each["namespace"]]) for each in services)
 
 
-def _namespace(document: object) -> str:
-    return one_namespace(namespaces_in(document), default=DEFAULT_NAMESPACE)
+def _namespace(document: object, outer: list[object]) -> str:
+    return one_namespace([*outer, *namespaces_in(document)], default=DEFAULT_NAMESPACE)
 
 
 def _service(given: Fields, names: Mapping[Any, Any]) -> tuple[Fields, Fields]:

@@ -142,3 +142,11 @@ def test_long_tags_a_first_status_and_a_server_name_are_kept(tmp_path: Path) -> 
     assert [(each["http"], each["headers"]) for each in found.checks or ()] == [
         ("https://127.0.0.1:8443/", {"Host": "db.test"})
     ]
+
+
+def test_the_namespace_of_a_file_is_that_of_its_services(tmp_path: Path) -> None:
+    service = {"name": "db", "port": 1}
+    (found,) = read(tmp_path / "a.json", {"namespace": "red", "services": [service]})
+    assert found.full_name == "red/db"
+    with pytest.raises(ConfigError, match="'blue' and 'red' are both named"):
+        read(tmp_path / "a.json", {"namespace": "red", "service": service | {"namespace": "blue"}})

@@ -1,14 +1,18 @@
 """Identifies the caller of an HTTP request by token or certificate, with the scopes it has."""
 
 import binascii
+import re
 import ssl
 from base64 import b64decode
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 from urllib.parse import unquote_to_bytes
+
+import trio
 
 from gossamer.peers.catalog import Catalog, KeyValueAccess, Operator
 from gossamer.peers.http import (
@@ -20,7 +24,7 @@ from gossamer.peers.http import (
     Scopes,
     shorten,
 )
-from gossamer.peers.model import Registration
+from gossamer.peers.model import ConfigError, Registration
 from gossamer.peers.settings import PeerConfig
 
 from ._guard import GuardedCatalog, GuardedKeyValues, GuardedOperator
@@ -28,6 +32,8 @@ from ._tokens import Watched, read_certificates, read_tokens
 
 if TYPE_CHECKING:
     from gossamer.peers.settings import PeerConfig
+
+_PEM = re.compile(rb"-----BEGIN [A-Z0-9 ]*CERTIFICATE-----([^-]*)-----END")
 
 
 class Gatekeeper:
@@ -45,16 +51,20 @@ class Gatekeeper:
             self._tokens = Watched([tokens], partial(read_tokens, tokens), peer=peer)
         self._needs_certificate = config.http_client_ca is not None
         self._encryption = None
+        self._authorities = frozenset[bytes]()
+        self._connections: dict[trio.CancelScope, Callable[[], bool]] = {}
         certificate, key = _path(config.http_cert), _path(config.http_key)
         if certificate is not None and key is not None:
             authority = _path(config.http_client_ca)
-            read = partial(_read_encryption, certificate, key, authority)
+            read = partial(self._read_encryption, certificate, key, authority)
             files = [each for each in (certificate, key, authority) if each is not None]
             self._encryption = Watched(files, read, peer=peer)
 
     def identify(self, request: Request, client: RemoteEnd) -> Caller:
         """Return the caller of a request; raise 401 for an unknown token."""
         names = client.certificate()
+        if names:
+            self.encryption()  # a changed file of authorities may end this connection
         # It must not look like the name of a token.
         certificate = f"certificate {_printable(names[0])}" if names else None
         if self._tokens is None:
@@ -88,6 +98,17 @@ class Gatekeeper:
         """Return how the next connection is encrypted, for gRPC with `h2`; None for plain text."""
         return None if self._encryption is None else self._encryption.get()[protocol]
 
+    @contextmanager
+    def while_trusted(
+        self, connection: trio.CancelScope, is_certified: Callable[[], bool]
+    ) -> Iterator[None]:
+        """Cancel a connection that `is_certified` when an authority of clients is removed."""
+        self._connections[connection] = is_certified
+        try:
+            yield
+        finally:
+            del self._connections[connection]
+
     def guard(
         self, catalog: Catalog, other_names: Callable[[Registration], Iterable[str]]
     ) -> Catalog:
@@ -108,13 +129,29 @@ class Gatekeeper:
             if watched is not None:
                 watched.reload()
 
+    def _read_encryption(
+        self, certificate: Path, key: Path, authority: Path | None
+    ) -> dict[str, ssl.SSLContext]:
+        protocols = ("http/1.1", "h2")
+        contexts = {each: read_certificates(certificate, key, authority) for each in protocols}
+        contexts["h2"].set_alpn_protocols(["h2"])
+        before, self._authorities = self._authorities, _read_authorities(authority)
+        if before - self._authorities:
+            # Python does not say which authority has signed a certificate, so all such connections
+            # end. Clients that are still trusted connect again.
+            for connection, is_certified in self._connections.items():
+                if is_certified():
+                    connection.cancel()
+        return contexts
 
-def _read_encryption(
-    certificate: Path, key: Path, authority: Path | None
-) -> dict[str, ssl.SSLContext]:
-    contexts = {each: read_certificates(certificate, key, authority) for each in ("http/1.1", "h2")}
-    contexts["h2"].set_alpn_protocols(["h2"])
-    return contexts
+
+def _read_authorities(path: Path | None) -> frozenset[bytes]:
+    try:
+        found = _PEM.findall(b"" if path is None else path.read_bytes())
+    except OSError as error:
+        sentence = f"http_client_ca {path} cannot be read ({error.strerror})"
+        raise ConfigError("http_client_ca", sentence) from None
+    return frozenset(b"".join(each.split()) for each in found)
 
 
 def _printable(name: str) -> str:

@@ -48,7 +48,6 @@ from gossamer.peers.model import (
     ServiceSummary,
     full_name,
     holds_rules,
-    means_rules,
     one_name,
     split_name,
 )
@@ -333,36 +332,44 @@ class GuardedKeyValues(Guarded):
     """The key-value store.
 
     Under `gossamer/traffic/`, a caller without `kv:read` sees only traffic rules, and only those
-    of the namespaces that it may read. A caller with `kv:write` alone changes only other values.
+    of the namespaces that it may read. A caller with `kv:write` alone changes only other values,
+    and one with `traffic:` alone only rules.
     """
 
     def __init__(self, kv: KeyValueAccess, peer: str) -> None:
         super().__init__(kv, KEY_VALUES, peer)
 
     def _require(self, caller: Caller, scope: str, given: Mapping[str, Any]) -> None:
-        if not (scope.startswith("kv:write:") and self._is_own_change(caller, given)):
+        if scope.startswith("kv:write:"):
+            self._require_writing(caller, given)
+        else:
             super()._require(caller, scope, given)
         for key in given.get("values", ()):
-            if not self._is_own_change(caller, {"key": key, "value": given["values"][key]}):
-                caller.require("kv", f"write:{key}")
+            self._require_writing(caller, {"key": key, "value": given["values"][key]})
         if given.get("instance") is not None:
             # The answer says whether the instance exists.
             named = given["instance"]
             service = named.service if isinstance(named, Instance) else split_name(str(named))[0]
             caller.require("read", service[: service.rfind("/") + 1])
 
-    def _is_own_change(self, caller: Caller, given: Mapping[str, Any]) -> bool:
-        """Whether `kv:write` suffices under `gossamer/traffic/`, since no rules are concerned."""
-        key, value = given["key"], given.get("value")
-        if not key.startswith(TRAFFIC_KEYS) or not caller.scopes.allow_own_key(key, "write"):
-            return False
+    def _require_writing(self, caller: Caller, given: Mapping[str, Any]) -> None:
+        """Require the scopes for both the present value of a key and the new one."""
+        key, value, scopes = given["key"], given.get("value"), caller.scopes
+        is_shared = key.startswith(TRAFFIC_KEYS)
+        has_own = is_shared and scopes.allow_own_key(key, "write")
+        if not is_shared or has_own == scopes.allow("kv", f"write:{key}"):  # both scopes, or none
+            caller.require("kv", f"write:{key}")
+            return
+        if given.keys() == {"key"}:
+            return  # either scope may read the stamp
         present = self._target.get(key)
         values = [] if present is None else [present.value]
         if value is not None:
             values.append(value.encode(errors="replace") if isinstance(value, str) else value)
-        # Deleting a missing key could end rules that have not arrived here.
-        is_deletion = value is None and given.keys() != {"key"}
-        return not any(map(means_rules, values)) and not (is_deletion and present is None)
+        if not values:  # deleting a missing key could end rules that have not arrived here
+            caller.require("kv", f"write:{key}")
+        for each in values:
+            caller.require_writing(key, each)
 
     def __getattr__(self, name: str) -> Any:
         found = super().__getattr__(name)
@@ -423,6 +430,7 @@ def _is_change_shown(shown: set[str], found: KeyValue) -> bool:
 
 # The rest of the table is for the guard of the registry, which checks more than scopes.
 _OPERATOR = {name: row for name, row in PEER.items() if name in vars(Operator)}
+_HIDDEN = "the reason needs the scopes read and read:*/, or operate"
 
 
 class GuardedOperator(Guarded):
@@ -441,13 +449,28 @@ class GuardedOperator(Guarded):
             return found
         preserved = (each for each in found.preserved if _may_read_service(scopes, each.service))
         found = replace(found, preserved=tuple(preserved))
-        if scopes.allow("read"):
+        reads_default = scopes.allow("read")
+        if reads_default and f"read:{ALL_NAMESPACES}/" in scopes.texts:
             return found
-        # These texts may name any service.
-        failing = (
-            replace(each, reason="the reason needs the scope read") for each in found.failing
-        )
-        return replace(found, set_aside=(), failing=tuple(failing))
+
+        def may_see(text: str) -> bool:
+            # With a slash it may name a service of any namespace, or a file of such services.
+            return reads_default and "/" not in text
+
+        def shown(reason: str) -> str:
+            # Operators must learn why a disk or a source fails.
+            return reason if may_see(reason) or scopes.allow("operate") else _HIDDEN
+
+        set_aside = []
+        for each in found.set_aside:
+            # The key of an instance is its family, its service and its id.
+            service = each.key.partition("\n")[2].partition("\n")[0]
+            if "/" in service and _may_read_service(scopes, service):
+                set_aside.append(each)
+            elif may_see(each.key):
+                set_aside.append(replace(each, reason=shown(each.reason)))
+        failing = (replace(each, reason=shown(each.reason)) for each in found.failing)
+        return replace(found, set_aside=tuple(set_aside), failing=tuple(failing))
 
     @property
     def keys(self) -> Guarded:

@@ -65,7 +65,9 @@ class Watched(Generic[Content]):
         # Before reading, so that a change during the reading is noticed next time.
         self._state = self._look()
         names = " and ".join(str(path) for path in self._paths)
-        extra = {"peer": self._peer, "about": names, "topic": "files"}
+        # Each state of the files has a limit of its own in the log, so that no change is held back.
+        topic = f"files {self._state}"
+        extra = {"peer": self._peer, "about": names, "topic": topic, "kind": topic}
         try:
             self._content = self._read()
         except ConfigError as error:
@@ -193,7 +195,8 @@ def _secrets(given: object) -> Iterator[bytes]:
 
 
 def _scopes(given: object) -> Iterator[str]:
-    if not isinstance(given, list) or not given:
+    # An empty list takes all rights away; if it were refused, the old ones would stay.
+    if not isinstance(given, list):
         raise BadInput("scopes", 'scopes must be a list, as in ["read", "register:orders"]')
     for each in given:
         verb, colon, name = each.partition(":") if isinstance(each, str) else (str(each), "", "")

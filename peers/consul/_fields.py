@@ -139,10 +139,13 @@ def pack_foreign(kept: Mapping[str, Any]) -> str:
 
 
 def namespaces_in(document: object, depth: int = 3) -> Iterator[object]:
-    """Yield every namespace that a document names, also in its service and its checks."""
-    if not isinstance(document, dict) or not depth:
+    """Yield every namespace that a document names, also in its service and its checks.
+
+    An object may be a tuple of its pairs, which keeps a field that is given twice.
+    """
+    if not isinstance(document, dict | tuple) or not depth:
         return
-    for name, value in document.items():  # it may have one field in two spellings
+    for name, value in document.items() if isinstance(document, dict) else document:
         field = name.replace("_", "").lower()
         if field in {"namespace", "ns"}:
             yield value

@@ -97,6 +97,12 @@ class TlsProxy:
         context = self._access.encryption("h2")
         assert context is not None, "the settings of a peer do not change"
         outer = TlsStream(stream, context, self._turns, host)
+        with self._access.while_trusted(scope, outer.is_certified):
+            await self._connect(outer, host, port, scope)
+
+    async def _connect(
+        self, outer: TlsStream, host: str, port: int, scope: trio.CancelScope
+    ) -> None:
         with trio.fail_after(self._limits.ping_time):
             opening = await outer.receive_some()
         if not opening:

@@ -61,6 +61,7 @@ from ._router import (
     Router as Router,
     reading as reading,
     reading_any as reading_any,
+    reading_named as reading_named,
 )
 from ._server import HttpFront as HttpFront, HttpServer as HttpServer
 from ._shared_answers import SharedAnswers as SharedAnswers

@@ -106,6 +106,8 @@ class RequestAdmission:
             caller.require(*self._scope(request))
         elif not caller.scopes:
             # Refusals by the mount would reveal what the registry contains.
+            if caller.name is not None:
+                raise caller.refuse(f"{caller.name} has no scope; this needs a token with one.")
             raise caller.refuse("This needs a token; send one.")
         if has_changed:
             for each in tuple(self._used):

@@ -7,17 +7,20 @@ the rights of `current_caller`, so mounts need no code for access, and cannot om
 import logging
 import ssl
 from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from gossamer.gossip import frozen
-from gossamer.peers.model import ALL_NAMESPACES, TRAFFIC_KEYS, one_name
+from gossamer.peers.model import ALL_NAMESPACES, TRAFFIC_KEYS, means_rules, one_name
 
 from ._messages import Headers, HttpError
 
 if TYPE_CHECKING:
+    import trio
+
     from gossamer.peers.catalog import Catalog
     from gossamer.peers.model import Registration
 
@@ -150,6 +153,13 @@ class Caller:
             raise self.refuse(f"This needs a token with the scope {scope}; send one.")
         raise self.refuse(f"{self.name} may not do this; it needs the scope {scope}.")
 
+    def require_writing(self, key: str, value: bytes) -> None:
+        """Raise 401 or 403 if this caller may not write, replace or delete this value of a key."""
+        if not key.startswith(TRAFFIC_KEYS) or means_rules(value):
+            self.require("kv", f"write:{key}")
+        elif not self.scopes.allow_own_key(key, "write"):
+            raise self.refuse(f"This value is no traffic rule; it needs the scope kv:write:{key}.")
+
     def refuse(self, sentence: str) -> HttpError:
         """Return the refusal of a request: 403, or 401 for a caller without a name.
 
@@ -176,6 +186,12 @@ class AccessControl(Protocol):
 
     def encryption(self, protocol: str = "http/1.1") -> ssl.SSLContext | None:
         """Return how the next connection is encrypted, for gRPC with `h2`; None for plain text."""
+        ...
+
+    def while_trusted(
+        self, connection: "trio.CancelScope", is_certified: Callable[[], bool]
+    ) -> AbstractContextManager[None]:
+        """Cancel a connection that `is_certified` when an authority of clients is removed."""
         ...
 
     def guard(

@@ -6,8 +6,12 @@ its handler use this value, and never read the request's names again.
 
 An empty value names nothing, since many clients send one for each unused field. A parameter or
 header that is repeated must have the same value each time, however.
+
+The spelling of another interface is never dropped: it is refused, unless it names the namespace
+that the request has anyway.
 """
 
+import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from urllib.parse import unquote_plus, unquote_to_bytes
@@ -17,6 +21,11 @@ from gossamer.peers.model import ALL_NAMESPACES, BadInput, check_namespace, one_
 from ._messages import Answer, Handler, HttpError, Request
 
 READS = frozenset({"GET", "HEAD"})
+# The spellings of all interfaces, in lower case, each with its word for the default namespace.
+_PARAMETERS = {"namespace": "", "ns": "default", "namespaceid": "public", "tenant": "public"}
+_HEADER = b"x-consul-namespace"
+# It finds each of these parameters, also if its name is percent-encoded.
+_MAY_NAME = re.compile(r"(?:^|&)(?:ns=|namespace|tenant=|[a-z]*%)", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,9 +52,33 @@ class NamespaceNames:
     """For things that have no namespaces: the sentence that refuses all but the default one."""
     is_clients_own: Callable[[Request], bool] | None = None
     """Whether the request names the client's own namespace, over which a full name wins."""
+    has_free_query: bool = False
+    """Whether the client chooses the names in the query, so that none of them is a namespace."""
 
     def read(self, request: Request) -> str:
         """Return the namespace of a request, empty for the default one; raise 400 for two."""
+        namespace = self._read_own(request)
+        for name, value in request.headers:
+            if name == _HEADER and self.header != _HEADER:
+                self._check_other("X-Consul-Namespace", _text(value), "default", namespace)
+        if request.query and not self.has_free_query and _MAY_NAME.search(request.query):
+            for pair in request.query.split("&"):
+                written, _, given = pair.partition("=")
+                found = unquote_plus(written)
+                default = _PARAMETERS.get(found.lower())
+                if default is not None and found not in self.query:
+                    self._check_other(found, unquote_plus(given), default, namespace)
+        return namespace
+
+    def _check_other(self, name: str, value: str, default: str, namespace: str) -> None:
+        """Raise 400 if the spelling of another interface names another namespace."""
+        if not value or namespace == ("" if value in {default, self.default} else value):
+            return
+        own = f"with ?{self.query[0]}=" if self.query else "in the path"
+        sentence = f"{name} is not read here; leave it out, and name the namespace {own}"
+        raise HttpError(400, self.only_default or sentence, name)
+
+    def _read_own(self, request: Request) -> str:
         named: list[object] = []
         services = []
         for name in self.query:

@@ -111,6 +111,11 @@ def reading_any(_request: Request) -> Scope:
     return "read", f"{ALL_NAMESPACES}/"
 
 
+def reading_named(request: Request) -> Scope:
+    """As `reading` if the request names a namespace, and else as `reading_any`."""
+    return reading(request) if request.namespace else reading_any(request)
+
+
 class Route(NamedTuple):
     """The handler of the paths that match a pattern, for example `/v1/services/{service}`."""
 

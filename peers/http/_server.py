@@ -109,24 +109,25 @@ class HttpServer:
         """Serve one connection until it is over; it never raises because of the client."""
         try:
             context = None if self._access is None else self._access.encryption()
-            if context is not None:
-                stream = TlsStream(stream, context, self._open.turns, client.address)
-                client = replace(client, encrypted=True, certificate=stream.certificate)
-            connection = Connection(
-                stream,
-                self._site,
-                self._limits,
-                self._counts,
-                self._open,
-                client,
-                self._access,
-            )
-            if self._open.admit(connection):
-                await self._accept(connection)
-            else:
-                await self._refuse(stream, connection)
+            if self._access is None or context is None:
+                await self._admit(stream, client)
+                return
+            tls = TlsStream(stream, context, self._open.turns, client.address)
+            with trio.CancelScope() as scope, self._access.while_trusted(scope, tls.is_certified):
+                await self._admit(tls, replace(client, encrypted=True, certificate=tls.certificate))
+            if scope.cancelled_caught:
+                await trio.aclose_forcefully(stream)
         except Exception:  # noqa: BLE001 - one client must not end a peer, whatever it sends
             _log.exception("a connection failed")
+
+    async def _admit(self, stream: trio.abc.HalfCloseableStream, client: RemoteEnd) -> None:
+        connection = Connection(
+            stream, self._site, self._limits, self._counts, self._open, client, self._access
+        )
+        if self._open.admit(connection):
+            await self._accept(connection)
+        else:
+            await self._refuse(stream, connection)
 
     async def _accept(self, connection: Connection) -> None:
         self._counts["connections_open"] += 1

@@ -66,6 +66,10 @@ class TlsStream(trio.abc.HalfCloseableStream):
             self._names = tuple(_names(self._tls.getpeercert() or {}))
         return self._names
 
+    def is_certified(self) -> bool:
+        """Whether the client has shown a certificate, or can still do so."""
+        return not self._is_open or bool(self.certificate())
+
     async def receive_some(self, max_bytes: int | None = None) -> bytes | bytearray:
         """As in `trio.abc.Stream`."""
         with self._explained():

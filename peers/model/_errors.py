@@ -120,7 +120,8 @@ def missing(
         )
     if id is None:
         remedy = ": register an instance of it, or see which services there are"
-        if meant is not None:
+        # The caller may have no right to another namespace, however similar its name is.
+        if meant is not None and meant.rpartition("/")[0] == service.rpartition("/")[0]:
             remedy = f": did you mean {meant}?"
         elif reasons:
             remedy = ", but " + "; ".join(dict.fromkeys(reason.text for reason in reasons))

@@ -20,7 +20,7 @@ from gossamer.peers.http import (
     encode_json,
     json_response,
 )
-from gossamer.peers.model import KV_BATCH, TEXT_TYPE, KeyValue
+from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, KeyValue
 
 from ._reads import check_joined, show_index
 from ._requests import Steps, read_flag, read_query, read_wait
@@ -120,14 +120,19 @@ class Keys:
         check_joined(self._catalog)  # else keys that it has not received yet would stay
         names, caller = self._kv.keys(key), current_caller()
         for name in names:  # a refusal must come before the first change
-            caller.require("kv", f"write:{name}")
+            found = self._kv.get(name) if name.startswith(TRAFFIC_KEYS) else None
+            if found is None:
+                caller.require("kv", f"write:{name}")
+            else:
+                caller.require_writing(name, found.value)
             yield
         for first in range(0, len(names), KV_BATCH):
             batch = dict.fromkeys(names[first : first + KV_BATCH])
             self._kv.put_all(batch)
             yield from batch.values()
         # A scope names a prefix, so it covers all keys that may be under this one.
-        if self._delete_unseen and caller.scopes.allow("kv", f"write:{key}"):
+        covers = caller.scopes.allow_own_key(key, "write")  # also values that are no rules
+        if self._delete_unseen and covers and caller.scopes.allow("kv", f"write:{key}"):
             self._delete_unseen(key, caller.name)
         return json_response(True)
 

@@ -25,6 +25,8 @@ from gossamer.peers.http import (
     Route,
     current_caller,
     json_response,
+    reading,
+    reading_named,
     translating,
 )
 from gossamer.peers.model import (
@@ -67,6 +69,8 @@ _LISTS = (
     "/agent/services",
     "/agent/checks",
 )
+# These answers are the same in all namespaces.
+_OF_MESH = ("/status/", "/coordinate/", "/catalog/datacenters", "/agent/self", "/agent/members")
 _NO_LEAVING = "Clients of Consul cannot change the mesh: use 'gossamer join' or 'gossamer leave'"
 _REFUSED = {
     "/session/{rest...}": (501, f"There are no sessions here. {WHY_NO_LOCKS}"),
@@ -201,7 +205,9 @@ class ConsulMount:
 
 def _route(method: str, path: str, handler: Handler) -> Route:
     answer = translating(handler, GossamerError, _as_http)
-    return Route(method, f"/v1{path}", answer, namespace=_NAMES_BY_PATH.get(path, _NAMES))
+    scope = reading_named if path.startswith(_OF_MESH) else reading
+    names = _NAMES_BY_PATH.get(path, _NAMES)
+    return Route(method, f"/v1{path}", answer, scope=scope, namespace=names)
 
 
 def _change(handler: Handler, request: Request) -> Answer:

@@ -82,12 +82,15 @@ def read_wait(query: Query) -> tuple[int | None, float]:
     return (int(index) if index.strip("0") else None), min(wait, _WAIT_MOST)
 
 
-def read_body(request: Request) -> object:
-    """Return the JSON value of a body, whatever its content type; raise 400 for anything else."""
+def read_body(request: Request, objects: type | None = None) -> object:
+    """Return the JSON value of a body, whatever its content type; raise 400 for anything else.
+
+    `objects` makes each object from its pairs, in place of `dict`.
+    """
     if len(request.body) > _BODY_BYTES and request.segments[1:4] != ("agent", "check", "update"):
         raise HttpError(413, f"The body has more than {_BODY_BYTES} bytes: send less", "body")
     try:
-        return json.loads(request.body)
+        return json.loads(request.body, object_pairs_hook=objects)
     except (ValueError, RecursionError) as error:
         raise HttpError(400, f"Request decode failed: {shorten(str(error))}") from None
 
@@ -97,7 +100,7 @@ def read_namespaces(request: Request) -> Iterator[object]:
     # Nearly no body names one; its names may have any case, underscores, escapes and UTF-16.
     plain = request.body.lower().translate(None, b"_\0")
     if b"namespace" in plain or b'"ns"' in plain or b"\\u" in plain:
-        yield from namespaces_in(read_body(request))
+        yield from namespaces_in(read_body(request, tuple))
 
 
 def read_fields_of(request: Request, what: str) -> Fields:

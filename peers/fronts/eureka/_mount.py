@@ -5,6 +5,7 @@ they see the instances of all other interfaces too.
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
@@ -54,6 +55,7 @@ ROUTES: "Sequence[tuple[str, str, Callable[[Handlers], Handler]]]" = (
 # Namespaces whose answers are kept.
 _NAMESPACES = 64
 _NAMES = NamespaceNames(path="namespace", service=("app", "name"))
+_OF_METADATA = replace(_NAMES, has_free_query=True)
 
 
 class EurekaMount:
@@ -88,7 +90,12 @@ class EurekaMount:
         """Return the routes; the first request imports their handlers."""
         self._catalog = catalog
         return [
-            Route(method, prefix + pattern, partial(self._handle, choose), namespace=_NAMES)
+            Route(
+                method,
+                prefix + pattern,
+                partial(self._handle, choose),
+                namespace=_OF_METADATA if pattern.endswith("/metadata") else _NAMES,
+            )
             for prefix in ("/eureka", "/eureka/v2", "/eureka/ns/{namespace}")
             for method, pattern, choose in ROUTES
         ]

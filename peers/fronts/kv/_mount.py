@@ -16,6 +16,7 @@ from gossamer.peers.http import (
     Handler,
     Headers,
     HttpError,
+    NamespaceNames,
     Parameter,
     Pending,
     Remedies,
@@ -206,8 +207,15 @@ class KeyValueMount:
             Route("PUT", "/v1/kv/{key...}", _with(catalog, self._write), writing),
             Route("DELETE", "/v1/kv/{key...}", _with(catalog, self._delete), deleting),
         ]
+        names = NamespaceNames(
+            only_default="Keys have no namespaces; leave it out, and begin your keys with it."
+        )
         return [
-            each._replace(handler=translating(each.handler, GossamerError, _as_http), scope=_scope)
+            each._replace(
+                handler=translating(each.handler, GossamerError, _as_http),
+                scope=_scope,
+                namespace=names,
+            )
             for each in routes
         ]
 

@@ -38,6 +38,7 @@ class NacosAccess:
     def __init__(self, access: AccessControl) -> None:
         self._access = access
         self.encryption = access.encryption
+        self.while_trusted = access.while_trusted
         self.reload = access.reload
 
     def identify(self, request: Request, client: RemoteEnd) -> Caller:

@@ -44,7 +44,7 @@ _NAME_BYTES = 1024
 _MANY_ESCAPES = 10_000
 # Nacos allows 64 characters for the name of a cluster.
 _CLUSTERS_LENGTH = 1024
-_NAMESPACE_FIELDS = ("namespaceId", "tenant")
+_NAMESPACE_FIELDS = ("namespaceId", "tenant", "namespace")
 # The statuses of errors, with the codes of version 2 and 3 of the interface.
 _STATUSES: tuple[tuple[type[GossamerError], int, int, str], ...] = (
     (NotFound, 404, 20004, "resource not found"),

@@ -15,6 +15,7 @@ from gossamer.peers.http import (
     Answer,
     Contract,
     HttpError,
+    NamespaceNames,
     Pending,
     Request,
     Response,
@@ -35,7 +36,7 @@ from gossamer.peers.model import (
 )
 
 from ._registrations import RegistrationJson, read_registration
-from ._shared import as_http, error_document
+from ._shared import NAMESPACE, as_http, error_document
 
 # More would delay the peer's other work for too long.
 _MOST = 64
@@ -122,7 +123,7 @@ class Batch:
 
     def routes(self) -> list[Route]:
         contract = Contract(
-            query=SECURING,
+            query=(*SECURING, NAMESPACE),
             body=BatchJson,
             answer=ResultsJson,
             refusals={
@@ -130,7 +131,8 @@ class Batch:
                 413: f"There are more than {_MOST}.",
             },
         )
-        return [Route("POST", "/v1/batch", self._do_all, contract)]
+        names = NamespaceNames(query=(NAMESPACE.name,))
+        return [Route("POST", "/v1/batch", self._do_all, contract, namespace=names)]
 
     def _do_all(self, request: Request) -> Answer:
         """Register, renew, report and deregister several instances; each has its own result."""
@@ -142,12 +144,13 @@ class Batch:
             sentence = f"A batch has at most {_MOST} operations, and this one has {len(found)}."
             raise HttpError(413, sentence, "operations")
         if len(request.body) <= _AT_ONCE_BYTES:
-            return secured(json_response({"results": [self._result(each) for each in found]}))
+            results = [self._result(each, request.namespace) for each in found]
+            return secured(json_response({"results": results}))
 
         async def in_slices() -> Response:
             results = []
             for number, each in enumerate(found, 1):
-                results.append(self._result(each))
+                results.append(self._result(each, request.namespace))
                 if number % _SLICE == 0:
                     await trio.lowlevel.checkpoint()
             answer = secured(json_response({"results": results}))
@@ -156,9 +159,9 @@ class Batch:
 
         return Pending(in_slices, abandoned=False)
 
-    def _result(self, operation: Mapping[str, Any]) -> dict[str, object]:
+    def _result(self, operation: Mapping[str, Any], namespace: str) -> dict[str, object]:
         try:
-            status, instance = self._do(operation)
+            status, instance = self._do(operation, namespace)
         except GossamerError as error:
             refusal = as_http(error)
         except HttpError as error:
@@ -167,14 +170,14 @@ class Batch:
             return {"status": status} | ({"instance": instance.to_json()} if instance else {})
         return {"status": refusal.status, **error_document(refusal)}
 
-    def _do(self, operation: Mapping[str, Any]) -> tuple[int, Instance | None]:
+    def _do(self, operation: Mapping[str, Any], namespace: str) -> tuple[int, Instance | None]:
         rest = dict(operation)
         kind = rest.pop("op", None)
         _check_fields(kind, operation)
         service = _text(rest, "service")
-        service = full_name(service, one_namespace([rest.get("namespace")], [service]))
+        service = full_name(service, one_namespace([namespace, rest.get("namespace")], [service]))
         if kind == "register":
-            return self._register(service, rest)
+            return self._register(service, rest | {"namespace": namespace} if namespace else rest)
         name = _text(rest, "id")
         for each in ("service", "id", "namespace"):
             rest.pop(each, None)

@@ -15,6 +15,7 @@ from gossamer.peers.http import (
     Contract,
     Headers,
     HttpError,
+    NamespaceNames,
     Parameter,
     Pending,
     Query,
@@ -28,6 +29,7 @@ from gossamer.peers.http import (
     json_response,
     read_flag,
     reading_any,
+    reading_named,
     shorten,
 )
 from gossamer.peers.model import (
@@ -52,6 +54,7 @@ from ._answers import AnswerCache, EncodedLookup, Pace, send_events, wait_for_ch
 from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter
 
 _WHOLE = re.compile(r"[0-9]{1,19}", re.ASCII)
+_ANY_NAMESPACE = NAMESPACE._replace(says="It changes nothing: all have the same members.")
 # Each key of the metadata is a parameter of its own, such as `meta.team`.
 _METADATA = "meta."
 _FILTERS = (
@@ -118,7 +121,12 @@ class Views:
         return [
             Route("GET", "/v1/info", self._info, Contract(answer=InfoJson), scope=reading_any),
             Route(
-                "GET", "/v1/members", self._members, Contract(answer=MembersJson), scope=reading_any
+                "GET",
+                "/v1/members",
+                self._members,
+                Contract(query=(_ANY_NAMESPACE,), answer=MembersJson),
+                scope=reading_named,
+                namespace=NamespaceNames(query=(NAMESPACE.name,), allows_all=True),
             ),
             Route(
                 "GET",

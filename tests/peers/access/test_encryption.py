@@ -177,3 +177,26 @@ def test_files_that_do_not_fit_are_named(server: Path, tmp_path: Path) -> None:
             Gatekeeper(config)
         assert caught.value.field == field
         assert says in str(caught.value)
+
+
+@pytest.mark.parametrize("is_kept", [False, True])
+async def test_streams_end_when_their_authority_is_removed(
+    server: Path, tmp_path: Path, is_kept: bool, autojump_clock: MockClock
+) -> None:
+    """They stay if another authority is only added."""
+    old, new = (certificate_for(name, tmp_path) for name in ("old", "new"))
+    authority = _copy(old, tmp_path / "authority.pem")
+    files = {"http_cert": server, "http_key": server, "http_client_ca": authority}
+    async with open_lab(**files) as (lab, access):
+        wire, other = encrypt(lab.connect(), server, old), encrypt(lab.connect(), server)
+        await wire.send("GET", "/v1/services/orders?wait=2")
+        assert (await other.get("/health/live")).status == 200
+        await trio.sleep(1)
+        authority.write_bytes(new.read_bytes() + old.read_bytes() * is_kept)
+        access.reload()
+        if is_kept:
+            assert (await wire.reply()).status == 404
+        else:
+            with pytest.raises(trio.BrokenResourceError):
+                await wire.stream.receive_some()
+        assert (await other.get("/health/live")).status == 200

@@ -8,10 +8,12 @@ from typing import Any
 import pytest
 import trio
 from eureka import instance
+from guarded_peer import OWNER, open_guarded_peer
 from http_wire import Lab, Reply, serve_lab
 from trio.testing import MockClock
 from whole_peers import open_town
 
+from gossamer.gossip import SetAside
 from gossamer.peers import BadInput, Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
 from gossamer.peers.catalog import PEER, within
@@ -28,6 +30,7 @@ from gossamer.peers.http import (
     Scopes,
     begin_request,
 )
+from gossamer.peers.model import FailingComponent
 
 SCOPES = {
     "default": ["read"],
@@ -35,7 +38,10 @@ SCOPES = {
     "both": ["read:red/", "read:blue/", "register:red/*", "register:blue/*"],
     "writer": ["register:red/*", "traffic:red/*"],
     "keys": ["kv:read:gossamer/"],
+    "none": [],
 }
+ALL_SCOPES = ["operate", "read:*/", "register:*", "register:*/*", "traffic:*", "traffic:*/*"]
+ALL_SCOPES += ["kv:read:", "kv:write:"]
 RULES = "gossamer/traffic/"
 STREAM = {"Accept": "text/event-stream"}
 
@@ -117,6 +123,13 @@ NAMES = NamespaceNames(
         ("ns=default&name=blue/x", None, b"", None),
         ("ns=*", None, b"", None),
         ("ns=%FF", None, b"", None),
+        ("namespace=red", None, b"", None),
+        ("x=1&n%61mespace=red", None, b"", None),
+        ("NS=red", None, b"", None),
+        ("ns=red&namespace=blue", None, b"", None),
+        ("ns=red&tenant=public", None, b"", None),
+        ("ns=red&namespace=red&namespaceId=", None, b"", "red"),
+        ("namespace=default&namespaceId=public&meta.ns=red", None, b"", ""),
     ],
 )
 def test_all_places_of_a_request_must_agree(
@@ -141,6 +154,8 @@ def test_all_places_of_a_request_must_agree(
         ("GET", "/v1/events?service=blue/orders&namespace=red", None),
         ("GET", "/v1/sd/prometheus?service=blue/orders&namespace=red", None),
         ("DELETE", "/eureka/ns/red/apps/blue%2Forders/a", None),
+        ("DELETE", "/eureka/ns/red/apps/orders/a?namespace=blue", None),
+        ("DELETE", "/eureka/apps/orders/a?namespace=blue", None),
     ],
 )
 async def test_two_namespaces_are_refused(
@@ -249,7 +264,9 @@ async def test_events_are_those_of_a_namespace(
     }
 
 
-@pytest.mark.parametrize("path", ["info", "members", "convergence", "openapi.json"])
+@pytest.mark.parametrize(
+    "path", ["info", "members", "members?namespace=red", "convergence", "openapi.json"]
+)
 async def test_the_mesh_is_shown_to_the_reader_of_any_namespace(
     site: Guarded, path: str, autojump_clock: MockClock
 ) -> None:
@@ -312,3 +329,116 @@ async def test_idle_answers_end_with_their_right(
         assert [await each.stream.receive_some() for each in streams] == [b""] * 3
     site.peer.register("bills", port=1, namespace="red")
     assert (await other.reply()).status == 200
+
+
+@pytest.mark.parametrize(
+    "target", ["/v1/services/orders/instances/b", "/v1/kv/a", "/eureka/apps/orders/a"]
+)
+async def test_the_header_of_consul_is_not_dropped(
+    site: Guarded, target: str, autojump_clock: MockClock
+) -> None:
+    reply = await site.ask("both", target, "DELETE", **{"X-Consul-Namespace": "red"})
+    assert (reply.status, b"namespace" in reply.body) == (400, True)
+
+
+async def test_metadata_of_eureka_may_be_called_namespace(
+    site: Guarded, autojump_clock: MockClock
+) -> None:
+    await site.ask("both", "/eureka/ns/red/apps/orders/a/metadata?namespace=x", "PUT")
+    assert [each.metadata for each in site.peer.lookup("red/orders")] == [{"namespace": "x"}]
+
+
+async def test_a_batch_has_the_namespace_of_its_query(
+    site: Guarded, autojump_clock: MockClock
+) -> None:
+    one = {"op": "register", "service": "bills", "id": "a", "port": 1}
+    body = {"operations": [one, one | {"namespace": "blue"}, one | {"service": "blue/bills"}]}
+    reply = await site.ask("both", "/v1/batch?namespace=red", "POST", body)
+    assert [each["status"] for each in reply.json["results"]] == [201, 400, 400]
+    assert site.peer.lookup("red/bills")
+
+
+async def test_a_token_without_scopes_may_do_nothing(
+    site: Guarded, autojump_clock: MockClock
+) -> None:
+    for method in ("GET", "DELETE"):
+        assert (await site.ask("none", "/v1/services/orders/instances/a", method)).status == 403
+
+
+async def test_each_change_of_tokens_is_logged(
+    site: Guarded, autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO", "gossamer")
+    for number in range(1, 120):
+        write_tokens(site.file, {"x" * number: ["read"]})
+        site.access.reload()
+        site.access.reload()  # as each port of a peer does
+    assert caplog.text.count(f"read {site.file} again") == 119
+
+
+@pytest.mark.parametrize(("who", "shown"), [("default", ["orders"]), ("red", ["red/orders"])])
+async def test_info_names_no_service_of_another_namespace(
+    site: Guarded,
+    who: str,
+    shown: list[str],
+    monkeypatch: pytest.MonkeyPatch,
+    autojump_clock: MockClock,
+) -> None:
+    names = (("i", "orders"), ("ni", "red/orders"), ("ni", "blue/orders"))
+    info = replace(
+        site.peer.info(),
+        set_aside=tuple(SetAside("dns", "p1", f"{a}\n{b}\na", 1, b) for a, b in names),
+        failing=(FailingComponent("file", True, 1, 0.0, "blue/orders has no port"),),
+    )
+    monkeypatch.setattr(Peer, "info", lambda _: info)
+    reply = await site.ask(who, "/v1/info")
+    assert [each["reason"] for each in reply.json["set_aside"]] == shown
+    assert b"blue/" not in reply.body
+
+
+@pytest.mark.long
+@pytest.mark.extras
+async def test_rules_and_other_values_need_their_own_scopes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    scopes = {OWNER: ALL_SCOPES, "rules": ["traffic:*", "read", "kv:read:"]}
+    async with open_guarded_peer(scopes, tmp_path, monkeypatch) as guarded:
+        guarded.peer.kv.put(f"{RULES}note", "precious")
+        for port in ("http", "consul"):
+            for method, key, body in (
+                ("PUT", "new", b"hello"),
+                ("PUT", "note", b"retries = 1"),
+                ("DELETE", "note", b""),
+            ):
+                reply = await guarded.send(port, method, f"/v1/kv/{RULES}{key}", "rules", body)
+                assert (reply.status, b"kv:write:" in reply.data) == (403, True)
+            reply = await guarded.send(port, "PUT", f"/v1/kv/{RULES}notes", "rules", b"retries=1")
+            assert reply.status in {200, 201}
+        reply = await guarded.send("consul", "DELETE", f"/v1/kv/{RULES}note?recurse", "rules")
+        assert reply.status == 403
+        assert guarded.peer.kv.keys(f"{RULES}note") == [f"{RULES}note", f"{RULES}notes"]
+
+
+@pytest.mark.long
+@pytest.mark.extras
+async def test_consul_reads_a_field_that_is_given_twice_and_shows_the_mesh_to_all(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    scopes = {OWNER: ALL_SCOPES, "red": ["read:red/"]}
+    async with open_guarded_peer(scopes, tmp_path, monkeypatch) as guarded:
+        for second, status in ((b"blue", 400), (b"", 200)):
+            body = b'{"Name": "twice", "Port": 1, "Namespace": "red", "Namespace": "%b"}' % second
+            reply = await guarded.send("consul", "PUT", "/v1/agent/service/register", body=body)
+            assert reply.status == status
+        assert guarded.peer.lookup("red/twice", all=True)
+        for path in ("status/leader", "agent/self", "agent/members", "catalog/datacenters"):
+            assert (await guarded.send("consul", "GET", f"/v1/{path}", "red")).status == 200
+
+
+async def test_no_service_of_another_namespace_is_suggested(
+    site: Guarded, autojump_clock: MockClock
+) -> None:
+    site.peer.register("bills", port=1, namespace="R-ed")
+    await trio.sleep(1)
+    assert "did you mean" not in (await site.ask("red", "/v1/services/bills?namespace=red")).error
+    assert "red/orders?" in (await site.ask("red", "/v1/services/Orders?namespace=red")).error

@@ -34,7 +34,6 @@ def write(path: Path, text: str, mode: int = 0o600) -> Path:
         (GOOD.replace(f'"{SECRET}"', "7"), "in [a], a token must be text of ASCII"),
         (GOOD.replace(f'"{SECRET}"', "[]"), "in [a], it has no token; make one with 'openssl rand"),
         (GOOD.replace("scopes", "# "), 'in [a], scopes must be a list, as in ["read"'),
-        (GOOD.replace('"read"', ""), 'in [a], scopes must be a list, as in ["read"'),
         (GOOD.replace("read", "raed"), "in [a], there is no scope 'raed'; did you mean read"),
         (GOOD.replace("read", "register"), "the scope register needs a service, or a pattern"),
         (GOOD.replace("read", "read:orders"), "the scope read takes no name; write 'read' alone"),

@@ -200,6 +200,10 @@ class AttachedMethods:
         """Whether it was not closed; it may be without a peer."""
         return not self._attachment.is_closed
 
+    # For the keeper of a web server, which attaches in the same way.
+    def _how_attached(self) -> tuple[Callable[..., Any], Json]:
+        return attach, self._attachment.arguments
+
     # From memory
 
     def lookup(self, service: str, *, all: bool = False, **filters: Unpack[FilterFields]) -> Lookup:
@@ -687,6 +691,15 @@ def attach(
     except ValueError as error:
         raise BadInput("ca", str(error)) from None
     attachment = Attachment(servers, access, seconds(first_wait, "first_wait"))
+    attachment.arguments = {
+        "peers": [each.written for each in servers.in_order()],
+        "token": token,
+        "ca": ca,
+        "certificate": certificate,
+        "key": key,
+        "timeout": timeout,
+        "first_wait": first_wait,
+    }
     peer, link = AttachedPeer(attachment), attachment.link
     attachment.wait_briefly(lambda: peer._is_joined() or link.failure is not None)
     if isinstance(failure := link.failure, EarlierRelease | AccessDenied):

@@ -43,6 +43,8 @@ class Attachment:
         self.replica = Replica()
         self.is_closed = False
         self.leases: Leases | None = None
+        self.arguments: dict[str, Any] = {}
+        """Those of `attach`."""
         self._first_wait = first_wait
         self._link: Link | None = None
         _attachments.add(self)

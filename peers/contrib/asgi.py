@@ -3,16 +3,18 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
-from typing import Any, Unpack
+from inspect import isawaitable
+from typing import TYPE_CHECKING, Any, Unpack
 
-from gossamer.peers.embedding import ThreadedPeer
-from gossamer.peers.embedding.on_asyncio import AsyncioPeer, open_peer
-from gossamer.peers.health import ServiceFields
-from gossamer.peers.model import check_grace
+from gossamer.peers.model import ServiceFields, check_grace
 from gossamer.peers.settings import PeerConfig
 
-from .serving import Listing
+from .serving import Attached, Listing
 from .signals import SignalDelay
+
+if TYPE_CHECKING:
+    from gossamer.peers.embedding import ThreadedPeer
+    from gossamer.peers.embedding.on_asyncio import AsyncioPeer
 
 # In seconds. uvloop takes signals back when it starts again, as under Granian after the lifespan.
 _LOOP_STARTED = 0.2
@@ -22,7 +24,7 @@ Lifespan = Callable[[Any], AbstractAsyncContextManager[Any]]
 
 
 def lifespan(
-    peer: PeerConfig | AsyncioPeer | ThreadedPeer,
+    peer: "PeerConfig | AsyncioPeer | ThreadedPeer | Attached",
     service: str,
     *,
     grace: float = 10.0,
@@ -53,26 +55,26 @@ def lifespan(
     return live
 
 
-def _running(
-    peer: PeerConfig | AsyncioPeer | ThreadedPeer,
-) -> AbstractAsyncContextManager[AsyncioPeer | ThreadedPeer]:
+def _running(peer: object) -> AbstractAsyncContextManager[Any]:
     if isinstance(peer, PeerConfig):
+        from gossamer.peers.embedding.on_asyncio import open_peer
+
         return open_peer(peer.beside_others())
     return nullcontext(peer)
 
 
 @asynccontextmanager
 async def _registered(
-    peer: AsyncioPeer | ThreadedPeer, service: str, grace: float, fields: ServiceFields
+    peer: Any, service: str, grace: float, fields: ServiceFields
 ) -> AsyncIterator[None]:
     loop = asyncio.get_running_loop()
     drains: list[asyncio.Task[None]] = []
 
     async def drain() -> None:
-        if isinstance(peer, ThreadedPeer):
-            await asyncio.to_thread(peer.drain, grace=grace)
-        else:
-            await peer.drain(grace=grace)
+        # Depending on the kind of peer, the call blocks or is awaited.
+        rest = await asyncio.to_thread(peer.drain, grace=grace)
+        if isawaitable(rest):
+            await rest
 
     def prepare(pass_on: Callable[[], None]) -> None:
         def begin() -> None:

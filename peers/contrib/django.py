@@ -1,20 +1,22 @@
 """Registers a Django project while a server runs it."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
-from gossamer.peers.embedding import ThreadedPeer
-from gossamer.peers.health import ServiceFields
+from gossamer.peers.model import ServiceFields
 from gossamer.peers.settings import PeerConfig
 
-from .serving import ServedApplication, when_serving
+from .serving import Attached, ServedApplication, when_serving
+
+if TYPE_CHECKING:
+    from gossamer.peers.embedding import ThreadedPeer
 
 A = TypeVar("A", bound=Callable[..., Any])
 
 
 def register(
     application: A,
-    peer: PeerConfig | ThreadedPeer,
+    peer: "PeerConfig | ThreadedPeer | Attached",
     service: str,
     *,
     grace: float = 10.0,

@@ -1,14 +1,16 @@
 """Registers a Flask application while a server runs it."""
 
 import os
-from typing import Unpack
+from typing import TYPE_CHECKING, Unpack
 
-from gossamer.peers.embedding import ThreadedPeer, close_when_reloading
-from gossamer.peers.health import ServiceFields
+from gossamer.peers.model import ServiceFields
 from gossamer.peers.settings import PeerConfig
 
 from .calls import needs_extra
-from .serving import ServedApplication, when_serving
+from .serving import Attached, ServedApplication, when_serving
+
+if TYPE_CHECKING:
+    from gossamer.peers.embedding import ThreadedPeer
 
 with needs_extra("gossamer.contrib.flask", "flask"):
     import click
@@ -18,7 +20,7 @@ with needs_extra("gossamer.contrib.flask", "flask"):
 
 def register(
     app: flask.Flask,
-    peer: PeerConfig | ThreadedPeer,
+    peer: "PeerConfig | ThreadedPeer | Attached",
     service: str,
     *,
     grace: float = 10.0,
@@ -38,7 +40,10 @@ def register(
     app.wsgi_app = served.wrap(app.wsgi_app)  # type: ignore[method-assign]
     if _is_served():
         when_serving(served.start)
-        close_when_reloading(served)
+        if not isinstance(peer, Attached):
+            from gossamer.peers.embedding import close_when_reloading
+
+            close_when_reloading(served)
 
 
 def _is_served() -> bool:

@@ -38,14 +38,12 @@ import time
 from contextlib import closing, suppress
 from typing import Any
 
-from gossamer.peers.embedding import ThreadedPeer, start_peer
-from gossamer.peers.health import CheckFailed, CheckWarning
-from gossamer.peers.model import GossamerError, Instance, NotFound, format_address
-from gossamer.peers.settings import SEED_LIMIT, PeerConfig
+from gossamer.peers.model import GossamerError, Instance, Unavailable, format_address
+from gossamer.peers.settings import PeerConfig
 
-from .link import Hello, is_own_user, receive, send
+from .link import CheckResult, Hello, is_own_user, receive, send
 from .masters import Master, Process
-from .serving import accepts, announce
+from .serving import Attached, accepts, announce
 
 # All in seconds.
 _TICK = 0.1
@@ -78,15 +76,15 @@ class Keeper:
         self._links: dict[socket.socket, _Worker | None] = {}
         self._masters: dict[Process, Master] = {}
         self._hello: Hello | None = None
-        self._peer: ThreadedPeer | None = None
+        self._peer: Any = None
         self._instance: Instance | None = None
         self._drained_at: float | None = None
         self._occupied_at = self._probed_at = time.monotonic()
         self._is_signalled = False
         # Checks run in other threads.
         self._changed = threading.Condition()
-        self._verdict: str | Exception = CheckFailed("no worker has run the check")
-        self._results: list[str | Exception] = []
+        self._verdict: CheckResult = ("critical", "no worker has run the check")
+        self._results: list[CheckResult] = []
 
     def run(self) -> None:
         """Return when the server has ended."""
@@ -155,19 +153,24 @@ class Keeper:
             if self._drained_at is None or known is None:
                 self._register(hello)
         except (GossamerError, TypeError) as error:
-            send(link, "refused", error)
-            self._drop(link)
-            return
+            # An attached keeper may be without a peer, and registers again when it has one.
+            if self._instance is None or not isinstance(error, Unavailable):
+                send(link, "refused", error)
+                self._drop(link)
+                return
         if known is None or hello.master.listener is not None:
             self._masters[hello.master.process] = hello.master
         self._hello = hello
         self._links[link] = _Worker(hello)
-        address = None if self._peer is None else format_address(self._peer.address)
+        is_member = self._peer is not None and hello.attach is None
+        address = format_address(self._peer.address) if is_member else None
         send(link, "welcome", (self._find(), address))
 
     def _register(self, hello: Hello) -> None:
         before, former, found = self._hello, self._peer, self._find()
-        if self._peer is None or before is None or before.settings != hello.settings:
+        # An attached one stays: its end would deregister the instance.
+        is_new = before is not None and before.settings != hello.settings
+        if former is None or (is_new and not (hello.attach or isinstance(former, Attached))):
             self._peer = _open_peer(hello)
         is_same = self._peer is former and before is not None and before.fields == hello.fields
         # As each registration, a new worker ends what the program has reported before.
@@ -189,8 +192,9 @@ class Keeper:
 
     def _find(self) -> Instance | None:
         if self._peer is not None and self._instance is not None:
-            with suppress(NotFound):
-                return self._peer.find(self._instance.service, self._instance.id)
+            with suppress(GossamerError):
+                found: Instance = self._peer.find(self._instance.service, self._instance.id)
+                return found
         return None
 
     def _decide(self, now: float) -> None:
@@ -266,7 +270,7 @@ class Keeper:
         """Run the check in all workers; while there is none, repeat the last result."""
 
         def is_decided() -> bool:
-            return any(isinstance(each, str) for each in self._results) or not any(
+            return any(status == "passing" for status, _ in self._results) or not any(
                 each.is_asked for each in self._workers().values()
             )
 
@@ -278,21 +282,28 @@ class Keeper:
                     worker.is_asked = True
                     send(link, "check", self._find())
             if not self._changed.wait_for(is_decided, self._hello.fields.get("timeout", 2.0)):
-                self._results.append(CheckFailed("no worker has finished the check in time"))
-            verdict = self._verdict = min(self._results, key=_gravity, default=self._verdict)
-        if isinstance(verdict, Exception):
-            raise verdict.with_traceback(None)
-        return verdict
+                self._results.append(("critical", "no worker has finished the check in time"))
+            status, output = self._verdict = min(self._results, key=_gravity, default=self._verdict)
+        if status == "passing":
+            return output
+        from gossamer.peers.health import CheckFailed, CheckWarning
+
+        raise CheckWarning(output) if status == "warning" else CheckFailed(output)
 
 
-def _gravity(result: str | Exception) -> int:
-    return 0 if isinstance(result, str) else 1 if isinstance(result, CheckWarning) else 2
+def _gravity(result: CheckResult) -> int:
+    return ("passing", "warning", "critical").index(result[0])
 
 
-def _open_peer(hello: Hello) -> ThreadedPeer:
-    # Through the worker it finds the mesh also without seeds.
-    seeds = [*hello.settings["join"][: SEED_LIMIT - 1], hello.address]
-    peer = start_peer(PeerConfig(**{**hello.settings, "join": seeds}).beside_others())
+def _open_peer(hello: Hello) -> Any:
+    if hello.attach is not None:
+        return hello.attach(**hello.settings)
+    from gossamer.peers.embedding import start_peer
+
+    settings = hello.settings
+    if not settings["join"]:
+        settings = {**settings, "join": [hello.address]}
+    peer = start_peer(PeerConfig(**settings).beside_others())
     # The id has the peer's address, which may change when it meets the first other peer.
     with suppress(GossamerError):
         peer.joined(timeout=_JOIN)

@@ -5,7 +5,6 @@ port, it belongs to one network namespace, and ends with its process. The worker
 starts the keeper. Messages are pickles, so both sides talk only to processes of their own user.
 """
 
-import asyncio
 import errno
 import hashlib
 import inspect
@@ -25,26 +24,27 @@ from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import trio
-
-from gossamer.peers.embedding import PeerMethods
-from gossamer.peers.health import CheckFailed, CheckWarning, ServiceFields, TtlCheck, as_check
 from gossamer.peers.log import logger
 from gossamer.peers.model import (
     Check,
+    CheckStatus,
     CheckTarget,
     GossamerError,
     Instance,
+    ServiceFields,
     format_address,
     parse_advertise,
 )
 from gossamer.peers.settings import PeerConfig, parse_bind
 
 from .masters import Master, Process, uwsgi
+from .serving import Attached
 
 # Raise it when messages change: after an upgrade and a reload, new workers meet an old keeper.
 _VERSION = 1
 _MESSAGE_LIMIT = 128 * 1024
+# In characters of the output of a check.
+_OUTPUT = 1024
 # All in seconds.
 _START = 20.0
 _MEET = 2.0
@@ -70,6 +70,8 @@ from gossamer.peers.contrib.keeper import main
 main(int(sys.argv[2]))
 """
 
+CheckResult = tuple[CheckStatus, str]
+
 
 class Hello(NamedTuple):
     """The first message of a worker."""
@@ -78,8 +80,10 @@ class Hello(NamedTuple):
     master: Master
     settings: dict[str, Any]
     """The arguments for the keeper's peer."""
-    address: str
-    """The gossip address of the worker's peer."""
+    attach: Callable[..., Any] | None
+    """The function that takes them; None for a peer that joins the mesh."""
+    address: str | None
+    """The gossip address of the worker's peer, if it has one."""
     service: str
     fields: dict[str, Any]
     has_check: bool
@@ -116,33 +120,42 @@ class KeeperLink:
     """Has the keeper register this worker's server, and starts a keeper whenever there is none."""
 
     def __init__(
-        self, peer: PeerMethods, master: Master, service: str, fields: ServiceFields, grace: float
+        self, peer: Any, master: Master, service: str, fields: ServiceFields, grace: float
     ) -> None:
         """Call it on the event loop of the application, if there is one; raises `NoKeeper`."""
         self._peer = peer
         self._check = fields.get("check")
         plain = _plain({name: each for name, each in fields.items() if name != "check"})
-        if isinstance(self._check, TtlCheck) or any("ttl" in c for c in plain.get("checks") or ()):
+        has_ttl = any("ttl" in each for each in plain.get("checks") or ())
+        # A function needs none of this, which loads trio; under gevent that fails.
+        if self._check is not None and not inspect.isroutine(self._check):
+            from gossamer.peers.health import TtlCheck, as_check
+
+            has_ttl |= isinstance(as_check(self._check), TtlCheck)  # raises `BadInput`
+        place = [plain.get(name) for name in ("namespace", "id", "address", "port")]
+        if isinstance(peer, Attached):
+            attach, settings = peer._how_attached()
+            settings = _plain(settings)
+        elif has_ttl:
             raise NoKeeper("only the peer that runs a check with a ttl takes its reports")
-        if self._check is not None:
-            as_check(self._check)  # raises `BadInput`
+        else:
+            attach, settings = None, _settings(peer.config)
+            # Servers at different addresses of one host may have the same port.
+            place += [settings["cluster"], settings["advertise"], parse_bind(peer.config.bind)[0]]
         if isinstance(self._check, Check) and type(self._check).__module__.startswith("gossamer."):
             plain["check"], self._check = self._check, None
         process = Process.find(os.getpid())
         assert process is not None  # the master was found in the same way
-        settings, address = _settings(peer.config), format_address(peer.address)
         has_check = self._check is not None
-        self._hello = Hello(process, master, settings, address, service, plain, has_check, grace)
-        place = [plain.get(name) for name in ("namespace", "id", "address", "port")]
-        # Servers at different addresses of one host may have the same port.
-        place += [settings.get(name) for name in ("cluster", "advertise")]
-        place.append(parse_bind(peer.config.bind)[0])
+        address = None if attach else format_address(peer.address)
+        self._hello = Hello(
+            process, master, settings, attach, address, service, plain, has_check, grace
+        )
         digest = hashlib.sha256(json.dumps([os.geteuid(), service, place]).encode()).hexdigest()
         self._name = f"\0gossamer-keeper-{_VERSION}-{digest[:32]}"
-        try:
-            self._loop: asyncio.AbstractEventLoop | None = asyncio.get_running_loop()
-        except RuntimeError:
-            self._loop = None
+        self._loop: Any = None
+        with suppress(KeyError, RuntimeError):
+            self._loop = sys.modules["asyncio"].get_running_loop()
         self._link: socket.socket | None = None
         self._release: Callable[[], None] | None = None
         self._deadline = inf
@@ -217,6 +230,7 @@ class KeeperLink:
 
     # The program may report on its instance right away, so its own peer has to know that.
     def _meet(self, instance: Instance | None, keeper: str | None) -> None:
+        # The keeper may have no other way into the mesh, or this peer none to the keeper.
         if keeper is not None:
             with suppress(GossamerError):
                 self._finish(self._peer.join([keeper]))
@@ -256,27 +270,32 @@ class KeeperLink:
             )
 
     def _run_check(self, link: socket.socket, instance: Instance) -> None:
-        result: str | Exception
+        result: CheckResult
         try:
             if isinstance(self._check, Check):
+                import trio
+
                 target = CheckTarget(instance.address, instance.port, ip=instance.ip)
                 found: object = trio.run(self._check.run, target)
             else:
                 assert self._check is not None
                 found = self._finish(self._check())
-            result = found[:1024] if isinstance(found, str) else ""
+            result = "passing", found[:_OUTPUT] if isinstance(found, str) else ""
+            if inspect.isgenerator(found) or inspect.isasyncgen(found):
+                result = "critical", "the check returned a generator, whose code has not run"
             if found is False:
-                result = CheckFailed("the check returned False")
-        # The keeper must not load the application's classes of errors.
+                result = "critical", "the check returned False"
         except BaseException as error:  # noqa: BLE001 - every error fails a check
-            kind = CheckWarning if isinstance(error, CheckWarning) else CheckFailed
-            result = kind(str(error)[:1024] or type(error).__name__)
+            is_warning = any(each.__name__ == "CheckWarning" for each in type(error).__mro__)
+            output = str(error)[:_OUTPUT] or type(error).__name__
+            result = "warning" if is_warning else "critical", output
         send(link, "checked", result)
 
     def _finish(self, found: object) -> object:
         """Return the result of a call; if that is awaitable, the application's loop awaits it."""
         if not inspect.isawaitable(found):
             return found
+        import asyncio
 
         async def wait() -> object:
             async with asyncio.timeout(self._hello.fields.get("timeout", _MEET)):

@@ -24,16 +24,15 @@ from contextlib import suppress
 from functools import partial
 from inspect import Parameter, iscoroutinefunction, signature
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
-from gossamer.peers.embedding import PeerMethods, ThreadedPeer, start_peer
-from gossamer.peers.health import ServiceFields
 from gossamer.peers.log import logger
 from gossamer.peers.model import (
     Changed,
     GossamerError,
     Instance,
     NotFound,
+    ServiceFields,
     Unavailable,
     check_grace,
 )
@@ -44,6 +43,9 @@ from .signals import SignalDelay
 
 if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
+
+    # An attached program needs no trio.
+    from gossamer.peers.embedding import ThreadedPeer
 
     from .link import KeeperLink
 
@@ -58,12 +60,17 @@ _CONNECT_TIMEOUT = 2.0
 _KEY = "gossamer.peer"
 
 
+@runtime_checkable
+class Attached(Protocol):
+    """What `gossamer.client.attach` returns; it has the methods of a peer."""
+
+    def _how_attached(self) -> tuple[Callable[..., Any], dict[str, Any]]: ...
+
+
 class Listing:
     """The instance of a server, as one of its processes sees it."""
 
-    def __init__(
-        self, peer: PeerMethods, service: str, grace: float, fields: ServiceFields
-    ) -> None:
+    def __init__(self, peer: Any, service: str, grace: float, fields: ServiceFields) -> None:
         """Register nothing yet; call it in the server's own thread."""
         self._peer = peer
         self._service = service
@@ -129,19 +136,23 @@ class ServedApplication:
     """An application that is registered as a service while a server runs it."""
 
     def __init__(
-        self, peer: PeerConfig | ThreadedPeer, service: str, grace: float, fields: ServiceFields
+        self,
+        peer: "PeerConfig | ThreadedPeer | Attached",
+        service: str,
+        grace: float,
+        fields: ServiceFields,
     ) -> None:
         """Start nothing yet; raises `BadInput` for an invalid grace."""
         self._grace = check_grace("grace", grace)
         self._given = peer
         self._service = service
         self._fields = fields
-        self._peer: ThreadedPeer | None = None
+        self._peer: Any = None
         self._signals = SignalDelay(self._prepare)
         self._listing: Listing | None = None
 
     @property
-    def peer(self) -> ThreadedPeer:
+    def peer(self) -> Any:
         """The peer of this process; raises `Unavailable` in a process that does not serve."""
         if self._peer is None:
             raise Unavailable(
@@ -153,6 +164,8 @@ class ServedApplication:
     def start(self) -> None:
         """Start the peer, unless one was given, and register; call it in a process that serves."""
         if isinstance(self._given, PeerConfig):
+            from gossamer.peers.embedding import start_peer
+
             self._peer = start_peer(self._given.beside_others())
         else:
             self._peer = self._given
@@ -251,7 +264,7 @@ def when_serving(start: Callable[[], object]) -> None:
     application.wsgi = load_and_start
 
 
-def announce(peer: PeerMethods, service: str, fields: ServiceFields) -> Instance:
+def announce(peer: Any, service: str, fields: ServiceFields) -> Instance:
     """Register the service of a server that is about to listen.
 
     The instance becomes `UP` as soon as its port accepts a connection. If `fields` have a status
@@ -261,14 +274,14 @@ def announce(peer: PeerMethods, service: str, fields: ServiceFields) -> Instance
     is_own = "status" in fields or fields.get("check") is not None
     if not is_own:
         given["status"] = "STARTING"
-    instance = peer.register(service, **given)
+    instance: Instance = peer.register(service, **given)
     if not is_own:
         name = f"gossamer waits for {service}"
         threading.Thread(target=_await_port, args=(peer, instance), name=name, daemon=True).start()
     return instance
 
 
-def _await_port(peer: PeerMethods, instance: Instance) -> None:
+def _await_port(peer: Any, instance: Instance) -> None:
     began, pause = time.monotonic(), _PAUSE
     while not accepts(instance):
         if not peer.is_running:
@@ -278,6 +291,8 @@ def _await_port(peer: PeerMethods, instance: Instance) -> None:
             instance = peer.find(instance.service, instance.id)
         except NotFound:
             return
+        except Unavailable:
+            pass  # an attached program has no peer at the moment
         if pause == _PAUSE and time.monotonic() - began > _PATIENCE:
             pause = _LONG_PAUSE
             logger.warning(
@@ -305,7 +320,7 @@ def accepts(instance: Instance) -> bool:
 
 
 # Unlike `report`, a replacement is refused if a drain begins at the same moment.
-def _set_up(peer: PeerMethods, instance: Instance) -> None:
+def _set_up(peer: Any, instance: Instance) -> None:
     while (found := peer.find(instance.service, instance.id)).own_status == "STARTING":
         try:
             peer.register_or_replace(found.change(status="UP"))

@@ -34,6 +34,7 @@ def lifespan(
     """Return a lifespan that registers the application as an instance of `service`.
 
     `fields` are the arguments of `Peer.register`, such as `port`, where your server listens.
+    The server is one instance, however many workers it has. `peer` may be the result of `attach`.
     The instance becomes `UP` when this port accepts connections. On SIGTERM or SIGINT, it is
     drained before the server stops, for at most `grace` seconds.
     The peer is `app.state.peer`. `inner` is your application's own lifespan, which may use it.

@@ -26,6 +26,7 @@ def register(
 
     Call this in `wsgi.py` or `asgi.py`: servers load them, `manage.py migrate` and the like do not.
     `fields` are the arguments of `Peer.register`, such as `port`, where your server listens.
+    The server is one instance, however many workers it has. `peer` may be the result of `attach`.
     The instance becomes `UP` when this port accepts connections. On SIGTERM or SIGINT, it is
     drained before the server stops, for at most `grace` seconds.
     In a view, the peer is `request.META["gossamer.peer"]`, or `request.scope["gossamer.peer"]` with

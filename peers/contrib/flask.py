@@ -29,6 +29,7 @@ def register(
     """Register the application as an instance of `service` while a server runs it.
 
     `fields` are the arguments of `Peer.register`, such as `port`, where your server listens.
+    The server is one instance, however many workers it has. `peer` may be the result of `attach`.
     The instance becomes `UP` when this port accepts connections. On SIGTERM or SIGINT, it is
     drained before the server stops, for at most `grace` seconds.
     In a request, the peer is `request.environ["gossamer.peer"]`.

@@ -89,6 +89,7 @@ class Link:
         self._added: Sequence[str] = ()  # by the last request
         self._session: str | None = None
         self._has_new_topics = False
+        self._is_behind = False  # whether the present stream lacks topics that it should have
         self._connection: Connection | None = None
         self._patience = _INTERRUPT
         self._is_closed = False
@@ -347,6 +348,7 @@ class Link:
         if self._session is None:
             self._followed, self._has_new_topics = {}, True
         body: Json = {"session": self._session}
+        self._is_behind = False
         if self._has_new_topics:
             with self._replica.lock:
                 self._has_new_topics = False
@@ -357,7 +359,7 @@ class Link:
                 if len(body["drop"]) < len(dropped):
                     body["add"] = []  # the peer may have no room for them yet
                 if len(body["drop"]) + len(body["add"]) < len(dropped) + len(added):
-                    self._has_new_topics = True
+                    self._has_new_topics = self._is_behind = True
                 for each in body["drop"]:
                     del followed[each]
                 followed.update({each: topics[each] for each in body["add"]})
@@ -375,7 +377,8 @@ class Link:
         elif "synced" in line:
             self._replica.apply(batch, line["synced"])
             batch.clear()
-            self._release()
+            if not self._is_behind:
+                self._release()
             return True
         elif not line.keys().isdisjoint(("topic", "service", "refused")):  # not of a later release
             batch.append(line)
@@ -384,7 +387,7 @@ class Link:
     def _greet(self, connection: Connection, hello: Json) -> None:
         if self._session is not None and not hello["resumed"]:
             self._followed = {each: self._followed[each] for each in self._added}
-            self._has_new_topics = True
+            self._has_new_topics = self._is_behind = True
         self._session = hello["session"]
         if self._is_attached and self.life == hello["life"]:
             return

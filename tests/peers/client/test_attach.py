@@ -343,8 +343,13 @@ def test_it_works_where_the_stream_cannot_be_interrupted(start, stack, monkeypat
 
 
 def test_it_follows_all_again_if_the_peer_has_lost_its_session(peer, program, monkeypatch):
-    monkeypatch.setattr(_follow, "_PAUSE_MOST", -1)
-    program.lookup("a"), program.lookup("b")
+    def expire_once(mount):
+        monkeypatch.setattr(_follow.FollowMount, "_expire", lambda _: None)
+        for session in list(mount._paused.values()):
+            mount.end(session)
+
+    assert not program.lookup("a").degraded
+    monkeypatch.setattr(_follow.FollowMount, "_expire", expire_once)
     program.register("a", port=1)
     assert len(program.lookup("a")) == 1
 

@@ -26,20 +26,25 @@ OWNERS = 4
 CHANGES = 30
 
 OWNER = """
-import sys, time
-from gossamer import PeerConfig, run_in_thread
+import sys, time, trio
+from gossamer import PeerConfig, open_peer
 number, services, seeds = int(sys.argv[1]), int(sys.argv[2]), sys.argv[4:]
 config = PeerConfig(name=f"owner-{number}", bind="127.0.0.1:0", http="127.0.0.1:0", join=seeds)
-with run_in_thread(config) as peer:
-    peer.joined()
-    for service in range(number, services, int(sys.argv[3])):
-        for port in range(8000, 8010):
-            peer.register(f"s{service}", port=port, tags=["v1"], metadata={"team": "payments"})
-    print("%s:%d %s:%d" % (*peer.address, *peer.http_address), flush=True)
-    for line in sys.stdin:
-        began = time.monotonic()
-        peer.register("s1", port=8000, metadata={"change": line.strip()})
-        print(began, flush=True)
+
+async def main():
+    async with open_peer(config) as peer:
+        await peer.joined()
+        for service in range(number, services, int(sys.argv[3])):
+            for port in range(8000, 8010):
+                peer.register(f"s{service}", port=port, tags=["v1"], metadata={"team": "payments"})
+            await trio.sleep(0)
+        print("%s:%d %s:%d" % (*peer.address, *peer.http_address), flush=True)
+        while line := await trio.to_thread.run_sync(sys.stdin.readline):
+            began = time.monotonic()
+            peer.register("s1", port=8000, metadata={"change": line.strip()})
+            print(began, flush=True)
+
+trio.run(main)
 """
 
 PROGRAM = """
@@ -156,6 +161,7 @@ def main() -> None:
                 ratio = attached / embedded
                 lines.append(f"{name:28} {embedded:9.2f} {attached:9.2f} {ratio:6.2f}")
             sys.stdout.write("\n".join(lines) + "\n\n")
+            sys.stdout.flush()
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ nav:
   - Register and look up instances: instances.md
   - The HTTP interface: http.md
   - A peer in your program: python.md
+  - A program beside a peer: attach.md
   - A peer of another process: remote.md
   - HTTP clients: clients.md
   - Balance calls: balance.md

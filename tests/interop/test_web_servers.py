@@ -8,7 +8,7 @@ A caller calls the service by name, without retries, and after each such call th
    one call that it has accepted. A connection may be refused if direct calls are refused too, but
    not at the start and the stop: then the server must not be listed.
 
-`pytest -s` prints the rows of the table in docs/python.md.
+With `GOSSAMER_INTEROP=1`, `pytest -s` prints all rows of the table in docs/python.md.
 """
 
 import http.client
@@ -21,13 +21,14 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from importlib.machinery import PathFinder
 from pathlib import Path
 
 import httpx
+import processes
 import pytest
 from needed import only_all
-from processes import eventually
 from web_servers import documented, free_port, servers_in
 
 from gossamer import NoInstanceError, PeerConfig, ThreadedPeer, run_in_thread
@@ -36,12 +37,14 @@ from gossamer.contrib.httpx import transport
 _INSTALLED = Path(__file__).resolve().parents[2] / "build" / "interop" / "web-servers"
 _WORKERS = 2
 # A worker is recycled after this many calls.
-_CALLS = 400
+_CALLS = 200
 # In seconds. Waiting ends when its condition is true; the limit only applies to faults.
 _LIMIT = 90
-_PAUSE = 0.05
+_PAUSE = 0.1
 # A caller that needs longer than this from its choice to the port was held up by a busy machine.
 _HELD_UP = 0.1
+
+eventually = partial(processes.eventually, limit=_LIMIT, pause=0.05)
 
 # Each worker looks up the service, and answers with its process and its peer.
 _WHO = """
@@ -79,10 +82,13 @@ from importlib.util import find_spec
 program = os.path.join(os.path.dirname(find_spec("uwsgidecorators").origin), "bin", "uwsgi")
 os.execv(program, [program, *sys.argv[1:]])
 """
-# Granian does not count calls: it recycles a worker that has too much memory.
+# Granian does not count calls: it recycles a worker that has too much memory. Only one gets it.
 _LEAK = f"""
 def who(peer, plain=who, kept=[]):
-    kept.append(b"x" * 200_000_000 if len(kept) == {_CALLS} else b"")
+    kept.append(b"")
+    if len(kept) == {_CALLS} and not os.path.exists("leaked"):
+        os.mkdir("leaked")
+        kept.append(b"x" * 200_000_000)
     return plain(peer)
 """
 
@@ -116,7 +122,9 @@ _SERVERS = {
         "Granian",
         "asgi",
         f"granian shop.web:app --interface asgi --port PORT --workers {_WORKERS}"
-        " --respawn-failed-workers --workers-max-rss 200 --rss-sample-interval 1",
+        " --respawn-failed-workers --workers-max-rss 200 --rss-sample-interval 1"
+        # It stops the old worker after this time, and ends if a new one dies within 5.5 s.
+        " --respawn-interval 8",
         _LEAK,
     ),
     "uwsgi": Server(
@@ -169,8 +177,8 @@ class Caller:
 
     def go_on(self) -> None:
         """Wait for some more calls."""
-        enough = self.rounds + 5
-        eventually(lambda: self.rounds >= enough, _LIMIT, what="more calls")
+        enough = self.rounds + 3
+        eventually(lambda: self.rounds >= enough, what="more calls")
 
     # It sees the gaps that are shorter than the pause between two calls.
     def _watch(self) -> None:
@@ -260,7 +268,7 @@ class Life:
     def recycle(self) -> None:
         old = self._caller.living()
         self._caller.direct_calls = 20
-        eventually(lambda: old - self._caller.living(), _LIMIT, what="a worker is recycled")
+        eventually(lambda: old - self._caller.living(), what="a worker is recycled")
         self._caller.direct_calls = 1
         self._await_workers(set())
 
@@ -277,7 +285,7 @@ class Life:
         ids = [each.id for each in self._peer.lookup("orders", all=True)]
         for each in ids:
             self._peer.set_status("orders", each, "OUT_OF_SERVICE")
-        eventually(lambda: not self._peer.lookup("orders"), _LIMIT, what="it is drained")
+        eventually(lambda: not self._peer.lookup("orders"), what="it is drained")
         self._caller.must_be = "drained"
         self.reload()
         self._caller.must_be = None
@@ -287,14 +295,14 @@ class Life:
 
     def stop(self) -> None:
         self._caller.must_be = None
-        self._caller.pause = _PAUSE / 5  # a port may close only shortly before the instance ends
+        self._caller.pause = _PAUSE / 10  # a port may close only shortly before the instance ends
         os.kill(self._master, signal.SIGTERM)
-        eventually(self._has_ended, _LIMIT, what="the server ends")
-        eventually(lambda: not self._peer.lookup("orders", all=True), _LIMIT, what="it is gone")
-        eventually(lambda: len(self._members()) == 1, _LIMIT, what="its peers are gone")
+        eventually(self._has_ended, what="the server ends")
+        eventually(lambda: not self._peer.lookup("orders", all=True), what="it is gone")
+        eventually(lambda: len(self._members()) == 1, what="its peers are gone")
 
     def _await_listing(self) -> None:
-        eventually(lambda: self._peer.lookup("orders"), _LIMIT, what="it is listed")
+        eventually(lambda: self._peer.lookup("orders"), what="it is listed")
         self._caller.must_be = "listed"
 
     def _members(self) -> set[str]:
@@ -310,7 +318,7 @@ class Life:
             ended = {*workers.values()} - {workers.get(pid) for pid in living}
             return len(living) == _WORKERS and not living & old and not ended & self._members()
 
-        eventually(is_calm, _LIMIT, pause=0.05, what="new workers answer, and the old are gone")
+        eventually(is_calm, what="new workers answer, and the old are gone")
         return living
 
 
@@ -359,7 +367,6 @@ def write_application(directory: Path, server: Server, port: int, seed: str) -> 
         (directory / "shop" / f"{name}.py").write_text(text)
 
 
-@pytest.mark.xfail(reason="each worker is still an instance of its own", strict=False)
 @pytest.mark.parametrize(
     "row", [pytest.param(row, marks=[only_all] if row in _PACKAGES else []) for row in _SERVERS]
 )

@@ -29,15 +29,19 @@ from gossamer.peers.model import (
     Instance,
     NotFound,
     Plan,
+    split_name,
 )
 
 from . import _questions as questions
+from ._attempts import refusal
 from ._link import Link, log
 from ._questions import Question
 
 TTL = 10.0
 """The lease of a registration without `ttl`, in seconds."""
 _RETRY = 1.0
+# Heartbeats in one request; also with the longest names, they fit into its body.
+_BATCH = 20
 
 
 def registration(service: str, fields: Json) -> Question[tuple[Instance, bool]]:
@@ -72,6 +76,30 @@ class Lease:
     def period(self) -> float:
         """The seconds between two renewals."""
         return (self.instance.ttl or TTL) / 3
+
+    def report(self) -> Question[None] | None:
+        """Return the request with the result of the program's check, if there is one."""
+        if self.check is None or (result := self.check.result) is None:
+            return None
+        service, name = self.instance.service, self.instance.id
+        return questions.report_check(service, name, UNNAMED, result[0], output=result[1])
+
+
+def _heartbeats(leases: list[Lease]) -> Question[list[GossamerError | None]]:
+    """Return the request that renews leases; its result has the error for each, or None."""
+    operations = [
+        {"op": "heartbeat", "service": each.instance.service, "id": each.instance.id}
+        for each in leases
+    ]
+    return Question(
+        method="POST",
+        path="/v1/batch",
+        body={"operations": operations},
+        read=lambda reply: [
+            refusal(each["status"], each) if each["status"] >= 400 else None
+            for each in reply.document["results"]
+        ],
+    )
 
 
 class Leases:
@@ -145,29 +173,36 @@ class Leases:
 
     def _renew(self) -> None:
         link, now = self._link, monotonic()
-        sent = []
+        # By namespace, since a batch has one.
+        due: dict[str, list[Lease]] = {}
         for subject, lease in list(self.own.items()):
             if lease.life != link.life and (lease.due <= now or not lease.has_failed):
                 self._register_again(subject, lease)
-            # Those that are due soon go along, so that the stream is interrupted once for all.
-            if lease.life == link.life and lease.due <= now + lease.period / 2:
+        leases = [each for each in list(self.own.values()) if each.life == link.life]
+        if not any(each.due <= now for each in leases):
+            return
+        # Those that are due soon go along, so that the stream is interrupted once for all.
+        for lease in leases:
+            if lease.due <= now + lease.period / 2:
                 lease.due = now + lease.period
-                asked = [questions.heartbeat(*subject)]
-                if lease.check is not None and (result := lease.check.result) is not None:
-                    status, output = result
-                    asked.append(questions.report_check(*subject, UNNAMED, status, output=output))
-                sent += [(lease, link.submit(each, self._timeout)) for each in asked]
-        for lease, job in sent:
+                due.setdefault(split_name(lease.instance.service)[0], []).append(lease)
+        asked: list[tuple[list[Lease], Question[Any]]] = []
+        for alike in due.values():
+            batches = (alike[at : at + _BATCH] for at in range(0, len(alike), _BATCH))
+            asked += [(each, _heartbeats(each)) for each in batches]
+            asked += [([each], report) for each in alike if (report := each.report()) is not None]
+        for concerned, job in [(each, link.submit(one, self._timeout)) for each, one in asked]:
             try:
-                link.finish(job)
-            except IdTaken:
-                pass  # the lease was renewed
-            except NotFound:
-                lease.life, lease.due = "", 0.0
+                errors = link.finish(job) or [None]
             except GossamerError as error:
-                self._note_failure(lease, error)
-            else:
-                lease.has_failed = False
+                errors = [error] * len(concerned)
+            for lease, found in zip(concerned, errors, strict=False):
+                if isinstance(found, NotFound):
+                    lease.life, lease.due = "", 0.0
+                elif found is None or isinstance(found, IdTaken):  # which renews too
+                    lease.has_failed = False
+                else:
+                    self._note_failure(lease, found)
 
     def _register_again(self, subject: tuple[str, str], lease: Lease) -> None:
         with self.lock:
@@ -182,7 +217,7 @@ class Leases:
                 self._note_failure(lease, error)
             else:
                 lease.life, lease.has_failed = life, False
-                lease.due = 0.0 if lease.check else monotonic() + lease.period
+                lease.due = 0.0 if lease.check is not None else monotonic() + lease.period
 
     def _note_failure(self, lease: Lease, error: GossamerError) -> None:
         lease.due = monotonic() + min(_RETRY, lease.period)

@@ -180,6 +180,17 @@ def test_a_lost_registration_returns_with_its_last_status(peer, program):
     assert (found.status, found.tags) == ("DOWN", ("v2",))
 
 
+def test_one_renewal_finds_each_lost_instance_among_many(peer, program):
+    for n in range(25):
+        program.register("orders", id=f"{n:02}", port=80 + n, ttl=600)
+    peer.deregister("orders", "22")
+    leases = program._attachment.leases
+    for each in leases.own.values():
+        each.due = 0.0
+    leases.wake()
+    assert len(peer.wait_for("orders", 25, timeout=20)) == 25
+
+
 def test_a_change_of_an_own_instance_is_kept(peer, program):
     instance = program.register("orders", id="1", port=80, ttl=1, namespace="staging")
     program.register_or_replace(instance.change(weight=5))

@@ -30,12 +30,14 @@ from gossamer.peers.model import (
     KeyValue,
     KnownStatus,
     Lookup,
+    MemberTuple,
     NoInstanceError,
     NotFound,
     Reason,
     Registration,
     RegistrationFields,
     ServiceFields,
+    ServiceTuple,
     Traffic,
     Unavailable,
     WaitTimeout,
@@ -291,11 +293,11 @@ class AttachedMethods:
 
     # Requests
 
-    def services(self, namespace: str | None = None) -> "questions.ServiceTuple":
+    def services(self, namespace: str | None = None) -> ServiceTuple:
         """Ask the peer for the services of a namespace; without a peer, return the last list."""
         return self._list(questions.services(namespace), namespace or "")
 
-    def members(self) -> "questions.MemberTuple":
+    def members(self) -> MemberTuple:
         """Ask the peer for all members; without a peer, return the last list."""
         return self._list(questions.members(), None)
 
@@ -356,7 +358,7 @@ class AttachedMethods:
                             event = HistoryEvent.from_json(loads(data))
                             if event.kind == "missed" or wanted.fits(event):
                                 yield event
-                        if not self.is_running:
+                        if self._attachment.is_closed:
                             return
             # Until the link has noticed too, and has the next peer.
             self._attachment.wait(bool, 0.5)
@@ -379,8 +381,8 @@ class AttachedMethods:
         given: Json = dict(fields)
         is_change = isinstance(service, Registration) and service.is_change
         if isinstance(service, Registration):
-            if fields:
-                raise TypeError(f"a Registration has all fields: put {', '.join(fields)} into it")
+            if given:
+                raise TypeError(f"a Registration has all fields: put {', '.join(given)} into it")
             given = {each.name: getattr(service, each.name) for each in fields_of(service)}
             known = {*RegistrationFields.__annotations__, "ip", "foreign"}
             given = {name: v for name, v in given.items() if name in known and v is not None}

@@ -69,7 +69,7 @@ class Attachment:
         if self.leases is None:
             made = Leases(self.link, self.access.timeout)
             with self.replica.lock:
-                self.leases = self.leases or made
+                self.leases = self.leases or made  # type: ignore[redundant-expr]  # other threads
             if self.leases is not made:
                 made.close()
         return self.leases
@@ -117,6 +117,13 @@ class Attachment:
         has_failed = self._link is not None and self._link.failure is not None
         return topic.doubt is None or topic.refusal is not None or has_failed
 
+    def _keeps_running(self) -> bool:
+        """Return False after `close`; else see to it that this process has a link."""
+        if not self.is_closed:
+            with suppress(Unavailable):
+                _ = self.link
+        return not self.is_closed
+
     def wait_briefly(self, is_done: Callable[[], bool]) -> None:
         """Wait for a first answer."""
         in_loop = running_loop() is not None
@@ -127,7 +134,7 @@ class Attachment:
         event, ends = threading.Event(), monotonic() + timeout
         self.replica.add_waiter(event.set)
         try:
-            while not self.is_closed and self.link and not is_done():
+            while self._keeps_running() and not is_done():
                 left = ends - monotonic()
                 if left <= 0:
                     return False
@@ -158,17 +165,11 @@ class Attachment:
 
         self.replica.add_waiter(wake)
         try:
-            while not self.is_closed and self.link and not is_done():
+            while self._keeps_running() and not is_done():
                 left = min(ends - monotonic(), 3600)
                 if left <= 0:
                     return False
-                if is_trio:
-                    with trio.move_on_after(left):
-                        await event.wait()
-                else:
-                    with suppress(TimeoutError):
-                        async with asyncio.timeout(left):
-                            await event.wait()
+                await (_wait_in_trio if is_trio else _wait_in_asyncio)(event, left)
                 event = make()
             return True
         finally:
@@ -211,6 +212,21 @@ class Attachment:
             raise Unreachable(f"no peer answers at {link.server.written} ({why(error)})") from None
         connection.socket.settimeout(timeout)
         return connection
+
+
+async def _wait_in_trio(event: Any, limit: float) -> None:
+    import trio
+
+    with trio.move_on_after(limit):
+        await event.wait()
+
+
+async def _wait_in_asyncio(event: Any, limit: float) -> None:
+    import asyncio
+
+    with suppress(TimeoutError):
+        async with asyncio.timeout(limit):
+            await event.wait()
 
 
 def _arguments(error: Any) -> tuple[Any, ...]:

@@ -180,7 +180,7 @@ class Link:
                 began = monotonic()
                 errors = self._try_all()
                 if self._is_closed:
-                    break
+                    break  # type: ignore[unreachable]  # another thread closes it
                 if errors is not None:
                     self._give_up(errors)
                 if monotonic() - began > _PAUSE_MOST and errors is None:
@@ -194,7 +194,7 @@ class Link:
 
     def _try_all(self) -> list[tuple[Server, Exception]] | None:
         """Use the first peer that is ready until it fails; return all errors if none is."""
-        errors = []
+        errors: list[tuple[Server, Exception]] = []
         for server in self._peers.in_order():
             try:
                 while not self._is_closed:

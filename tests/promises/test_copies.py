@@ -43,6 +43,7 @@ _LIVING = {
     *("Client", "ClientKeyValues", "ClientWatch", "ClientKeyWatch", "ClientEventWatch"),
     *("AsyncClient", "AsyncClientKeyValues", "AsyncClientWatch", "AsyncClientKeyWatch"),
     "AsyncClientEventWatch",
+    *("AttachedPeer", "AsyncAttachedPeer", "AttachedKeyValues", "AttachedWatch"),
     *("RoundRobin", "WeightedRandom"),
 }
 

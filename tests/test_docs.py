@@ -190,7 +190,7 @@ def _exported(tree: ast.Module) -> list[str]:
         match node:
             case ast.ImportFrom(names=names):
                 found += [alias.asname for alias in names if alias.asname == alias.name]
-            case ast.Assign(targets=[ast.Name("__all__")], value=value):
+            case ast.Assign(targets=[ast.Name("__all__")], value=ast.Tuple() | ast.List() as value):
                 found += ast.literal_eval(value)
     return list(dict.fromkeys(found))
 

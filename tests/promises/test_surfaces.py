@@ -5,6 +5,7 @@
 
 import inspect
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import cache
 from inspect import Parameter, Signature
 from pathlib import Path
@@ -13,6 +14,10 @@ import pytest
 import surface
 
 from gossamer.cli import main
+
+# Its import binds a socket to look for IPv6, which a test may not do.
+with suppress(ModuleNotFoundError):
+    import urllib3  # noqa: F401
 
 _LISTS = sorted((Path(__file__).parent / "surfaces").glob("*.txt"))
 _EXCEPTIONS = {

@@ -23,7 +23,7 @@ More tests:
   long         only the tests of test-all that are marked `long`
   lowest       some tests with the lowest versions of dependencies that are allowed
   newest       the smoke tests with the wheel on the newest Python (needs micromamba)
-  interop      other people's programs: clients of Eureka, Consul and Nacos, Envoy, resolvers
+  interop      other people's programs: clients of Eureka, Consul and Nacos, Envoy, web servers
   interop-all  the same with more clients, versions and faults, and pyright
   pyright      check examples/ with the wheel, as editors do
   chaos        six real peers under random faults, judged from outside (as root; SEED=N)

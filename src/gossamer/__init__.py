@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 # Not from `importlib.metadata`, which would cost each peer 16 ms and 1.4 MiB.
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 if TYPE_CHECKING:
     from gossamer.peers import (

@@ -246,7 +246,7 @@ class Reading(Protocol):
 
     def securing(
         self, *, durable: bool | None = None, replicas: int | None = None
-    ) -> Callable[[], Awaitable[None]] | None:
+    ) -> Callable[[], Awaitable[tuple[str, ...]]] | None:
         """Return the function to await after a change, as `secure`; None if there is no need to.
 
         Call it before the change: it raises `BadInput` or `Conflict`.

@@ -116,7 +116,7 @@ class Securing(Protocol):
 
     def __call__(
         self, *, durable: bool | None, replicas: int | None
-    ) -> Callable[[], Awaitable[None]] | None:
+    ) -> Callable[[], Awaitable[object]] | None:
         """Raise an error if the peer cannot do this, before the change is made."""
 
 
@@ -135,7 +135,7 @@ def read_securing(securing: Securing, request: Request) -> Secured:
     return lambda response: Pending(lambda: _answer(wait, response), abandoned=True, is_short=True)
 
 
-async def _answer(wait: Callable[[], Awaitable[None]], response: Response) -> Response:
+async def _answer(wait: Callable[[], Awaitable[object]], response: Response) -> Response:
     await wait()
     return response
 

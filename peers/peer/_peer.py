@@ -254,7 +254,7 @@ class Peer(Lookups, Actions):
 
     def securing(
         self, *, durable: bool | None = None, replicas: int | None = None
-    ) -> Callable[[], Awaitable[None]] | None:
+    ) -> Callable[[], Awaitable[tuple[str, ...]]] | None:
         return securing(self._gossip, self._life, self._registry.config, durable, replicas)
 
     async def secure(self, *, durable: bool | None = None, replicas: int | None = None) -> None:

@@ -92,9 +92,10 @@ def securing(
     config: RegistryConfig,
     durable: bool | None,
     replicas: int | None,
-) -> Callable[[], Awaitable[None]] | None:
+) -> Callable[[], Awaitable[tuple[str, ...]]] | None:
     """Return the function to await after a change; None if there is nothing to wait for.
 
+    It returns the names of the replicas.
     Raises `BadInput`, or `Conflict` for a peer without a disk.
     """
     durable = config.durable if durable is None else durable
@@ -111,12 +112,13 @@ def securing(
     return partial(_secure, gossip, life, durable, replicas) if durable or replicas else None
 
 
-async def _secure(gossip: Gossip, life: Life, durable: bool, replicas: int) -> None:
+async def _secure(gossip: Gossip, life: Life, durable: bool, replicas: int) -> tuple[str, ...]:
+    holders: tuple[str, ...] = ()
     with trio.move_on_after(_WITHIN) as limit:
         if durable and life.disk is not None:
             await life.disk.secured()
         if replicas:
-            await confirmed(gossip, life, replicas)
+            holders = await confirmed(gossip, life, replicas)
     if limit.cancelled_caught:
         there = "this peer's disk" if durable else ""
         others = f"{replicas} other peers" if replicas else ""
@@ -125,6 +127,7 @@ async def _secure(gossip: Gossip, life: Life, durable: bool, replicas: int) -> N
             f"the change is made, but after {_WITHIN:g} s it is not known to {where}",
             field="replicas" if replicas else "durable",
         )
+    return holders
 
 
 # Instances that go out of service before they end.

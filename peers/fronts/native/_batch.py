@@ -3,9 +3,9 @@
 Each operation has its own result, and a refused one does not prevent the others.
 """
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from typing import Annotated, Any, Literal, Required, TypedDict
+from typing import Annotated, Any, Literal, NotRequired, Required, TypedDict
 
 import trio
 
@@ -105,6 +105,9 @@ class ResultsJson(TypedDict):
     """One result for each operation, in their order."""
 
     results: list[ResultJson]
+    holders: NotRequired[
+        Annotated[list[str], "Without operations: the `replicas` that have all earlier changes."]
+    ]
 
 
 _KINDS: Mapping[str, type] = {
@@ -143,6 +146,8 @@ class Batch:
         if len(found) > _MOST:
             sentence = f"A batch has at most {_MOST} operations, and this one has {len(found)}."
             raise HttpError(413, sentence, "operations")
+        if not found:
+            return self._secure_earlier(request)
         if len(request.body) <= _AT_ONCE_BYTES:
             results = [self._result(each, request.namespace) for each in found]
             return secured(json_response({"results": results}))
@@ -158,6 +163,18 @@ class Batch:
             return await answer.wait() if isinstance(answer, Pending) else answer
 
         return Pending(in_slices, abandoned=False)
+
+    def _secure_earlier(self, request: Request) -> Answer:
+        """Answer an empty batch, with which an attached program secures its earlier changes."""
+        waits: list[Callable[[], Awaitable[tuple[str, ...]]] | None] = []
+        read_securing(lambda **asked: waits.append(self._catalog.securing(**asked)), request)
+        if (wait := waits[0]) is None:
+            return json_response({"results": []})
+
+        async def answer() -> Response:
+            return json_response({"results": [], "holders": list(await wait())})
+
+        return Pending(answer, abandoned=True, is_short=True)
 
     def _result(self, operation: Mapping[str, Any], namespace: str) -> dict[str, object]:
         try:

@@ -8,17 +8,20 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import fields as fields_of, replace
+from datetime import datetime
 from functools import partial, wraps
 from ipaddress import ip_address
 from json import loads
-from time import monotonic
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, Unpack, cast
+from time import monotonic, time
+from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, Self, TypeVar, Unpack, cast
 
+from gossamer.peers.catalog import Condition
 from gossamer.peers.inputs import Credentials, Events, Json, clean_token
 from gossamer.peers.model import (
     KV_KEY_BYTES,
     UNNAMED,
     BadInput,
+    Conflict,
     EventFields,
     EventFilter,
     Filter,
@@ -36,6 +39,7 @@ from gossamer.peers.model import (
     Reason,
     Registration,
     RegistrationFields,
+    Sample,
     ServiceFields,
     ServiceTuple,
     Traffic,
@@ -94,14 +98,35 @@ def _in_namespace(describe: Callable[..., Question[Result]]) -> Callable[..., Qu
     return named
 
 
+def _for_members(name: str, remedy: str) -> property:
+    """Return an attribute that only a member has; `hasattr` says no, and the error says why."""
+
+    def refuse(_: object) -> NoReturn:
+        raise AttributeError(
+            f"an attached program is no member of the mesh, so it has no {name}: {remedy}"
+        )
+
+    return property(refuse)
+
+
+def _securing(durable: bool | None, replicas: int | None) -> Question[tuple[str, ...]]:
+    """Return the request that secures all earlier changes; its result names who has them."""
+    return Question(
+        method="POST",
+        path="/v1/batch",
+        query=questions.securing(durable, replicas),
+        body={"operations": []},
+        is_repeatable=False,  # the next peer cannot answer for the changes at this one
+        read=lambda reply: tuple(reply.document.get("holders", ())),
+    )
+
+
 def _is_name(text: object) -> bool:
     """Whether a peer could be asked for it; others have no value, as in an embedded peer."""
     return isinstance(text, str) and len(text) <= KV_KEY_BYTES and text.isprintable()
 
 
-class AttachedKeyValues:
-    """The key-value store: reads follow their key or prefix, and then come from memory."""
-
+class _KeyValueMethods:
     def __init__(self, attachment: Attachment) -> None:
         self._attachment = attachment
         self._replica = attachment.replica
@@ -116,6 +141,21 @@ class AttachedKeyValues:
     def degraded(self) -> bool:
         """Whether there is a reason to doubt what is read here."""
         return bool(self.reasons)
+
+    @property
+    def index(self) -> int:
+        """The index of the keys that this program follows, which grows with each change."""
+        return self._replica.key_index
+
+    def _differs(self, prefix: str, index: int, exact: bool) -> Callable[[], bool]:
+        check_whole("index", index, 0, 2**63)
+        name = _prefix(prefix).removeprefix("prefix:")
+
+        def differs() -> bool:
+            self._attachment.topic(f"{'key' if exact else 'prefix'}:{name}", wait=False)
+            return self._replica.changed_since(name, index, exact=exact)
+
+        return differs
 
     def get(self, key: str) -> KeyValue | None:
         """Return the value of a key; None if it has none.
@@ -162,11 +202,46 @@ class AttachedKeyValues:
         found = found or KeyValue.deleted(key)
         return replace(found, reasons=reasons) if reasons else found
 
+    def each_conflict(self, prefix: str = "") -> Iterator[KeyValue]:
+        """Yield the values that `conflicts` returns."""
+        return iter(self.conflicts(prefix))
+
     history = _asks(key_questions.history)
     conflicts = _asks(key_questions.conflicts)
     put = _asks(key_questions.put)
     put_all = _asks(key_questions.put_all)
     delete = _asks(key_questions.delete)
+
+
+class AttachedKeyValues(_KeyValueMethods):
+    """The key-value store: reads follow their key or prefix, and then come from memory."""
+
+    def changed(
+        self, prefix: str, index: int, *, exact: bool = False, timeout: float | None = None
+    ) -> int:
+        """Return the index as soon as a value under a prefix has changed after `index`.
+
+        With `exact`, wait for that key alone. The first values of a prefix count as changes.
+        """
+        is_in_time = self._attachment.wait(self._differs(prefix, index, exact), seconds(timeout))
+        _after(self._attachment, is_in_time, timeout, f"{prefix!r} has not changed")
+        return self.index
+
+
+class _AwaitedKeyValues(_KeyValueMethods):
+    async def changed(
+        self,
+        prefix: str,
+        index: int,
+        *,
+        exact: bool = False,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> int:
+        """As `AttachedKeyValues.changed`."""
+        differs = self._differs(prefix, index, exact)
+        is_in_time = await self._attachment.wait_async(differs, seconds(timeout))
+        _after(self._attachment, is_in_time, timeout, f"{prefix!r} has not changed")
+        return self.index
 
 
 def _prefix(prefix: str) -> str:
@@ -184,8 +259,14 @@ class AttachedMethods:
         self._up, self._every, self._rules = replica.up, replica.every, replica.rules
         self._chooser: Chooser | None = None
         self._lists: dict[object, Any] = {}
-        self.kv = AttachedKeyValues(attachment)
-        """The key-value store."""
+
+    address = _for_members("address", "info().address is that of its peer")
+    addresses = _for_members("addresses", "info().addresses has those of its peer")
+    http_address = _for_members("http_address", "info().http_address is that of its peer")
+    config = _for_members("config", "info() has the cluster, zone and profile of its peer")
+    metrics = _for_members("metrics", "use statistics(), or /metrics of its peer")
+    keys = _for_members("encryption keys", "use the command gossamer keys; kv.keys() lists values")
+    reload = _for_members("files to reload", "send SIGHUP to its peer")
 
     @property
     def name(self) -> str:
@@ -207,6 +288,22 @@ class AttachedMethods:
         return attach, self._attachment.arguments
 
     # From memory
+
+    def condition(self) -> Condition:
+        """Return the state of this program: `joined` while it has a peer, with that one's reasons.
+
+        `time` is this host's. `info` has the peer's own `conflict` and `failing`.
+        """
+        self._attachment.wait(self._is_joined, 0)  # a forked process connects now
+        doubt, reasons = self._replica.doubt, self._replica.reasons
+        return Condition(
+            joined=doubt is None,
+            isolated=any(each.code == "isolated" for each in reasons),
+            reasons=reasons if doubt is None else (*reasons, doubt),
+            leaving=not self.is_running,
+            conflict=None,
+            time=time(),
+        )
 
     def lookup(self, service: str, *, all: bool = False, **filters: Unpack[FilterFields]) -> Lookup:
         """Return the instances of a service that are `UP`, as `Peer.lookup` does.
@@ -329,6 +426,18 @@ class AttachedMethods:
     join = _asks(questions.join)
     part = _asks(questions.part)
 
+    def statistics(self) -> dict[str, int]:
+        """Ask the peer for its counters."""
+        return dict(self.info().counters)
+
+    def convergence(self) -> tuple[Sample, ...]:
+        """Ask the peer how well the mesh agreed in the last hour, as `Peer.convergence` says."""
+        found = self._attachment.ask(Question(path="/v1/convergence", read=lambda r: r.document))
+        known = {each.name for each in fields_of(Sample)}
+        for each in found["samples"]:
+            each["at"] = datetime.fromisoformat(each["at"]).timestamp()
+        return tuple(Sample(**{name: each[name] for name in known}) for each in found["samples"])
+
     def watch_events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
     ) -> Iterator[HistoryEvent]:
@@ -370,6 +479,7 @@ class AttachedMethods:
 
         If the program is killed, the instance ends after its `ttl`, 10 s by default.
         `check` runs in this program, and `checks` at the peer.
+        If the program has had no peer yet, the first call waits for one, up to its `timeout`.
         Raises what `Client.register` raises.
         """
         return self.register_or_replace(service, **fields)[0]
@@ -394,6 +504,7 @@ class AttachedMethods:
                 given[name] = dict(value)
             elif name in {"tags", "checks"} and hasattr(value, "__iter__"):
                 given[name] = value if isinstance(value, str) else list(value)
+        self._attachment.await_first_peer()
         leases, link = self._attachment.begin_leases(), self._attachment.link
         with leases.lock:
             earlier = None
@@ -486,7 +597,45 @@ class AttachedMethods:
                 log.warning("an instance of this program stays until its lease ends: %s", error)
         return ended
 
+    def _close(self) -> None:
+        try:
+            self._end_all(None)
+        finally:
+            self._attachment.close()
+
+    def request_leave(self) -> None:
+        """Begin to `leave`; `left` returns when that is done. The peer runs on."""
+        if self._attachment.leaving is None:
+            thread = threading.Thread(target=self._close, name="gossamer leaves")
+            thread.start()
+            self._attachment.leaving = thread
+
+    def abort(self) -> None:
+        """End the connection without deregistering: instances stay until their leases end."""
+        self._attachment.close()
+
+    crash = abort
+
     # Waiting: the conditions, which threads block for and event loops await
+
+    def _secure(
+        self, durable: bool | None, replicas: int | None, timeout: float | None
+    ) -> tuple[str, ...]:
+        return self._attachment.ask_aside(_securing(durable, replicas), seconds(timeout))
+
+    def _replicate(self, instance: Instance, peers: int, ends: float) -> tuple[str, ...]:
+        """Ask once who has an instance; the result is empty while they are too few."""
+        check_whole("peers", peers, 1, 100)
+        if instance.owner != self._attachment.connected().peer:
+            raise Conflict(
+                f"instance {instance.id!r} is owned by {instance.owner}: ask that peer", field="id"
+            )
+        try:
+            return self._secure(False, peers, max(ends - monotonic(), 0))
+        except Unavailable as error:
+            if error.field != "replicas":
+                raise
+        return ()
 
     def _drain(self, grace: float, timeout: float | None) -> None:
         grace, limit = check_grace("grace", grace), seconds(timeout)
@@ -528,15 +677,20 @@ class AttachedMethods:
         return differs
 
     def _after(self, is_in_time: bool, timeout: float | None, late: str) -> None:
-        if not self.is_running:
-            raise stopped()
-        if not is_in_time:
-            doubt = self._replica.doubt
-            remedy = "wait longer" if doubt is None else doubt.text
-            raise WaitTimeout(f"{late} after {timeout:g} s: {remedy}")
+        _after(self._attachment, is_in_time, timeout, late)
+
+
+def _after(attachment: Attachment, is_in_time: bool, timeout: float | None, late: str) -> None:
+    if attachment.is_closed:
+        raise stopped()
+    if not is_in_time:
+        doubt = attachment.replica.doubt
+        remedy = "wait longer" if doubt is None else doubt.text
+        raise WaitTimeout(f"{late} after {timeout:g} s: {remedy}")
 
 
 _NOT_JOINED = "this program has no peer"
+_STILL_ATTACHED = "this program is still attached: wait longer"
 
 
 def _too_few(service: str, count: int) -> str:
@@ -549,6 +703,11 @@ class AttachedPeer(AttachedMethods):
     Methods that wait block, take `timeout` in seconds, and raise `WaitTimeout` after it.
     `async with` gives an `AsyncAttachedPeer`, where they are awaited.
     """
+
+    def __init__(self, attachment: Attachment) -> None:
+        super().__init__(attachment)
+        self.kv = AttachedKeyValues(attachment)
+        """The key-value store."""
 
     def joined(self, timeout: float | None = None) -> None:
         """Return when this program has a peer, which has joined its mesh."""
@@ -572,18 +731,45 @@ class AttachedPeer(AttachedMethods):
         """End the instances of this program without failing a call, as `Peer.drain` does."""
         self._drain(grace, timeout)
 
+    def secure(
+        self,
+        *,
+        durable: bool | None = None,
+        replicas: int | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        """Wait until all changes at the present peer survive its end, as `Peer.secure` does."""
+        self._secure(durable, replicas, timeout)
+
+    def replicated(
+        self, instance: Instance, peers: int = 2, timeout: float | None = None
+    ) -> tuple[str, ...]:
+        """Return the names of that many other peers, once they hold an instance of its peer."""
+        ends = monotonic() + seconds(timeout)
+        while not (found := self._replicate(instance, peers, ends)):
+            pass  # the peer has waited 5 s
+        return found
+
+    def left(self, timeout: float | None = None) -> None:
+        """Wait until this program is no longer attached."""
+        if not self._attachment.wait(bool, seconds(timeout)):
+            raise WaitTimeout(_STILL_ATTACHED)
+
     def close(self) -> None:
         """Deregister the instances of this program, and end the connection; the peer runs on.
 
         Lookups keep their last answers. A second call has no effect.
         """
         atexit.unregister(self.close)
-        try:
-            self._end_all(None)
-        finally:
-            self._attachment.close()
+        if self._attachment.leaving is not None:
+            self._attachment.leaving.join()  # it may still be deregistering
+        self._close()
 
-    leave = close
+    def leave(self, timeout: float | None = None) -> None:
+        """As `close`, with a limit for the waiting."""
+        seconds(timeout)
+        self.request_leave()
+        self.left(timeout)
 
     def __enter__(self) -> Self:
         return self
@@ -603,6 +789,11 @@ class AsyncAttachedPeer(AttachedMethods):
 
     Changes are plain calls, which block the loop until the peer has answered.
     """
+
+    def __init__(self, attachment: Attachment) -> None:
+        super().__init__(attachment)
+        self.kv = _AwaitedKeyValues(attachment)
+        """The key-value store, whose `changed` is awaited."""
 
     async def joined(self, timeout: float | None = None) -> None:  # noqa: ASYNC109 - as in threads
         """Return when this program has a peer, which has joined its mesh."""
@@ -644,17 +835,49 @@ class AsyncAttachedPeer(AttachedMethods):
         """End the instances of this program without failing a call, as `Peer.drain` does."""
         await _in_thread(partial(self._drain, grace, timeout))
 
+    async def secure(
+        self,
+        *,
+        durable: bool | None = None,
+        replicas: int | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> None:
+        """Wait until all changes at the present peer survive its end, as `Peer.secure` does."""
+        await _in_thread(partial(self._secure, durable, replicas, timeout), may_abandon=True)
 
-async def _in_thread(call: Callable[[], None]) -> None:
+    async def replicated(
+        self,
+        instance: Instance,
+        peers: int = 2,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> tuple[str, ...]:
+        """Return the names of that many other peers, once they hold an instance of its peer."""
+        ask = partial(self._replicate, instance, peers, monotonic() + seconds(timeout))
+        while not (found := await _in_thread(ask, may_abandon=True)):
+            pass  # the peer has waited 5 s
+        return found
+
+    async def left(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
+        """Wait until this program is no longer attached."""
+        if not await self._attachment.wait_async(bool, seconds(timeout)):
+            raise WaitTimeout(_STILL_ATTACHED)
+
+    async def leave(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
+        """Deregister the instances of this program, and end the connection; the peer runs on."""
+        seconds(timeout)
+        self.request_leave()
+        await self.left(timeout)
+
+
+async def _in_thread(call: Callable[[], Result], *, may_abandon: bool = False) -> Result:
     if hasattr(running_loop(), "run_sync_soon"):
         import trio
 
-        with trio.CancelScope(shield=True):
-            await trio.to_thread.run_sync(call)
-    else:
-        import asyncio
+        with trio.CancelScope(shield=not may_abandon):
+            return await trio.to_thread.run_sync(call, abandon_on_cancel=may_abandon)
+    import asyncio
 
-        await asyncio.to_thread(call)
+    return await asyncio.to_thread(call)
 
 
 def attach(

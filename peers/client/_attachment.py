@@ -18,9 +18,9 @@ from weakref import WeakSet
 
 from gossamer.peers.model import BadInput, Reason, Unavailable, WaitTimeout
 
-from ._attempts import NoAnswer, Peers, Unreachable, read_reply
+from ._attempts import AccessDenied, NoAnswer, Peers, Unreachable, read_reply
 from ._leases import Leases, running_loop
-from ._link import Link
+from ._link import EarlierRelease, Link
 from ._questions import Question, Result
 from ._replica import Replica, Topic
 from ._wire import Access, Connection, why
@@ -43,9 +43,11 @@ class Attachment:
         self.replica = Replica()
         self.is_closed = False
         self.leases: Leases | None = None
+        self.leaving: threading.Thread | None = None
         self.arguments: dict[str, Any] = {}
         """Those of `attach`."""
         self._first_wait = first_wait
+        self._has_awaited_peer = False
         self._link: Link | None = None
         _attachments.add(self)
 
@@ -92,7 +94,8 @@ class Attachment:
             for part in (self._link, self.leases):
                 if part is not None:
                     part.abandon()
-            self._link = self.leases = None
+            self._link = self.leases = self.leaving = None
+            self._has_awaited_peer = False
             self.replica.after_fork()
 
     # Reading
@@ -128,6 +131,16 @@ class Attachment:
         """Wait for a first answer."""
         in_loop = running_loop() is not None
         self.wait(is_done, min(self._first_wait, _IN_LOOP) if in_loop else self._first_wait)
+
+    def await_first_peer(self) -> None:
+        """Wait, once in a process, for a peer that starts a moment later than this program."""
+        link = self.link
+        if not (link.life or self._has_awaited_peer):
+            self.wait(
+                lambda: bool(link.life) or isinstance(link.failure, EarlierRelease | AccessDenied),
+                self.access.timeout,
+            )
+            self._has_awaited_peer = True
 
     def wait(self, is_done: Callable[[], bool], timeout: float) -> bool:
         """Block until a condition holds, or the attachment ends; False after the time-out."""
@@ -183,29 +196,39 @@ class Attachment:
             raise BadInput("peers", "this operation is for one peer: attach to its address alone")
         link = self.link
         if question.query.get("replicas") or question.path in {"/v1/join", "/v1/part"}:
-            return self._ask_aside(question)
+            return self.ask_aside(question)
         return link.finish(link.submit(question, self.access.timeout))
 
-    def _ask_aside(self, question: Question[Result]) -> Result:
+    def ask_aside(self, question: Question[Result], timeout: float = math.inf) -> Result:
         """Send a request that may take long over a second connection, so that changes go on."""
-        with closing(self.connect(_SLOW)) as connection:
+        with closing(self.connect(min(max(timeout, 0.001), _SLOW))) as connection:
             try:
                 connection.send(question)
                 connection.read_head()
                 reply = connection.read_reply()
             except (OSError, ValueError) as error:
+                if isinstance(error, TimeoutError) and timeout <= _SLOW:
+                    raise WaitTimeout(
+                        "the peer has not confirmed it in time: wait longer"
+                    ) from None
                 raise NoAnswer(
                     f"{connection.server.written} ({why(error)}) may have made the change: read the"
                     " present state before you repeat it"
                 ) from None
         return read_reply(question, reply)
 
-    def connect(self, timeout: float) -> Connection:
-        """Return a second connection to the present peer; raises `Unreachable`."""
+    def connected(self) -> Link:
+        """Return the link when it has a peer; raises `Unreachable`."""
         link = self.link
         self.wait(lambda: link.peer is not None or link.failure is not None, self.access.timeout)
         if link.peer is None or link.server is None:
             raise Unreachable(str(link.failure or "no peer has answered in time: try again"))
+        return link
+
+    def connect(self, timeout: float) -> Connection:
+        """Return a second connection to the present peer; raises `Unreachable`."""
+        link = self.connected()
+        assert link.server is not None
         try:
             connection = Connection(link.server, self.access, self.access.timeout)
         except OSError as error:
@@ -282,6 +305,14 @@ class AttachedWatch(Generic[Found]):
     def put(self, names: Iterable[str]) -> None:
         """Note that these services or keys have changed; for the replica."""
         self._names.update(dict.fromkeys(names))
+
+    @property
+    def index(self) -> int:
+        """The present index of the watched services or keys, in this program."""
+        replica = self._attachment.replica
+        if self._topic.kind == "prefix":
+            return replica.key_index
+        return self._topic.index
 
     @property
     def closed(self) -> bool:

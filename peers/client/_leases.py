@@ -242,6 +242,13 @@ def read_plan(fields: Json) -> Plan | None:
         return None
     if isinstance(check, type) or not (isinstance(check, Check) or callable(check)):
         raise BadInput("check", "check must be a function, or an object such as HttpCheck()")
+    monkey = sys.modules.get("gevent.monkey")
+    if isinstance(check, Check) and monkey is not None and monkey.is_module_patched("socket"):
+        raise BadInput(
+            "check",
+            f"under gevent, check must be a function, since {type(check).__name__} needs trio:"
+            " give a function, or let the peer run the check with checks=",
+        )
     if inspect.isgeneratorfunction(check) or inspect.isasyncgenfunction(check):
         raise BadInput("check", "check must return its result, and not yield")
     if fields.get("permanent"):

@@ -10,8 +10,9 @@
 """
 
 import threading
+from collections import deque
 from collections.abc import Callable, Iterable
-from itertools import count
+from itertools import count, islice
 from typing import Any, Protocol
 from weakref import WeakSet
 
@@ -65,6 +66,8 @@ class Topic:
         self.kind, _, self.name = text.partition(":")
         self.services: dict[str, Service] = {}
         self.keys: dict[str, KeyValue] = {}
+        self.index = 0
+        """The highest index that one of its services has had."""
         self.is_known = False
         """Whether a peer has ever sent it."""
         self.doubt: Reason | None = CONNECTING
@@ -88,6 +91,9 @@ class Replica:
         """The reasons of the peer itself."""
         self.doubt: Reason | None = CONNECTING
         """Why no peer sends anything; None while one does."""
+        self.key_index = 0
+        """Grows with each value or deletion that is new to a topic."""
+        self._changed_keys: deque[str] = deque(maxlen=TOPICS_MOST)
         self._indexes = count(1)
         self._waiters: list[Callable[[], object]] = []
 
@@ -126,6 +132,15 @@ class Replica:
         """Return why the keys of a topic may be out of date."""
         doubt = topic.doubt
         return self.reasons if doubt is None else (*self.reasons, doubt)
+
+    def changed_since(self, prefix: str, index: int, *, exact: bool) -> bool:
+        """Whether a value under a prefix, or of exactly that key, may be newer than `index`."""
+        with self.lock:
+            missed = self.key_index - index
+            if not 0 <= missed <= len(self._changed_keys):
+                return True
+            later = islice(reversed(self._changed_keys), missed)
+            return any(key == prefix if exact else key.startswith(prefix) for key in later)
 
     # Waiting
 
@@ -209,6 +224,8 @@ class Replica:
                 topic.keys[each.key] = each
                 if each.is_deleted:
                     del topic.keys[each.key]
+        self.key_index += len(changed)
+        self._changed_keys.extend(changed)
         for watch in topic.watches:
             watch.put(changed)
 
@@ -237,7 +254,8 @@ class Replica:
             service = topic.services[name]
             every = sorted(service.instances.values(), key=_order)
             reasons = service.reasons if topic.doubt is None else (*service.reasons, topic.doubt)
-            same: Json = {"reasons": reasons, "index": next(self._indexes), "meant": service.meant}
+            topic.index = next(self._indexes)
+            same: Json = {"reasons": reasons, "index": topic.index, "meant": service.meant}
             service.every = Lookup(name, every, **same)
             service.up = Lookup(name, [each for each in every if each.status == "UP"], **same)
             if topic.kind == "service":

@@ -1,6 +1,7 @@
 """Programs that are attached to a peer: real sockets, since their link is a blocking thread."""
 
 import asyncio
+import inspect
 import os
 import socket
 import subprocess
@@ -8,12 +9,14 @@ import sys
 import threading
 import time
 from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from gossamer import (
     BadInput,
+    Conflict,
     NoInstanceError,
     PeerConfig,
     TcpCheck,
@@ -22,9 +25,10 @@ from gossamer import (
     run_in_thread,
 )
 from gossamer.balance import Balancer
-from gossamer.client import AccessDenied, Unreachable, attach
+from gossamer.client import AccessDenied, AsyncAttachedPeer, Unreachable, attach
 from gossamer.peers.client import _link, _replica
 from gossamer.peers.fronts.native import _follow
+from gossamer.peers.model import Sample
 
 pytestmark = pytest.mark.sockets
 
@@ -117,6 +121,94 @@ def test_changed_waits_for_another_index(peer, program):
     assert program.changed("orders", index, 20) > index
 
 
+def test_each_call_of_a_peer_is_there_or_says_what_to_use(peer, program):
+    def arguments(call):
+        found = inspect.signature(call).parameters.values()
+        return {each.name for each in found if each.kind is each.POSITIONAL_OR_KEYWORD}
+
+    awaited, refused = AsyncAttachedPeer(program._attachment), set()
+    pairs = [(peer, program), (peer, awaited), (peer.kv, program.kv), (peer.kv, awaited.kv)]
+    for member, attached in [*pairs, (peer.watch("a"), program.watch("a"))]:
+        for name in dir(type(member)):
+            if name.startswith("_") or (attached is awaited and name == "close"):
+                continue
+            if not hasattr(attached, name):
+                with pytest.raises(AttributeError, match=r"is no member of the mesh, .*: \w"):
+                    getattr(attached, name)
+                refused.add(name)
+            elif callable(call := getattr(member, name)) and name != "register_or_replace":
+                theirs = inspect.signature(getattr(attached, name)).parameters
+                is_open = any(each.kind is each.VAR_KEYWORD for each in theirs.values())
+                assert is_open or arguments(call) <= theirs.keys(), name
+    assert refused == {
+        "address",
+        "addresses",
+        "http_address",
+        "config",
+        "metrics",
+        "keys",
+        "reload",
+    }
+
+
+def test_the_state_of_the_peer_has_the_same_kinds(peer, program, monkeypatch):
+    assert (program.condition().answers, program.condition().reasons) == (True, ())
+    assert program.statistics().keys() == peer.statistics().keys()
+    sample = Sample(
+        at=5, alive=2, agreeing=1, changes=0, delay_p50=None, delay_p99=1, degraded=False
+    )
+    monkeypatch.setattr(type(peer._target._course), "samples", (sample,), raising=False)
+    assert program.convergence() == (sample,)
+
+
+def test_keys_change_only_under_their_prefix(peer, program):
+    program.kv.put_all({"app/a": "1", "app/ab": "1", "other": "1"})
+    assert all([program.kv.items(), program.kv.items("app/"), program.kv.get("app/a")])
+    index = program.kv.index
+    program.kv.put("other", "2")
+    with pytest.raises(WaitTimeout):
+        program.kv.changed("app/", index, timeout=0)
+    peer.kv.delete("app/ab")
+    assert program.kv.changed("app/", index, timeout=20) > index
+    with pytest.raises(WaitTimeout):
+        program.kv.changed("app/a", index, exact=True, timeout=0)
+
+
+def test_replicated_names_the_peers_that_have_an_instance(start, peer, program):
+    instance = program.register("orders", id="1", port=80)
+    with pytest.raises(WaitTimeout):
+        program.replicated(instance, 1, 0.01)
+    other = start("b", join=["{}:{}".format(*peer.address)])
+    assert program.replicated(instance, 1, 20) == ("b",)
+    with pytest.raises(Conflict, match="owned by b"):
+        program.replicated(other.register("orders", port=81))
+
+
+def test_secure_needs_what_it_needs_at_the_peer(program):
+    with pytest.raises(Conflict, match="no disk"):
+        program.secure(durable=True)
+    with pytest.raises(WaitTimeout):
+        program.secure(replicas=1, timeout=0.01)
+
+
+def test_a_program_that_starts_before_its_peer_is_registered(start, stack):
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        address = "{}:{}".format(*unused.getsockname())
+        program = stack.enter_context(attach(address, first_wait=20, timeout=20))
+        early = threading.Thread(target=lambda: program.register("orders", id="1", port=80))
+        early.start()
+        until(lambda: program._replica._waiters)
+    assert ids(start(http=address).wait_for("orders", timeout=20)) == ["1"]
+    early.join()
+
+
+def test_under_gevent_a_check_must_be_a_function(program, monkeypatch):
+    monkeypatch.setitem(sys.modules, "gevent.monkey", SimpleNamespace(is_module_patched=bool))
+    with pytest.raises(BadInput, match="under gevent, check must be a function"):
+        program.register("web", port=80, check=TcpCheck())
+
+
 def test_namespaces_are_apart_and_can_be_watched_whole(peer, program):
     peer.register("orders", id="plain", port=1)
     program.register("orders", id="staged", port=2, namespace="staging")
@@ -198,7 +290,7 @@ def test_a_change_of_an_own_instance_is_kept(peer, program):
     assert until(lambda: peer.lookup("staging/orders"))[0].weight == 5
 
 
-@pytest.mark.parametrize("end", ["close", "drain"])
+@pytest.mark.parametrize("end", ["close", "drain", "leave"])
 def test_instances_end_with_the_program_but_permanent_ones_stay(peer, program, end):
     program.register("orders", id="1", port=1)
     program.register("orders", id="2", port=2, permanent=True)
@@ -245,7 +337,9 @@ def test_it_keeps_its_answers_without_a_peer_and_goes_on_after_a_restart(start, 
     address = http(peer)
     peer.crash()
     until(lambda: program.lookup("payments").degraded)
-    assert (ids(program.lookup("payments")), codes(program.kv.get("mode"))) == (["1"], ["detached"])
+    # A peer that stops may still send its own reason.
+    until(lambda: "detached" in codes(program.kv.get("mode")))
+    assert (ids(program.lookup("payments")), program.kv.get("mode").text) == (["1"], "fast")
     assert program.services().degraded
     again = start(http=address)
     assert ids(again.wait_for("orders", timeout=20)) == ["2"]
@@ -254,10 +348,11 @@ def test_it_keeps_its_answers_without_a_peer_and_goes_on_after_a_restart(start, 
 
 
 def test_without_any_peer_reads_say_so(stack, nobody):
-    program = stack.enter_context(attach(nobody, first_wait=600))
+    program = stack.enter_context(attach(nobody, first_wait=600, timeout=0.05))
     found = program.lookup("orders")
     assert (ids(found), codes(found)) == ([], ["detached"])
     assert nobody in found.reasons[0].text
+    assert (program.condition().joined, codes(program.condition())) == (False, ["detached"])
     with pytest.raises(Unavailable, match="not known whether"):
         program.kv.get("mode")
     with pytest.raises(Unreachable):
@@ -295,6 +390,12 @@ def test_event_loops_await_it(peer, run):
             await anext(watch)
             await program.drain()
             assert not await anext(watch)
+            index = program.kv.index
+            peer.kv.put("app/a", "1")
+            assert await program.kv.changed("app/", index, timeout=20) > index
+            await program.secure()
+            await program.leave()
+            assert not program.is_running
 
     run(main)
 

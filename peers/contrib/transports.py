@@ -6,7 +6,7 @@ library's base classes to the classes here, and names it in `library`.
 
 from collections.abc import AsyncIterator, Iterator, Mapping
 from functools import cache
-from typing import Any, ClassVar
+from typing import Any
 
 from gossamer.peers.model import GossamerError
 
@@ -16,7 +16,7 @@ from .calls import Attempts, FailureKind, ServiceCalls, kind_of_break
 class _Transport:
     """Sends requests for services to their instances, and all others to the host in the URL."""
 
-    library: ClassVar[Any]
+    library: Any
 
     def __init__(self, services: ServiceCalls, inner: Any) -> None:
         self._services = services

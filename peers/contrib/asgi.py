@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Unpack
 from gossamer.peers.model import ServiceFields, check_grace
 from gossamer.peers.settings import PeerConfig
 
+from .forwarding import own_drain
 from .serving import Attached, Listing
 from .signals import SignalDelay
 
@@ -73,7 +74,7 @@ async def _registered(
 
     async def drain() -> None:
         # Depending on the kind of peer, the call blocks or is awaited.
-        rest = await asyncio.to_thread(peer.drain, grace=grace)
+        rest = await asyncio.to_thread(own_drain(peer), grace=grace)
         if isawaitable(rest):
             await rest
 
@@ -101,8 +102,7 @@ async def _registered(
     finally:
         again.cancel()
         signals.end()
-        if listing.link is not None:
-            listing.link.close()
+        listing.close()
         await drain()  # has nothing left to do after a signal
 
 

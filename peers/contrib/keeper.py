@@ -6,6 +6,9 @@ the first worker starts a keeper, which has a peer of its own. All workers conne
 **Registering.** Each new worker brings the registration, since a reload may change it. A server
 that is `UP` stays so. A check that is a function runs in all workers, and passes if one passes.
 
+**Calls of the program** (forwarding.py). Its drain and its maintenance outlast all workers. A drain
+holds until the program registers the instance again, or another master comes.
+
 **The end of a worker, or of the server.** Both begin with the same signal, which the worker holds
 back until the keeper answers. The first row that fits decides:
 
@@ -38,12 +41,12 @@ import time
 from contextlib import closing, suppress
 from typing import Any
 
-from gossamer.peers.model import GossamerError, Instance, Unavailable, format_address
+from gossamer.peers.model import GossamerError, Instance, NotFound, Unavailable, format_address
 from gossamer.peers.settings import PeerConfig
 
 from .link import CheckResult, Hello, is_own_user, receive, send
 from .masters import Master, Process
-from .serving import Attached, accepts, announce
+from .serving import Attached, accepts, announce, follow_address
 
 # All in seconds.
 _TICK = 0.1
@@ -78,6 +81,10 @@ class Keeper:
         self._hello: Hello | None = None
         self._peer: Any = None
         self._instance: Instance | None = None
+        # The fields of the hello that is registered; None if the next one has to be registered.
+        self._registered: dict[str, Any] | None = None
+        self._is_withdrawn = False
+        self._maintenance: dict[str, str | None] | None = None
         self._drained_at: float | None = None
         self._occupied_at = self._probed_at = time.monotonic()
         self._is_signalled = False
@@ -113,6 +120,7 @@ class Keeper:
                 for link, worker in self._workers().items():
                     if not worker.process.is_alive:
                         self._drop(link)
+            self._follow()
             self._decide(time.monotonic())
             return self._is_needed(time.monotonic())
 
@@ -137,6 +145,11 @@ class Keeper:
         match receive(link):
             case ("hello", hello):
                 self._welcome(link, hello)
+            case ("call", (name, value)):
+                try:
+                    send(link, "done", self._call(name, value))
+                except GossamerError as error:
+                    send(link, "refused", error)
             case ("signalled", _) if worker is not None:
                 worker.signalled_at = time.monotonic()
             case ("checked", result) if worker is not None:
@@ -146,8 +159,48 @@ class Keeper:
             case _:
                 self._drop(link)
 
+    def _call(self, name: str, value: Any) -> object:
+        peer = self._peer
+        if name == "drain":
+            self._is_withdrawn, self._registered = True, None
+            if peer is not None and self._instance is not None:
+                with suppress(NotFound):
+                    return peer.deregister(self._instance.service, self._instance.id, drain=value)
+            return None
+        if name == "change":
+            found = self._find()
+            is_own = found is not None and (found.service, found.id) == (value.service, value.id)
+            return peer.register_or_replace(value)[0] if is_own else None
+        if name == "check_runs":
+            return peer and peer.check_runs(*value)
+        if name == "maintain":
+            if peer is not None and value is None:
+                peer.end_maintenance()
+            elif peer is not None:
+                peer.begin_maintenance(**value)
+            self._maintenance = value
+        return self._find()
+
+    def _follow(self) -> None:
+        if self._peer is None or self._instance is None or self._hello is None:
+            return
+        if not self._is_withdrawn:
+            fields = self._fields(self._hello)
+            self._instance = follow_address(self._peer, self._instance, fields)
+            return
+        with suppress(GossamerError):
+            listed = self._peer.lookup(self._instance.service)
+            self._is_withdrawn = all(each.id != self._instance.id for each in listed)
+
+    def _fields(self, hello: Hello) -> Any:
+        return {**hello.fields, "check": self._check} if hello.has_check else dict(hello.fields)
+
     def _welcome(self, link: socket.socket, hello: Hello) -> None:
         known = self._masters.get(hello.master.process)
+        if known is None:
+            self._is_withdrawn = False
+            if self._drained_at is not None:
+                self._maintenance = None
         try:
             # A worker that was loading when its server stopped must not register it again.
             if self._drained_at is None or known is None:
@@ -172,23 +225,30 @@ class Keeper:
         is_new = before is not None and before.settings != hello.settings
         if former is None or (is_new and not (hello.attach or isinstance(former, Attached))):
             self._peer = _open_peer(hello)
-        is_same = self._peer is former and before is not None and before.fields == hello.fields
+            self._registered = None
+            if self._maintenance is not None and hello.attach is None:
+                self._peer.begin_maintenance(**self._maintenance)
+        if not self._is_withdrawn:
+            self._announce(hello, found)
+        self._drained_at = None
+        if former is not None and former is not self._peer:
+            with suppress(GossamerError):
+                if not self._is_withdrawn:
+                    self._peer.replicated(self._instance, 1, timeout=_JOIN)
+            former.close()
+
+    def _announce(self, hello: Hello, found: Instance | None) -> None:
+        is_same = self._registered == hello.fields
         # As each registration, a new worker ends what the program has reported before.
         if is_same and found is not None and found.own_status in {"STARTING", "UP"}:
             return
-        fields: Any = dict(hello.fields)
-        if hello.has_check:
-            fields["check"] = self._check
+        fields = self._fields(hello)
         if found is not None and fields.get("status") in {None, "STARTING"}:
             is_checked = "check" in fields or "status" in fields
             if found.own_status == "UP" or (not is_checked and accepts(found)):
                 fields["status"] = "UP"
         self._instance = announce(self._peer, hello.service, fields)
-        self._drained_at = None
-        if former is not None and former is not self._peer:
-            with suppress(GossamerError):
-                self._peer.replicated(self._instance, 1, timeout=_JOIN)
-            former.close()
+        self._registered = hello.fields
 
     def _find(self) -> Instance | None:
         if self._peer is not None and self._instance is not None:

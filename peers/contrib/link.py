@@ -24,6 +24,7 @@ from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from gossamer.gossip import is_loopback
 from gossamer.peers.log import logger
 from gossamer.peers.model import (
     Check,
@@ -31,13 +32,16 @@ from gossamer.peers.model import (
     CheckTarget,
     GossamerError,
     Instance,
+    Registration,
     ServiceFields,
+    Unavailable,
     format_address,
     parse_advertise,
+    split_name,
 )
 from gossamer.peers.settings import PeerConfig, parse_bind
 
-from .masters import Master, Process, uwsgi
+from .masters import Master, Process, is_exiting, uwsgi
 from .serving import Attached
 
 # Raise it when messages change: after an upgrade and a reload, new workers meet an old keeper.
@@ -107,9 +111,11 @@ def receive(link: socket.socket) -> tuple[str, Any]:
 
 
 def is_own_user(link: socket.socket) -> bool:
-    """Whether the other side runs as the same user."""
+    """Whether the other side runs as the same user, and is a process that this one can see."""
     found = link.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("iII"))
-    return bool(struct.unpack("iII", found)[1] == os.geteuid())
+    pid, user, _ = struct.unpack("iII", found)
+    # Inside a container, all users from outside may appear as `nobody`; their process id is 0.
+    return bool(pid != 0 and user == os.geteuid())
 
 
 class NoKeeper(Exception):
@@ -173,6 +179,34 @@ class KeeperLink:
             with suppress(OSError):
                 self._link.shutdown(socket.SHUT_RDWR)
 
+    @property
+    def is_ending(self) -> bool:
+        """Whether this worker is about to end, or the caller is a part of its end."""
+        return self._is_closed or self._deadline != inf or is_exiting()
+
+    def call(self, name: str, value: object = None) -> Any:
+        """Have the keeper act on the instance; raises its error, or `Unavailable`."""
+        if self._is_closed or os.getpid() != self._hello.process.pid:
+            return None
+        # A connection of its own, so that any thread can wait for its answer.
+        with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as link:
+            link.settimeout(_START)
+            if link.connect_ex(self._name) == 0 and is_own_user(link):
+                send(link, "call", (name, value))
+                kind, answer = receive(link)
+                if kind == "done":
+                    return answer
+                if kind == "refused":
+                    raise answer
+        raise Unavailable(f"the keeper of {self._hello.service} does not answer: try again")
+
+    def change(self, wanted: Registration) -> Instance | None:
+        """Have the keeper change the server's instance; returns None for any other instance."""
+        if split_name(wanted.service)[1] != split_name(self._hello.service)[1]:
+            return None
+        changed: Instance | None = self.call("change", wanted)
+        return changed
+
     def ask_to_stop(self, release: Callable[[], None]) -> None:
         """Have another thread call `release` when this worker may stop; for a signal handler."""
         self._deadline = time.monotonic() + self._hello.grace + _SLACK
@@ -207,11 +241,12 @@ class KeeperLink:
     def _reach(self, deadline: float) -> socket.socket:
         while time.monotonic() < deadline:
             link = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+            link.settimeout(_START)  # else a socket with a full backlog blocks for ever
             if link.connect_ex(self._name) == 0:
                 if is_own_user(link):
                     return link
                 link.close()
-                raise NoKeeper("another user has its socket")
+                raise NoKeeper("another user or container has its socket")
             with link:
                 try:
                     link.bind(self._name)
@@ -314,8 +349,10 @@ def _settings(config: PeerConfig) -> dict[str, Any]:
         host, ports = parse_bind(config.bind)
         settings["bind"] = config.bind
         if len(ports) == 1 and ports[0] != 0:
-            # In the manual's firewall, and away from the ports that others choose first.
-            settings["bind"] = f"{format_address((host, 7951))}-7960"
+            # A firewall may let only this port pass.
+            if host != "localhost" and not is_loopback(host):
+                raise NoKeeper("bind has one port, and a keeper needs another: give a range")
+            settings["bind"] = format_address((host, 0))
     return _plain(settings)
 
 

@@ -4,7 +4,9 @@ Servers tell an application nothing about their processes, so the stack of calls
 """
 
 import os
+import signal
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -104,6 +106,15 @@ def preloading() -> Any:
         if module == "gunicorn.arbiter":
             return frame.f_locals["self"].app
     return None
+
+
+def is_exiting() -> bool:
+    """Return whether the caller is an exit function, a hook of the exit, or handles a stop."""
+    if not threading.main_thread().is_alive() or isinstance(sys.exception(), SystemExit):
+        return True
+    handlers = map(signal.getsignal, (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT))
+    codes = [getattr(each, "__code__", None) for each in handlers]
+    return any(frame.f_code in codes for _, frame in _callers())
 
 
 def _callers() -> Iterator[tuple[str, FrameType]]:

@@ -3,7 +3,8 @@
 **As one instance:** its id follows from service, address and port. A server of one process
 registers it at its own peer. Workers come and go, so they leave it to a process that lives as long
 as their master; keeper.py has the rules. Where there can be no keeper, all workers register the
-same instance, which stays while one of them lives.
+same instance, which stays while one of them lives. When the address changes, so does the id:
+another host may have had the former address too, or get it.
 
 **With a peer in each process that serves,** for lookups. A peer has a thread, and threads do not
 survive a fork. So if a master loads the application, each worker starts its peer after the fork.
@@ -29,15 +30,18 @@ from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 from gossamer.peers.log import logger
 from gossamer.peers.model import (
     Changed,
+    ConfigError,
     GossamerError,
     Instance,
     NotFound,
     ServiceFields,
     Unavailable,
     check_grace,
+    split_name,
 )
 from gossamer.peers.settings import PeerConfig
 
+from .forwarding import accept_former_id, forward_drain, forward_to_owner, own_drain
 from .masters import find_master, preloading, uwsgi
 from .signals import SignalDelay
 
@@ -55,6 +59,8 @@ _LONG_PAUSE = 1.0
 # Seconds until the log says that the server does not accept connections.
 _PATIENCE = 10.0
 _CONNECT_TIMEOUT = 2.0
+# Seconds that a worker waits for its port: above the usual grace, below Gunicorn's time-out.
+_HANDOVER = 12.0
 
 # The key of the peer in the environment of WSGI, and in the scope of ASGI.
 _KEY = "gossamer.peer"
@@ -76,6 +82,8 @@ class Listing:
         self._service = service
         self._fields = fields
         self._made = time.time()
+        self._instance: Instance | None = None
+        self._is_closed = False
         self._master = find_master()
         self.link: KeeperLink | None = None
         """The connection to the keeper; None if this process registers the instance itself."""
@@ -96,8 +104,36 @@ class Listing:
                 self.link.open()
             except NoKeeper as why:
                 self._do_without(why)
-        if self.link is None:
-            announce(self._peer, self._service, self._fields)
+        peer, link = self._peer, self.link
+        if link is None:
+            self._instance = announce(peer, self._service, self._fields)
+        else:
+            forward_drain(peer, link)
+        if isinstance(peer, Attached):
+            return
+        if link is not None:
+            forward_to_owner(peer, link)
+            accept_former_id(peer, self._service, partial(link.call, "find"))
+            return
+        accept_former_id(peer, self._service, lambda: self._instance)
+        fields = self._fields.copy()
+        if (check := fields.get("check")) is not None:
+            from gossamer.peers.health import as_check
+
+            fields["check"] = as_check(check)  # an asynchronous one stays on this thread's loop
+        name = f"gossamer follows the address of {self._service}"
+        threading.Thread(target=self._follow, args=(fields,), name=name, daemon=True).start()
+
+    def close(self) -> None:
+        """Note that this process serves no longer."""
+        self._is_closed = True
+        if self.link is not None:
+            self.link.close()
+
+    def _follow(self, fields: ServiceFields) -> None:
+        while self._instance is not None and self._peer.is_running and not self._is_closed:
+            self._instance = follow_address(self._peer, self._instance, fields)
+            time.sleep(_LONG_PAUSE)
 
     def ask_to_stop(self, release: Callable[[], None]) -> None:
         """Have another thread call `release` when the keeper lets this worker stop."""
@@ -164,9 +200,7 @@ class ServedApplication:
     def start(self) -> None:
         """Start the peer, unless one was given, and register; call it in a process that serves."""
         if isinstance(self._given, PeerConfig):
-            from gossamer.peers.embedding import start_peer
-
-            self._peer = start_peer(self._given.beside_others())
+            self._peer = _start_peer(self._given.beside_others())
         else:
             self._peer = self._given
         self._listing = Listing(self._peer, self._service, self._grace, self._fields)
@@ -178,6 +212,8 @@ class ServedApplication:
     def close(self) -> None:
         """Undo `start`, in a process that turns out not to serve."""
         self._signals.end()
+        if self._listing is not None:
+            self._listing.close()
         if self._peer is not None and self._peer.is_running:
             self._drain(lambda: None)
 
@@ -221,11 +257,25 @@ class ServedApplication:
     # The last requests can still look up services: a closed peer answers from its last state.
     def _drain(self, pass_on: Callable[[], None]) -> None:
         try:
-            self.peer.drain(grace=self._grace)
+            own_drain(self.peer)(grace=self._grace)
             if self._peer is not self._given:
                 self.peer.close()
         finally:
             pass_on()
+
+
+# At a reload the new worker may need the only port, which the old one has until it is drained.
+def _start_peer(config: PeerConfig) -> "ThreadedPeer":
+    from gossamer.peers.embedding import start_peer
+
+    deadline = time.monotonic() + _HANDOVER
+    while True:
+        try:
+            return start_peer(config)
+        except ConfigError as error:
+            if error.field != "bind" or find_master() is None or time.monotonic() > deadline:
+                raise
+        time.sleep(4 * _PAUSE)
 
 
 def _is_asgi(application: Callable[..., Any]) -> bool:
@@ -278,6 +328,26 @@ def announce(peer: Any, service: str, fields: ServiceFields) -> Instance:
     if not is_own:
         name = f"gossamer waits for {service}"
         threading.Thread(target=_await_port, args=(peer, instance), name=name, daemon=True).start()
+    return instance
+
+
+def follow_address(peer: Any, instance: Instance, fields: ServiceFields) -> Instance:
+    """Return what `announce` has registered, under a new id if its peer has moved since."""
+    is_fixed = fields.get("id") or fields.get("address") or fields.get("permanent")
+    if is_fixed or not hasattr(peer, "address") or peer.address[0] == instance.address:
+        return instance
+    with suppress(GossamerError):
+        old = peer.find(instance.service, instance.id, owner=peer.name)
+        # An override would not come along, and a drain has to go on.
+        if old.address == instance.address or old.override or old.status == "OUT_OF_SERVICE":
+            return instance
+        name = split_name(old.service)[1]
+        given: ServiceFields = {**fields, "id": f"{name}-{old.address}-{old.port}"}
+        if old.own_status != "STARTING":
+            given["status"] = old.own_status
+        instance = announce(peer, old.service, given)
+        if instance.id != old.id:
+            peer.deregister(old.service, old.id, owner=peer.name)
     return instance
 
 

@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+from dataclasses import replace
 from functools import partial
 from inspect import iscoroutinefunction
 from pathlib import Path
@@ -19,9 +20,10 @@ import flask.cli
 from processes import eventually
 from web_servers import documented, free_port, servers_in
 
-from gossamer import ThreadedPeer
+from gossamer import PeerConfig, ThreadedPeer
 from gossamer.contrib.django import register as django_register
 from gossamer.contrib.flask import register
+from gossamer.peers.contrib import link, serving
 
 pytestmark = pytest.mark.extras
 
@@ -78,6 +80,69 @@ def test_a_server_without_a_worker_stays_listed(peer: ThreadedPeer, tmp_path: Pa
         eventually(lambda: peer.find("slow", first.id).status == "DOWN", 60)
         server.kill()
         eventually(lambda: not peer.lookup("slow", all=True), 30)
+
+
+# Its route `/do` runs a statement. Each worker drains at its own end, as some programs do.
+_ACTING = """
+import atexit, os
+from flask import Flask, request
+from gossamer import PeerConfig, start_peer
+from gossamer.contrib.flask import register
+
+app = Flask(__name__)
+peer = start_peer(PeerConfig(bind="127.0.0.1:0", join=["{seed}"]))
+register(app, peer, "acting", port={port})
+atexit.register(peer.drain)
+former = "acting-" + peer.name
+
+@app.post("/do")
+def do():
+    exec(request.get_data())
+    return [peer.name, [[e.status, e.weight] for e in peer.lookup("acting", all=True)]]
+"""
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_a_worker_acts_on_the_instance_of_its_server(peer: ThreadedPeer, tmp_path: Path) -> None:
+    """What it does shows in its next lookup, and outlasts it; its own end drains nothing."""
+    port, seed = free_port(), "{}:{}".format(*peer.address)
+    (tmp_path / "shop.py").write_text(_ACTING.format(seed=seed, port=port))
+
+    def do(statement: str) -> Any:
+        with urlopen(f"http://127.0.0.1:{port}/do", statement.encode(), timeout=60) as answer:
+            return json.load(answer)
+
+    with servers_in(tmp_path) as start:
+        start("gunicorn", "shop:app", "--bind", f"127.0.0.1:{port}", "--max-requests", "4")
+        peer.wait_for("acting", timeout=60)
+        change = "peer.register_or_replace(peer.find('acting', former).change(weight=5))"
+        first, _ = do("peer.wait_for('acting')")
+        assert do(change) == [first, [["UP", 5]]]
+        assert do("peer.begin_maintenance()") == [first, [["OUT_OF_SERVICE", 5]]]
+        do("")
+        second, shown = do("")
+        assert (second != first, shown) == (True, [["OUT_OF_SERVICE", 5]])
+        assert do("peer.end_maintenance()") == [second, [["UP", 5]]]
+        assert do("peer.report('acting', former, 'DOWN')") == [second, [["DOWN", 5]]]
+        assert do("peer.drain()") == [second, []]
+        third, shown = do("peer.joined()")
+        assert (third != second, shown) == (True, [])
+        assert not peer.lookup("acting", all=True)
+
+
+def test_a_peer_with_one_port_gets_no_keeper() -> None:
+    """A firewall may block every other port."""
+    with pytest.raises(link.NoKeeper, match="one port"):
+        link._settings(PeerConfig(bind="0.0.0.0:7941"))
+
+
+def test_the_id_follows_the_address(peer: ThreadedPeer) -> None:
+    """Two hosts that began without a network would else share one id."""
+    moved = peer.register("moved", id="moved-10.0.0.5-80", port=80)
+    serving.follow_address(peer, replace(moved, address="10.0.0.5"), {"port": 80})
+    assert [each.id for each in peer.lookup("moved")] == ["moved-127.0.0.1-80"]
+    peer.deregister("moved", "moved-127.0.0.1-80")
 
 
 def _has_ended(peer: ThreadedPeer, name: str) -> bool:

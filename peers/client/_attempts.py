@@ -11,7 +11,7 @@ import json
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from gossamer.peers.inputs import Server, query_of, read_server
+from gossamer.peers.inputs import Server, query_of, read_server, split_addresses
 from gossamer.peers.model import (
     BadInput,
     Changed,
@@ -80,7 +80,13 @@ class Peers:
 
     def __init__(self, written: str | Iterable[str] | None) -> None:
         """Raise `BadInput` for a text that is no address."""
-        texts = (written,) if isinstance(written, str) else tuple(written or (_DEFAULT,))
+        if isinstance(written, str | bytes) or not isinstance(written, Iterable | None):
+            written = [written]  # type: ignore[list-item]  # refused below
+        texts: list[str] = []
+        for each in tuple(written or ()) or (_DEFAULT,):
+            if not isinstance(each, str):
+                raise BadInput("peers", f"peers must be texts such as {_DEFAULT!r}, not {each!r}")
+            texts += split_addresses(each) or [each]
         # Replaced as a whole, because threads may share a client.
         self._servers = tuple(map(_read, texts))
 

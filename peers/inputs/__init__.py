@@ -23,6 +23,7 @@ from ._servers import (
     read_duration as read_duration,
     read_server as read_server,
     rename_settings as rename_settings,
+    split_addresses as split_addresses,
     split_authority as split_authority,
     suggest as suggest,
 )

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     import ssl
 
 _PORTS = {"http": 80, "https": 443}
+_BETWEEN = re.compile("[,\n]")
+_PIECE = re.compile(":?[0-9]*|.*[^:]:")
 
 
 class Server(NamedTuple):
@@ -56,6 +58,17 @@ def read_server(text: str) -> Server:
     if url.netloc.rpartition("]")[2].count(":") == 0:
         authority += f":{_PORTS[scheme]}"
     return Server(text, scheme, *split_authority(authority), url.path.rstrip("/"))
+
+
+def split_addresses(text: str) -> list[str]:
+    """Return the addresses of a text that has commas, spaces or lines between them."""
+    found: list[str] = []
+    for item in filter(None, map(str.strip, _BETWEEN.split(text))):
+        words = item.split()
+        # A path may have spaces; and `host 7940` is one wrong address, not two hosts.
+        is_one = item.startswith("file:") or any(map(_PIECE.fullmatch, words))
+        found += [item] if is_one else words
+    return found
 
 
 def has_name_form(host: str) -> bool:

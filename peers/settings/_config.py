@@ -15,7 +15,7 @@ from gossamer.gossip import (
     late_dataclass,
     show_value,
 )
-from gossamer.peers.inputs import at_home
+from gossamer.peers.inputs import at_home, split_addresses
 from gossamer.peers.model import (
     ZONE_LENGTH,
     BadInput,
@@ -109,7 +109,8 @@ class PeerConfig:
 
     join: Sequence[str] = ()
     """Seeds: gossip addresses of other peers, which the peer tries again and again. `srv:NAME` is
-    an SRV record of DNS, and `file:PATH` a file with a seed in each line."""
+    an SRV record of DNS, and `file:PATH` a file with a seed in each line. One text may have
+    several seeds, with commas or spaces between them."""
 
     bootstrap_wait: float = 10.0
     """If no seed leads to another peer within this time, in seconds, the peer begins a mesh as its
@@ -408,14 +409,14 @@ class PeerConfig:
 
     def _check_join(self) -> None:
         if isinstance(self.join, str):
-            raise BadInput("join", f'join must be a list of HOST:PORT, as in ["{self.join}"]')
+            self._set("join", split_list(self.join))
         if not isinstance(self.join, Sequence):
             raise BadInput("join", f"join must be a list of HOST:PORT, not {show_value(self.join)}")
         texts: list[str] = []
         for each in self.join:
             # The path of a file may have a comma.
-            several = type(each) is str and "," in each and not each.startswith("file:")
-            texts += (several and split_list(each)) or [each]
+            several = type(each) is str and not each.startswith("file:")
+            texts += (several and split_addresses(each)) or [each]
         if len(texts) > SEED_LIMIT:
             raise BadInput(
                 "join", f"join must name at most {SEED_LIMIT} seeds; two or three are enough"

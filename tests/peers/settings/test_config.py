@@ -79,7 +79,7 @@ def test_a_character_that_nobody_sees_is_named(field: str) -> None:
         ("join", ["10.0.0.1:0"]),
         ("join", ["0.0.0.0:7940"]),
         ("join", ["[fe80::1]:7940"]),
-        ("join", "10.0.0.1:7940"),
+        ("join", "10.0.0.1 7940"),
         ("join", [7940]),
         ("join", 7940),
         ("join", [f"10.0.0.1:{port}" for port in range(1, SEED_LIMIT + 2)]),

@@ -23,7 +23,9 @@ from gossamer.peers.model import (
     Traffic,
     check_name,
     check_seconds,
+    check_subject,
     check_text,
+    full_name,
 )
 from gossamer.peers.selection import (
     Policy,
@@ -217,6 +219,7 @@ class Balancer:
         peer: Finder,
         service: str,
         *,
+        namespace: str | None = None,
         policy: PolicyName | Policy = "p2c",
         zone: str | None = None,
         subset: int | None = None,
@@ -229,6 +232,7 @@ class Balancer:
     ) -> None:
         """Begin to balance; raises `BadInput` that names the argument.
 
+        `service` is a name in `namespace`, or a full name such as `staging/orders`.
         `zone` is your own zone: its instances come first, as far as they have the capacity.
         `subset` is the largest number of instances of a zone that this balancer calls.
         `tag` and `metadata` select instances, as in `peer.lookup`.
@@ -240,7 +244,7 @@ class Balancer:
         self._peer = peer
         # In tests of users, the peer may be an object with `lookup` alone, or one with any method.
         self._find_rules = getattr(peer, "traffic", lambda _: None)
-        self._service = check_name("service", service, SERVICE_LENGTH)
+        self._service = _read_service(service, namespace)
         _check_whole("subset", subset, 1)
         _check_whole("eject_after", eject_after, 0)
         check_seconds("slow_start", slow_start, 0, _SLOW_START_MOST)
@@ -380,6 +384,13 @@ class Balancer:
 _balancers: WeakSet[Balancer] = WeakSet()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=Balancer._after_fork)
+
+
+def _read_service(service: str, namespace: str | None) -> str:
+    """Return the full name, by which lookups and traffic rules know the service."""
+    if isinstance(service, str) and "/" in (name := full_name(service, namespace)):
+        return check_subject(name, "id")[0]
+    return check_name("service", service, SERVICE_LENGTH)
 
 
 def _check_whole(field: str, value: object, least: int) -> None:

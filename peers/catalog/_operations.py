@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any
 
 from gossamer.gossip import frozen
+from gossamer.peers.model import full_name
 
 
 class Runs(Enum):
@@ -83,6 +84,10 @@ def _unchanged(service: str | None, **_: Any) -> str:
     return "no service has changed" if service is None else f"service {service!r} has not changed"
 
 
+def _too_few(service: str, count: int, namespace: str | None, **_: Any) -> str:
+    return f"service {full_name(service, namespace)!r} has fewer than {count} instances"
+
+
 def _registered(result: tuple[Any, bool], **_: Any) -> str:
     instance, is_new = result
     did = "registered" if is_new else "replaced"
@@ -144,7 +149,7 @@ PEER: Operations = {
     "watch": _acts(ANYONE, subject=Subject.SERVICE),
     "watch_events": _acts(ANYONE, subject=Subject.SEVERAL),
     "changed": _waits(ANYONE, late=_unchanged, subject=Subject.SERVICE),
-    "wait_for": _waits(late="service {service!r} has fewer than {count} instances"),
+    "wait_for": _waits(late=_too_few),
     # Changing it
     "register": _acts(),
     "register_or_replace": _acts(

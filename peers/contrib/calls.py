@@ -20,7 +20,7 @@ from time import monotonic
 from typing import TypedDict, Unpack
 
 from gossamer.peers.balancing import Balancer, Call, Finder
-from gossamer.peers.model import BadInput, Instance, NoInstanceError
+from gossamer.peers.model import BadInput, Instance, NoInstanceError, full_name, split_name
 from gossamer.peers.selection import Policy, PolicyName
 
 # Programs call fewer services than this. Beyond it, the oldest balancer and its latencies go.
@@ -138,6 +138,7 @@ class Attempts:
 class Balancing(TypedDict, total=False):
     """How calls are balanced: arguments of `gossamer.balance.Balancer`."""
 
+    namespace: str | None
     policy: PolicyName | Policy
     zone: str | None
     subset: int | None
@@ -185,11 +186,15 @@ class ServiceCalls:
         return None if "." in host or ":" in host or host == "localhost" else host
 
     def _balancer(self, name: str) -> Balancer:
-        found = self._peer.lookup(name)
+        asked = full_name(name, self._balancing.get("namespace"))
+        found = self._peer.lookup(asked)
         # Clients write the host of a URL in lower case, but a service's name may have capitals.
-        meant = found.meant if found.meant is not None and found.meant.lower() == name else name
+        meant = found.meant or asked
+        namespace, spelled = split_name(meant)
+        if (namespace, spelled.lower()) != split_name(asked):
+            meant = asked
         balancer = Balancer(self._peer, meant, **self._balancing)
-        if found or meant != name:
+        if found or meant != asked:
             with self._lock:
                 if len(self._balancers) >= _BALANCERS_LIMIT:
                     del self._balancers[next(iter(self._balancers))]

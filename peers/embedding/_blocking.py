@@ -94,7 +94,12 @@ class ThreadedPeer(PeerMethods, Blocks):
         # `Waits` also takes the time-out by position, which its type cannot say.
         def joined(self, timeout: float | None = None) -> None: ...  # type: ignore[override]
         def wait_for(  # type: ignore[override]
-            self, service: str, count: int = 1, timeout: float | None = None
+            self,
+            service: str,
+            count: int = 1,
+            timeout: float | None = None,
+            *,
+            namespace: str | None = None,
         ) -> Lookup: ...
         def replicated(  # type: ignore[override]
             self, instance: Instance, peers: int = 2, timeout: float | None = None

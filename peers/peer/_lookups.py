@@ -224,13 +224,16 @@ class Lookups(Reading):
             check_whole("last", last, 0, sys.maxsize)
         return Reader(self._history, EventFilter.read(**filters), since=since, last=last)
 
-    async def wait_for(self, service: str, count: int = 1) -> Lookup:
+    async def wait_for(
+        self, service: str, count: int = 1, *, namespace: str | None = None
+    ) -> Lookup:
         """Return the lookup of a service as soon as it has that many instances `UP`.
 
         A peer that is not ready waits until it is, unless its own instances are enough.
         Raises `BadInput` for what would never come.
         """
         check_subject(service, "id")
+        service = full_name(service, namespace)
         check_whole("count", count, 0, sys.maxsize)
         self._life.check_process()
         with self.watch(service) as watch:

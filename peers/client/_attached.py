@@ -55,7 +55,7 @@ from gossamer.peers.model import (
 
 from . import _key_questions as key_questions, _questions as questions
 from ._attachment import AttachedWatch, Attachment, seconds, stopped
-from ._attempts import AccessDenied, Peers, Unreachable, refusal
+from ._attempts import AccessDenied, NoAnswer, Peers, Unreachable, refusal
 from ._leases import TTL, Lease, read_plan, registration, running_loop
 from ._link import EarlierRelease, log
 from ._questions import Question
@@ -562,7 +562,7 @@ class AttachedMethods:
     def deregister(self, service: str, id: str, **fields: "Unpack[DeregisterFields]") -> Instance:
         """Deregister an instance of any owner, as `Peer.deregister` does.
 
-        An instance of this program is no longer renewed, also if no peer can be reached.
+        After `NotFound` and `NoAnswer` too, this program no longer renews it.
         """
         question = questions.deregister(service, id, **fields)
         subject = check_subject(full_name(service, fields.get("namespace")), id)
@@ -570,8 +570,8 @@ class AttachedMethods:
         with leases.lock:
             try:
                 instance = self._attachment.ask(question)
-            except GossamerError as error:
-                if not isinstance(error, BadInput) and fields.get("stamp") is None:
+            except (NotFound, NoAnswer):
+                if fields.get("stamp") is None:
                     leases.end(*subject)
                 raise
             leases.end(*subject)
@@ -583,10 +583,7 @@ class AttachedMethods:
         if leases is None or not self.is_running:
             return ()
         link, ended = self._attachment.link, []
-        with leases.lock:
-            own = [each.instance for each in leases.own.values()]
-            for each in own:
-                leases.end(each.service, each.id)
+        own = leases.end_all()
         asked = (questions.deregister(e.service, e.id, owner=e.owner, drain=drain) for e in own)
         for job in [link.submit(each, self._attachment.access.timeout) for each in asked]:
             try:
@@ -655,7 +652,8 @@ class AttachedMethods:
                 draining.pop()
 
     def _is_joined(self) -> bool:
-        return self._replica.doubt is None
+        leases = self._attachment.leases
+        return self._replica.doubt is None and (leases is None or leases.are_registered)
 
     def _enough(self, service: str, count: int) -> Callable[[], bool]:
         check_whole("count", count, 0, 2**63)

@@ -69,7 +69,7 @@ class Attachment:
     def begin_leases(self) -> Leases:
         """Return the leases of this process."""
         if self.leases is None:
-            made = Leases(self.link, self.access.timeout)
+            made = Leases(self.link, self.replica, self.access.timeout)
             with self.replica.lock:
                 self.leases = self.leases or made  # type: ignore[redundant-expr]  # other threads
             if self.leases is not made:

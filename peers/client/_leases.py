@@ -2,6 +2,8 @@
 
 - Each has a lease, so that it ends if the program is killed; it is renewed three times in a lease.
 - It is registered again at each new peer, and when a peer has lost it, with its last status.
+- It follows its instance. So it notices a loss at once, can set an override again that a restart
+  of the peer has ended, and leaves the instance to other programs that renew it too.
 - A check of the program runs here, and reports to a check with a `ttl` at the peer. So the peer
   decides the status by its usual rules, and all peers show the result.
 - Changes hold `lock`, so that no renewal brings back an instance that has just been deregistered.
@@ -10,7 +12,8 @@
 import inspect
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from time import monotonic
@@ -28,20 +31,25 @@ from gossamer.peers.model import (
     IdTaken,
     Instance,
     NotFound,
+    Override,
     Plan,
+    Unavailable,
     split_name,
 )
 
 from . import _questions as questions
 from ._attempts import refusal
-from ._link import Link, log
-from ._questions import Question
+from ._link import CATCH_UP, Link, log
+from ._questions import Question, Result
+from ._replica import Replica, Topic
 
 TTL = 10.0
 """The lease of a registration without `ttl`, in seconds."""
 _RETRY = 1.0
 # Heartbeats in one request; also with the longest names, they fit into its body.
 _BATCH = 20
+# Instances that are followed; the peer looks at each when its service changes.
+_FOLLOWED_MOST = 256
 
 
 def registration(service: str, fields: Json) -> Question[tuple[Instance, bool]]:
@@ -71,6 +79,14 @@ class Lease:
         self.due = monotonic() + self.period
         self.check: LocalCheck | None = None
         self.has_failed = False
+        self.topic: Topic | None = None
+        self.seen: Instance | None = None
+        """The instance as its peer has last sent it."""
+        self.changed: Callable[[Lease], object] = bool
+
+    def put(self, names: Iterable[str]) -> None:
+        """Note that the peer has sent the instance, or its end."""
+        self.changed(self)
 
     @property
     def period(self) -> float:
@@ -105,10 +121,12 @@ def _heartbeats(leases: list[Lease]) -> Question[list[GossamerError | None]]:
 class Leases:
     """All registrations of this process."""
 
-    def __init__(self, link: Link, timeout: float) -> None:
+    def __init__(self, link: Link, replica: Replica, timeout: float) -> None:
         self.lock = threading.RLock()
         self.own: dict[tuple[str, str], Lease] = {}
         self._link = link
+        self._replica = replica
+        self._followed = 0
         self._timeout = timeout
         self._woken = threading.Event()
         self._is_closed = False
@@ -119,6 +137,13 @@ class Leases:
         subject = lease.instance.service, lease.instance.id
         earlier = self.own.get(subject)
         self.own[subject] = lease
+        if earlier is not None and earlier.life != self._link.life and earlier.seen is not None:
+            lease.life, lease.seen = earlier.life, earlier.seen  # its override may be missing
+        with self._replica.lock:
+            self._replica.own.add(subject)
+            if earlier is not None:
+                self._unfollow(earlier)
+            self._follow(lease, None if earlier is None else earlier.topic)
         check = None if earlier is None else earlier.check
         if check is not None and (is_change or check.plan == plan):
             lease.check = check
@@ -132,8 +157,64 @@ class Leases:
     def end(self, service: str, id: str) -> None:
         """Stop renewing a registration, if it is this program's."""
         lease = self.own.pop((service, id), None)
-        if lease is not None and lease.check is not None:
-            lease.check.stop()
+        if lease is not None:
+            self._unfollow(lease)
+            self._replica.disown(service, id)
+            if lease.check is not None:
+                lease.check.stop()
+
+    def end_all(self) -> list[Instance]:
+        """Stop renewing; return the instances that no other program renews at this peer."""
+        with self.lock:
+            own, link = list(self.own.values()), self._link
+            link.shared.clear()
+            for each in own:
+                self.end(each.instance.service, each.instance.id)
+            if own and link.peer is not None:
+                with suppress(GossamerError):
+                    link.finish(link.submit(CATCH_UP, self._timeout))
+            return [e.instance for e in own if e.topic is None or e.topic.text not in link.shared]
+
+    @property
+    def are_registered(self) -> bool:
+        """Whether the present peer has got, or refused, each registration."""
+        life = self._link.life
+        return all(each.life == life or each.has_failed for each in list(self.own.values()))
+
+    def _follow(self, lease: Lease, before: Topic | None) -> None:
+        one = lease.instance
+        text = f"instance:{one.service}\n{one.id}\n{one.address}:{one.port}"
+        if before is not None and before.text == text:
+            lease.topic = self._replica.topics[text] = before
+        elif self._followed < _FOLLOWED_MOST:
+            with suppress(Unavailable):  # all topics have watches
+                lease.topic = self._replica.follow(text)
+        if lease.topic is not None:
+            self._followed += 1
+            lease.changed = self._look_at
+            lease.topic.watches.add(lease)
+            self._link.follow()
+            self._look_at(lease)
+
+    def _unfollow(self, lease: Lease) -> None:
+        with self._replica.lock:
+            if lease.topic is not None:
+                self._followed -= 1
+                lease.topic.watches.discard(lease)
+                self._replica.topics.pop(lease.topic.text, None)
+                self._link.follow()
+
+    # Under the lock of the replica, often in the thread of the link: it must not wait for `lock`.
+    def _look_at(self, lease: Lease) -> None:
+        topic = lease.topic
+        if topic is None or topic.doubt is not None or lease.life != self._link.life:
+            return
+        found, own = topic.instance, lease.instance
+        is_own = found is not None and (found.address, found.port) == (own.address, own.port)
+        lease.seen = found if is_own else None
+        if found is None:
+            lease.due = 0.0
+            self.wake()
 
     def wake(self) -> None:
         """Look at all registrations now."""
@@ -211,13 +292,37 @@ class Leases:
             life, fields = self._link.life, {**lease.fields}
             service = fields.pop("service")
             try:
-                job = self._link.submit(registration(service, fields), self._timeout)
-                lease.instance = self._link.finish(job)[0]
+                if lease.seen is not None and lease.seen.override is not None:
+                    self._restore(lease.seen, lease.seen.override, service, fields)
+                lease.instance = self._ask(registration(service, fields))[0]
             except GossamerError as error:
                 self._note_failure(lease, error)
+                if self._link.peer is not None:
+                    self._replica.disown(*subject)
             else:
                 lease.life, lease.has_failed = life, False
                 lease.due = 0.0 if lease.check is not None else monotonic() + lease.period
+                with self._replica.lock:
+                    self._replica.own.add(subject)
+                    self._look_at(lease)
+        self._replica.notify()
+
+    def _restore(self, seen: Instance, override: Override, service: str, fields: Json) -> None:
+        """Set an override again if it has ended with the instance, while there was no peer."""
+        if override.status != "UP":
+            fields = {**fields, "status": "OUT_OF_SERVICE"}  # or it would get calls for a moment
+        found = self._ask(registration(service, fields))[0]
+        if found.override is not None or found.registered_at == seen.registered_at:
+            return  # the mesh still had the instance, and knows better
+        left = None if override.expires_at is None else override.expires_at - found.updated_at
+        if left is None or left >= 1:
+            status, reason = override.status, override.reason
+            self._ask(
+                questions.set_status(seen.service, seen.id, status, reason=reason, expires=left)
+            )
+
+    def _ask(self, question: Question[Result]) -> Result:
+        return self._link.finish(self._link.submit(question, self._timeout))
 
     def _note_failure(self, lease: Lease, error: GossamerError) -> None:
         lease.due = monotonic() + min(_RETRY, lease.period)

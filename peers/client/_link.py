@@ -27,7 +27,7 @@ from gossamer.peers.model import GossamerError, Instance, KeyValue, Reason, Unav
 
 from ._attempts import MADE, AccessDenied, NoAnswer, Peers, Unreachable, read_reply, refusal
 from ._questions import Question, Reply, Result
-from ._replica import Replica, Topic
+from ._replica import TOPICS_MOST, Replica, Topic
 from ._wire import Access, Connection, why
 
 log = logging.getLogger("gossamer.client")
@@ -45,6 +45,9 @@ _NAMES_MOST = 256
 # Requests between two streams, so that changes keep coming.
 _JOBS_MOST = 64
 _BROKEN = (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError)
+
+CATCH_UP: Question[None] = Question(path="", read=lambda _: None)
+"""Sends nothing, and is done when the peer has the present topics."""
 
 
 class EarlierRelease(Unavailable):
@@ -98,6 +101,8 @@ class Link:
         """Differs for each peer, and after its restart."""
         self.peer: str | None = None
         """The name of the peer; None while there is none."""
+        self.shared: set[str] = set()
+        """The dropped topics of instances that another program renews; the reader clears it."""
         self.server: Server | None = None
         self.local_host = ""
         self.failure: GossamerError | None = None
@@ -270,6 +275,10 @@ class Link:
             if job.is_given_up:
                 return
             was_sent, job.was_sent = job.was_sent, True
+        if job.question is CATCH_UP:
+            job.result, job.is_answered = None, True
+            self._answered.append(job)
+            return
         try:
             connection.send(job.question)
             connection.read_head()
@@ -374,6 +383,9 @@ class Link:
             batch.append(KeyValue.from_json(line["key"]))
         elif "session" in line:
             self._greet(connection, line)
+        elif "shared" in line:
+            if len(self.shared) < TOPICS_MOST:
+                self.shared.add(line["shared"])
         elif "synced" in line:
             self._replica.apply(batch, line["synced"])
             batch.clear()

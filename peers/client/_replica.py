@@ -6,6 +6,8 @@
 - Lookups read `up` and `every` without a lock; all changes are made under `lock`, which nobody
   holds while waiting.
 - A topic keeps its values while no peer sends it, with the reason `detached`.
+- So it does with those that a peer lacks only for now: all if the topic is `partial`, and the
+  program's own instances, which it registers again.
 - Beyond `TOPICS_MOST`, the oldest topic without a watch is dropped.
 """
 
@@ -26,6 +28,7 @@ from gossamer.peers.model import (
     Traffic,
     Unavailable,
     read_reasons,
+    split_name,
 )
 
 from ._attempts import refusal
@@ -34,6 +37,7 @@ TOPICS_MOST = 4096
 """As many as a peer accepts from one client."""
 
 CONNECTING = Reason("detached", "no peer has answered yet")
+_KEPT = Reason("detached", "a part of this answer is from before: the peer does not have it yet")
 
 
 class Listener(Protocol):
@@ -46,7 +50,7 @@ class Listener(Protocol):
 class Service:
     """A service as a peer has sent it."""
 
-    __slots__ = ("every", "instances", "meant", "reasons", "rules", "up")
+    __slots__ = ("every", "instances", "keeps_rules", "kept", "meant", "reasons", "rules", "up")
 
     every: Lookup
     up: Lookup
@@ -56,16 +60,22 @@ class Service:
         self.reasons: tuple[Reason, ...] = ()
         self.meant: str | None = None
         self.rules: Traffic | None = None
+        self.kept: set[str] = set()
+        """The ids that the present peer has not sent."""
+        self.keeps_rules = False
 
 
 class Topic:
-    """A service, a namespace, a key, or the keys under a prefix."""
+    """A service, a namespace, a key, the keys under a prefix, or an own instance."""
 
     def __init__(self, text: str) -> None:
         self.text = text
         self.kind, _, self.name = text.partition(":")
         self.services: dict[str, Service] = {}
         self.keys: dict[str, KeyValue] = {}
+        self.kept: set[str] = set()
+        """The keys that the present peer has not sent."""
+        self.instance: Instance | None = None
         self.index = 0
         """The highest index that one of its services has had."""
         self.is_known = False
@@ -91,6 +101,8 @@ class Replica:
         """The reasons of the peer itself."""
         self.doubt: Reason | None = CONNECTING
         """Why no peer sends anything; None while one does."""
+        self.own: set[tuple[str, str]] = set()
+        """The services and ids that this program renews."""
         self.key_index = 0
         """Grows with each value or deletion that is new to a topic."""
         self._changed_keys: deque[str] = deque(maxlen=TOPICS_MOST)
@@ -130,7 +142,7 @@ class Replica:
 
     def reasons_of(self, topic: Topic) -> tuple[Reason, ...]:
         """Return why the keys of a topic may be out of date."""
-        doubt = topic.doubt
+        doubt = topic.doubt or (_KEPT if topic.kept else None)
         return self.reasons if doubt is None else (*self.reasons, doubt)
 
     def changed_since(self, prefix: str, index: int, *, exact: bool) -> bool:
@@ -170,10 +182,27 @@ class Replica:
                 self._doubt(topic, reason)
         self.notify()
 
+    def disown(self, name: str, id: str) -> None:
+        """Stop keeping an instance of this program that the peer lacks."""
+        with self.lock:
+            self.own.discard((name, id))
+            for text in (f"service:{name}", f"namespace:{split_name(name)[0]}", "namespace:*"):
+                topic = self.topics.get(text)
+                service = None if topic is None else topic.services.get(name)
+                if topic is not None and service is not None and id in service.kept:
+                    service.kept.remove(id)
+                    del service.instances[id]
+                    self._publish(topic, [name])
+        self.notify()
+
     def after_fork(self) -> None:
         """Send the next lookup of each service the slow way, where a new connection begins."""
         self.lock = threading.RLock()
         self._waiters.clear()
+        for subject in list(self.own):
+            self.disown(*subject)
+        for text in [text for text, each in self.topics.items() if each.kind == "instance"]:
+            del self.topics[text]
         self.detach(CONNECTING)
         for shown in (self.up, self.every, self.rules):
             shown.clear()
@@ -208,17 +237,37 @@ class Replica:
         if not head["whole"] and topic.doubt is not None:
             return  # it was dropped and followed again, and will come whole
         topic.is_known, topic.refusal, topic.doubt = True, None, None
-        is_all = head["whole"] and not head.get("partial")
-        if topic.kind in {"key", "prefix"}:
-            self._apply_keys(topic, lines, is_all=is_all)
+        is_whole, is_partial = head["whole"], bool(head.get("partial"))
+        if topic.kind == "instance":
+            topic.instance = lines[0] if lines else None
+            self._publish(topic, [])
+        elif topic.kind in {"key", "prefix"}:
+            if is_whole:
+                topic.kept = set(topic.keys if is_partial else ())
+            self._apply_keys(topic, lines, is_all=is_whole and not is_partial)
         else:
-            self._apply_services(topic, lines, is_all=is_all)
+            if is_whole:
+                self._begin_anew(topic, is_partial=is_partial)
+            self._apply_services(topic, lines, is_all=is_whole)
+
+    def _begin_anew(self, topic: Topic, *, is_partial: bool) -> None:
+        for name, before in topic.services.items():
+            service = topic.services[name] = Service()
+            service.instances = {
+                each.id: each
+                for each in before.instances.values()
+                if is_partial or (name, each.id) in self.own
+            }
+            service.kept = set(service.instances)
+            if is_partial and before.rules is not None:
+                service.rules, service.keeps_rules = before.rules, True
 
     def _apply_keys(self, topic: Topic, values: list[KeyValue], *, is_all: bool) -> None:
         if is_all:
             values += map(KeyValue.deleted, topic.keys.keys() - {each.key for each in values})
         changed = []
         for each in values:
+            topic.kept.discard(each.key)
             if topic.keys.get(each.key) != (None if each.is_deleted else each):
                 changed.append(each.key)
                 topic.keys[each.key] = each
@@ -231,20 +280,21 @@ class Replica:
 
     def _apply_services(self, topic: Topic, lines: list[Any], *, is_all: bool) -> None:
         changed = dict.fromkeys(topic.services if is_all else ())
-        for name in changed:
-            topic.services[name] = Service()
         service = Service()
         for line in lines:
             if isinstance(line, Instance):
                 service.instances[line.id] = line
+                service.kept.discard(line.id)
                 continue
             name, rules = line["service"], line["traffic"]
             changed[name] = None
+            service = topic.services.setdefault(name, Service())
             if line["whole"]:
-                topic.services[name] = Service()
-            service = topic.services[name]
+                service.instances = {each: service.instances[each] for each in service.kept}
             service.reasons, service.meant = _reasons(line["reasons"]), line["meant"]
-            service.rules = None if rules is None else Traffic.read(rules.encode())
+            if rules is not None or not service.keeps_rules:
+                service.rules = None if rules is None else Traffic.read(rules.encode())
+                service.keeps_rules = False
             for each in line["removed"]:
                 service.instances.pop(each, None)
         self._publish(topic, list(changed))
@@ -253,7 +303,8 @@ class Replica:
         for name in names:
             service = topic.services[name]
             every = sorted(service.instances.values(), key=_order)
-            reasons = service.reasons if topic.doubt is None else (*service.reasons, topic.doubt)
+            doubt = topic.doubt or (_KEPT if service.kept or service.keeps_rules else None)
+            reasons = service.reasons if doubt is None else (*service.reasons, doubt)
             topic.index = next(self._indexes)
             same: Json = {"reasons": reasons, "index": topic.index, "meant": service.meant}
             service.every = Lookup(name, every, **same)

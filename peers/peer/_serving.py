@@ -54,6 +54,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
             access.guard_keys(peer.kv),
             lambda service, changed: peer._registry.subscribe(service or None, changed),
             lambda prefix, changed: peer.kv._store.subscribe(prefix, changed),  # noqa: PLW0108 - lazy
+            lambda: not peer.config.join and peer._life.uptime < peer.config.bootstrap_wait,
         ),
         NoLocks(),
         EurekaMount(),

@@ -4,16 +4,23 @@ A client follows *topics*: `service:orders`, `namespace:staging`, `key:app/mode`
 The stream has one JSON object a line. A topic comes whole at first, and then only its changes:
 
     {"session": ID, "peer": NAME, "life": ID, "resumed": BOOL}      first
-    {"topic": TOPIC, "whole": BOOL}            the next lines belong to it
+    {"topic": TOPIC, "whole": BOOL, "partial": BOOL}      the next lines belong to it
     {"service": NAME, "reasons", "meant", "traffic", "whole", "removed": [ID]}
     {"instance": INSTANCE}                     new or changed, of the service before
     {"key": KEY_VALUE}
     {"refused": STATUS, "error", "field"}      the caller may not read the topic
+    {"shared": TOPIC}                          another client has the instance that it dropped
     {"synced": [REASON]}                       apply all since the last one; also a sign of life
 
 **One connection.** Any byte from the client, such as an empty line, ends the stream in order. The
 client sends other requests, and then names its session to go on where it was, with the topics to
 add or to drop. So each change is an ordinary request, with its own scopes and limits.
+
+**Own instances.** With `instance:` and the lines SERVICE, ID and ADDRESS:PORT, a client says that
+it renews this instance, and gets it whenever it changes. So the last of several clients can end it.
+
+**Partial** topics come whole again later, and until then the client keeps what they lack. A peer
+without seeds is ready at once, although a mesh may find it a moment later.
 
 **Scopes** are checked for each topic whenever something of it is sent. A session has no rights.
 
@@ -50,8 +57,10 @@ from gossamer.peers.model import (
     KV_KEY_BYTES,
     TRAFFIC_KEYS,
     GossamerError,
+    Instance,
     KeyValue,
     Lookup,
+    NotFound,
     Reason,
     Traffic,
     one_name,
@@ -68,12 +77,14 @@ ALL_TOPICS_MOST = 200_000
 # In one request, so that it does not stop the loop for long.
 _ADDED_MOST = 256
 _PAUSED_MOST = 1024
-_KINDS = ("service", "namespace", "key", "prefix")
+_KINDS = ("service", "namespace", "key", "prefix", "instance")
 # In seconds: between two signs of life; for which a session waits for its client; and between two
 # batches while changes go on.
 _TICK = 2.0
 _PAUSE_MOST = 15.0
 _GATHERED = 0.01
+# In seconds: a client that has paused for longer has probably been killed.
+_PAUSE_USUAL = 1.0
 # Lines that are encoded in one slice, which takes 2 to 3 ms.
 _SLICE = 200
 _SLICE_BYTES = 128 * 1024
@@ -110,7 +121,18 @@ class FollowMount:
     skips_empty = False
     remedies = Remedies(unknown_path="use POST /v1/follow", large_body="add fewer topics at once")
 
-    def __init__(self, peer: str, kv: KeyValueAccess, services: Subscribe, keys: Subscribe) -> None:
+    def __init__(
+        self,
+        peer: str,
+        kv: KeyValueAccess,
+        services: Subscribe,
+        keys: Subscribe,
+        is_new: Callable[[], bool],
+    ) -> None:
+        """`is_new` says whether the peer has begun a mesh so lately that another may find it."""
+        self.is_new = is_new
+        self.holders: dict[str, set[_Session]] = {}
+        """The sessions that renew an instance, by its topic."""
         self.kv = kv
         self.subscribe_services = services
         self.subscribe_keys = keys
@@ -151,7 +173,7 @@ class FollowMount:
             is_paused = False
             try:
                 for topic in dropped:
-                    session.drop(topic)
+                    session.release(topic)
                 for topic in added:
                     session.add(topic)
                 hello = {**self._hello, "session": session.id, "resumed": resumed is not None}
@@ -189,10 +211,13 @@ def _read_topics(request: Request, field: str) -> list[str]:
         raise HttpError(400, f"{field} must be a list of at most {_ADDED_MOST} topics.", field)
     for each in topics:
         kind, colon, name = each.partition(":") if isinstance(each, str) else ("", "", "")
-        if kind not in _KINDS or not colon or len(name) > KV_KEY_BYTES:
+        names = name.split("\n") if kind == "instance" else [name]
+        if kind not in _KINDS or not colon or max(map(len, names)) > KV_KEY_BYTES:
             raise HttpError(400, "A topic is service:, namespace:, key: or prefix:NAME.", field)
-        if kind == "service" and (not name or name.endswith("/")):
-            raise HttpError(400, "A topic service: needs the name of a service.", field)
+        if kind in {"service", "instance"} and (not names[0] or names[0].endswith("/")):
+            raise HttpError(400, f"A topic {kind}: needs the name of a service.", field)
+        if kind == "instance" and len(names) != 3:
+            raise HttpError(400, "A topic instance: has the lines service, id and place.", field)
     return topics
 
 
@@ -229,7 +254,16 @@ class _Wake:
 class _Topic:
     """What a client has of a topic, and what has changed since."""
 
-    __slots__ = ("changed", "is_due", "keys", "kind", "name", "services", "subscription")
+    __slots__ = (
+        "changed",
+        "instance",
+        "is_due",
+        "keys",
+        "kind",
+        "name",
+        "services",
+        "subscription",
+    )
 
     subscription: Subscription
 
@@ -237,6 +271,7 @@ class _Topic:
         self.kind, self.name = kind, name
         self.is_due = True  # whether it is to be sent whole
         self.changed: dict[str, None] = {}
+        self.instance: Instance | None = None
         self.services: dict[str, tuple[Lookup, Traffic | None]] = {}
         # The keys with traffic rules that were sent; the caller may not know of others there.
         self.keys: set[str] = set()
@@ -254,7 +289,8 @@ class _Session:
         self._dirty: dict[str, None] = {}
         self._refused: dict[str, HttpError] = {}  # topics beyond the limits
         self._scopes: Scopes | None = None
-        self._lacks_keys = False
+        self._lacks_keys = self._is_new = False
+        self._shared: list[str] = []
         self._wake = _Wake()
         self._rules = mount.subscribe_keys(TRAFFIC_KEYS, self._rules_changed)
 
@@ -271,6 +307,8 @@ class _Session:
         changed = partial(self._changed, text)
         if kind in {"key", "prefix"}:
             topic.subscription = self._mount.subscribe_keys(topic.name, changed)
+        elif kind == "instance":
+            topic.subscription = self._mount.subscribe_services(topic.name.split("\n")[0], changed)
         else:
             watched = topic.name if kind == "service" or not name else f"{topic.name}/"
             topic.subscription = self._mount.subscribe_services(watched, changed)
@@ -280,6 +318,21 @@ class _Session:
             topic.subscription.close()
             self._mount.topics -= 1
             self._dirty.pop(text, None)
+            self._let_go(text)
+
+    def release(self, text: str) -> None:
+        """Drop a topic, and tell the client if it is an instance that another one renews."""
+        is_holder = self in self._mount.holders.get(text, ())
+        self.drop(text)
+        lately = trio.current_time() + _PAUSE_MOST - _PAUSE_USUAL
+        if is_holder and any(each.ends_at > lately for each in self._mount.holders.get(text, ())):
+            self._shared.append(text)
+
+    def _let_go(self, text: str) -> None:
+        if (holders := self._mount.holders.get(text)) is not None:
+            holders.discard(self)
+            if not holders:
+                del self._mount.holders[text]
 
     def close(self) -> None:
         self._rules.close()
@@ -333,18 +386,24 @@ class _Session:
         scopes, reasons = current_caller_anew().scopes, self._catalog.condition().reasons
         lacks_keys = not _INCOMPLETE.isdisjoint(each.code for each in reasons)
         has_new_scopes = self._scopes is not None and scopes.texts != self._scopes.texts
-        if has_new_scopes or (self._lacks_keys and not lacks_keys):
+        is_new = self._mount.is_new()
+        is_all_due = has_new_scopes or (self._is_new and not is_new)
+        if is_all_due or (self._lacks_keys and not lacks_keys):
             for text, topic in self._topics.items():
-                if has_new_scopes or topic.kind in {"key", "prefix"}:
+                if is_all_due or topic.kind in {"key", "prefix"}:
                     topic.is_due, self._dirty[text] = True, None
-        self._scopes, self._lacks_keys = scopes, lacks_keys
+        self._scopes, self._lacks_keys, self._is_new = scopes, lacks_keys, is_new
+        shared, self._shared = self._shared, []
         dirty, self._dirty = self._dirty, {}
         refused, self._refused = self._refused, {}
         # Changed keys are read in one step, since those of one `put_all` show together.
-        parts = [(text, self._read(self._topics[text])) for text in dirty]
+        parts = [(text, self._read(text)) for text in dirty]
+        yield from ({"shared": text} for text in shared)
         for text, error in refused.items():
             yield from ({"topic": text, "whole": False}, _refusal(error))
         for text, (head, lines) in parts:
+            if not head:
+                continue
             yield {"topic": text, **head}
             try:
                 yield from lines
@@ -355,14 +414,18 @@ class _Session:
             reasons = tuple(Reason(each.code, "see the peer's info") for each in reasons)
         yield {"synced": show_reasons(_lasting(reasons))["reasons"]}
 
-    def _read(self, topic: _Topic) -> tuple[_Line, Iterable[_Line]]:
+    def _read(self, text: str) -> tuple[_Line, Iterable[_Line]]:
+        topic = self._topics[text]
         is_whole, topic.is_due = topic.is_due, False
         changed, topic.changed = topic.changed, {}
         if topic.kind in {"service", "namespace"}:
-            return {"whole": is_whole}, self._services(topic, None if is_whole else changed)
+            head = {"whole": is_whole, "partial": self._is_new}
+            return head, self._services(topic, None if is_whole else changed)
+        if topic.kind == "instance":
+            return self._own(text, topic, is_due=is_whole)
         if is_whole:
-            # The client keeps keys that this peer may still get.
-            return {"whole": True, "partial": self._lacks_keys}, self._all_keys(topic)
+            head = {"whole": True, "partial": self._is_new or self._lacks_keys}
+            return head, self._all_keys(topic)
         try:
             current_caller().require("kv", f"read:{topic.name}")
         except HttpError as error:
@@ -370,6 +433,25 @@ class _Session:
             return {"whole": False}, [_refusal(error)]
         values = [found for key in changed if (found := self._key(topic, key)) is not None]
         return {"whole": False}, ({"key": each.to_json()} for each in values)
+
+    def _own(self, text: str, topic: _Topic, *, is_due: bool) -> tuple[_Line, Iterable[_Line]]:
+        """Return the lines of an instance that the client renews; no head if it is unchanged."""
+        service, name, _ = topic.name.split("\n")
+        try:
+            current_caller().require("register", service)
+            found = self._catalog.find(service, name)
+        except NotFound:
+            found = None
+        except (HttpError, GossamerError) as error:
+            self._let_go(text)
+            topic.is_due = True
+            refused = error if isinstance(error, HttpError) else as_http(error)
+            return {"whole": False}, [_refusal(refused)]
+        self._mount.holders.setdefault(text, set()).add(self)
+        if found is topic.instance and not is_due:
+            return {}, ()
+        topic.instance = found
+        return {"whole": True}, () if found is None else [{"instance": found.to_json()}]
 
     def _key(self, topic: _Topic, key: str) -> KeyValue | None:
         """Return the value or the deletion of a key; None if the caller may not know of it."""

@@ -341,10 +341,110 @@ def test_it_keeps_its_answers_without_a_peer_and_goes_on_after_a_restart(start, 
     until(lambda: "detached" in codes(program.kv.get("mode")))
     assert (ids(program.lookup("payments")), program.kv.get("mode").text) == (["1"], "fast")
     assert program.services().degraded
-    again = start(http=address)
+    again = start(http=address, bootstrap_wait=0.001)
     assert ids(again.wait_for("orders", timeout=20)) == ["2"]
     assert program.lookup("payments").to_json() == again.lookup("payments").to_json()
     assert program.kv.get("mode") is None
+
+
+@pytest.fixture
+def restart(start, peer, program):
+    def restart(meanwhile=bool, **settings):
+        address = http(peer)
+        peer.crash()
+        until(lambda: program.attached_to is None)
+        meanwhile()
+        again = start(http=address, **settings)
+        program.joined(20)
+        return again
+
+    return restart
+
+
+def own_topic(program):
+    """Wait until the peer knows that a program renews its only instance."""
+    (lease,) = program._attachment.leases.own.values()
+    until(lambda: lease.seen)
+    return lease
+
+
+def test_it_keeps_what_a_new_peer_lacks_until_that_has_had_time(peer, program, restart):
+    peer.register("payments", id="1", port=1)
+    peer.kv.put_all({"a": "1", "b": "2", "gossamer/traffic/payments": 'timeout = "1s"'})
+    assert all([program.lookup("payments"), program.kv.get("a"), program.kv.get("b")])
+    again = restart(bootstrap_wait=600)
+    found = program.lookup("payments")
+    assert (ids(found), codes(found), codes(program.kv.get("a"))) == (["1"], *[["detached"]] * 2)
+    assert program.traffic("payments") is not None
+    program.kv.put("b", "3")
+    assert (program.kv.get("b").text, codes(program.kv.get("b"))) == ("3", [])
+    object.__setattr__(again.config, "bootstrap_wait", 0)
+    program.kv.put("b", "4")
+    found = program.lookup("payments")
+    assert (ids(found), codes(found), program.kv.get("a")) == ([], [], None)
+    assert program.traffic("payments") is None
+
+
+def test_its_own_instance_never_leaves_its_lookup_at_a_restart(program, restart):
+    program.register("orders", id="1", port=1)
+    assert program.lookup("orders")
+    sizes = []
+    program._replica.add_waiter(lambda: sizes.append(len(program.lookup("orders"))))
+    again = restart(bootstrap_wait=0.001)
+    assert ids(again.lookup("orders")) == ["1"]
+    assert (set(sizes), codes(program.lookup("orders"))) == ({1}, [])
+
+
+@pytest.mark.parametrize("expires", [None, 600])
+def test_an_override_outlives_a_restart_of_the_peer(peer, program, restart, expires):
+    program.register("orders", id="1", port=1)
+    lease = own_topic(program)
+    before = peer.set_status("orders", "1", "OUT_OF_SERVICE", reason="swap", expires=expires)
+    until(lambda: not program.lookup("orders") and lease.seen.override)
+    sizes = []
+    program._replica.add_waiter(lambda: sizes.append(len(program.lookup("orders"))))
+    found = restart().find("orders", "1")
+    assert (found.status, found.own_status, found.override.reason) == (before.status, "UP", "swap")
+    assert found.override.expires_at == pytest.approx(before.override.expires_at, abs=5)
+    assert set(sizes) == {0}
+
+
+def test_a_cleared_override_does_not_return_at_a_restart(peer, program, restart):
+    program.register("orders", id="1", port=1)
+    own_topic(program)
+    program.set_status("orders", "1", "OUT_OF_SERVICE")
+    program.clear_status("orders", "1")
+    assert restart().find("orders", "1").status == "UP"
+
+
+def test_a_request_without_a_peer_changes_nothing(program, restart):
+    def fail():
+        with pytest.raises(Unreachable):
+            program.deregister("orders", "1")
+        with pytest.raises(Unreachable):
+            program.report("orders", "1", "DOWN")
+
+    program.register("orders", id="1", port=1)
+    assert ids(restart(fail).lookup("orders")) == ["1"]
+
+
+@pytest.mark.parametrize("end", ["close", "drain"])
+def test_a_shared_instance_ends_with_the_last_program(peer, program, stack, end):
+    other = stack.enter_context(attach(http(peer), first_wait=20))
+    for each in (program, other):
+        each.register("orders", id="1", port=1)
+        own_topic(each)
+    index = peer.index("orders")
+    getattr(program, end)()
+    assert peer.index("orders") == index
+    getattr(other, end)()
+    assert not peer.lookup("orders", all=True)
+
+
+def test_a_lost_instance_returns_before_its_next_heartbeat(peer, program):
+    program.register("orders", id="1", port=1, ttl=600)
+    peer.deregister("orders", "1")
+    assert peer.wait_for("orders", timeout=20)
 
 
 def test_without_any_peer_reads_say_so(stack, nobody):
@@ -493,6 +593,12 @@ class TestTokens:
     def test_a_wrong_token_is_refused(self, peer):
         with pytest.raises(AccessDenied):
             attach(http(peer), token=self.OTHER, first_wait=20)
+
+    def test_a_token_that_may_only_register_follows_its_instance(self, peer, program, file):
+        self.write(file, "register:web")
+        peer.reload()
+        program.register("web", port=2)
+        assert own_topic(program).seen.port == 2
 
     def test_each_name_needs_its_scope(self, program):
         for read in (

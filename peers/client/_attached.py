@@ -59,7 +59,7 @@ from ._attempts import AccessDenied, NoAnswer, Peers, Unreachable, refusal
 from ._leases import TTL, Lease, read_plan, registration, running_loop
 from ._link import EarlierRelease, log
 from ._questions import Question
-from ._replica import Topic
+from ._replica import Topic, lasting
 from ._wire import Access, why
 
 if TYPE_CHECKING:
@@ -76,6 +76,8 @@ Result = TypeVar("Result")
 # In seconds: between two looks at an instance that drains, and the silence of a stream of events.
 _DRAIN_POLL = 0.05
 _EVENTS_SILENCE = 60.0
+# The most instances that a line of the log names.
+_NAMED = 5
 
 
 def _asks(describe: Callable[Given, Question[Result]]) -> Callable[Concatenate[Any, Given], Result]:
@@ -404,7 +406,7 @@ class AttachedMethods:
         except Unavailable as error:
             if (last := self._lists.get(key)) is None:
                 raise
-            found = type(last)(last, (*last.reasons, Reason("detached", str(error))))
+            found = type(last)(last, (*lasting(last.reasons), Reason("detached", str(error))))
         else:
             if len(self._lists) > 16:
                 self._lists.clear()
@@ -485,9 +487,14 @@ class AttachedMethods:
         return self.register_or_replace(service, **fields)[0]
 
     def register_or_replace(
-        self, service: str | Registration, **fields: Unpack[ServiceFields]
+        self,
+        service: str | Registration = "",
+        *,
+        wanted: Registration | None = None,
+        **fields: Unpack[ServiceFields],
     ) -> tuple[Instance, bool]:
         """As `register`, or with one `Registration`; return also whether the instance is new."""
+        service = service if wanted is None else wanted
         given: Json = dict(fields)
         is_change = isinstance(service, Registration) and service.is_change
         if isinstance(service, Registration):
@@ -585,13 +592,21 @@ class AttachedMethods:
         link, ended = self._attachment.link, []
         own = leases.end_all()
         asked = (questions.deregister(e.service, e.id, owner=e.owner, drain=drain) for e in own)
-        for job in [link.submit(each, self._attachment.access.timeout) for each in asked]:
+        jobs = [link.submit(each, self._attachment.access.timeout) for each in asked]
+        left: list[str] = []
+        cause = ""
+        for each, job in zip(own, jobs, strict=True):
             try:
                 ended.append(link.finish(job))
             except NotFound:
                 pass
             except GossamerError as error:
-                log.warning("an instance of this program stays until its lease ends: %s", error)
+                left.append(f"{each.id} of {each.service}")
+                cause = cause or str(error)
+        if left:
+            more = f" and {len(left) - _NAMED} more" if len(left) > _NAMED else ""
+            names = ", ".join(left[:_NAMED]) + more
+            log.warning("cannot deregister %s; each stays until its lease ends: %s", names, cause)
         return ended
 
     def _close(self) -> None:
@@ -713,8 +728,16 @@ class AttachedPeer(AttachedMethods):
 
     settled = joined
 
-    def wait_for(self, service: str, count: int = 1, timeout: float | None = None) -> Lookup:
+    def wait_for(
+        self,
+        service: str,
+        count: int = 1,
+        timeout: float | None = None,
+        *,
+        namespace: str | None = None,
+    ) -> Lookup:
         """Return the lookup of a service as soon as it has that many instances `UP`."""
+        service = full_name(check_subject(service, "id")[0], namespace)
         is_in_time = self._attachment.wait(self._enough(service, count), seconds(timeout))
         self._after(is_in_time, timeout, _too_few(service, count))
         return self.lookup(service)
@@ -805,8 +828,11 @@ class AsyncAttachedPeer(AttachedMethods):
         service: str,
         count: int = 1,
         timeout: float | None = None,  # noqa: ASYNC109
+        *,
+        namespace: str | None = None,
     ) -> Lookup:
         """Return the lookup of a service as soon as it has that many instances `UP`."""
+        service = full_name(check_subject(service, "id")[0], namespace)
         is_enough = self._enough(service, count)
         is_in_time = await self._attachment.wait_async(is_enough, seconds(timeout))
         self._after(is_in_time, timeout, _too_few(service, count))

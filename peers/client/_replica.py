@@ -177,8 +177,10 @@ class Replica:
     def detach(self, reason: Reason) -> None:
         """Keep all answers, with a reason to doubt them."""
         with self.lock:
-            self.doubt = reason
+            self.doubt, self.reasons = reason, lasting(self.reasons)
             for topic in self.topics.values():
+                for service in topic.services.values():
+                    service.reasons = lasting(service.reasons)
                 self._doubt(topic, reason)
         self.notify()
 
@@ -318,6 +320,11 @@ class Replica:
             names = [topic.name]  # it has an empty answer, whose reasons have changed
         for watch in topic.watches:
             watch.put(names)
+
+
+def lasting(reasons: Iterable[Reason]) -> tuple[Reason, ...]:
+    """Return the reasons that hold without the peer: not those about its own process."""
+    return tuple(each for each in reasons if each.code not in {"overloaded", "stalled", "disk"})
 
 
 def _order(instance: Instance) -> tuple[bool, str]:

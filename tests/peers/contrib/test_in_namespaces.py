@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from http_services import Register, http_services
 
-from gossamer import BadInput, PeerConfig, run_in_thread
+from gossamer import BadInput, PeerConfig, WaitTimeout, run_in_thread
 from gossamer.balance import Balancer
 from gossamer.client import attach
 from gossamer.peers import format_address
@@ -64,3 +64,9 @@ def test_a_client_stays_in_its_namespace(program: Any) -> None:
         assert client.get("http://billing/").json()["by"] == "old"
         with pytest.raises(requests.ConnectionError, match="Staging/stock"):
             client.get("http://stock/")
+
+
+def test_wait_for_counts_in_the_namespace(program: Any) -> None:
+    assert len(program.wait_for("orders", 2, 30, namespace="Staging")) == 2
+    with pytest.raises(WaitTimeout, match="Staging/stock"):
+        program.wait_for("stock", 1, 0, namespace="Staging")

@@ -386,7 +386,7 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=Balancer._after_fork)
 
 
-def _read_service(service: str, namespace: str | None) -> str:
+def _read_service(service: object, namespace: str | None) -> str:
     """Return the full name, by which lookups and traffic rules know the service."""
     if isinstance(service, str) and "/" in (name := full_name(service, namespace)):
         return check_subject(name, "id")[0]

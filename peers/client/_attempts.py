@@ -81,7 +81,7 @@ class Peers:
     def __init__(self, written: str | Iterable[str] | None) -> None:
         """Raise `BadInput` for a text that is no address."""
         if isinstance(written, str | bytes) or not isinstance(written, Iterable | None):
-            written = [written]  # type: ignore[list-item]  # refused below
+            written = [written]  # a wrong type is refused below
         texts: list[str] = []
         for each in tuple(written or ()) or (_DEFAULT,):
             if not isinstance(each, str):

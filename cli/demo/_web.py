@@ -11,7 +11,6 @@ from typing import Literal, TypedDict
 import trio
 
 from gossamer.gossip import Address
-from gossamer.peers.catalog import Catalog
 from gossamer.peers.http import (
     Contract,
     HttpError,
@@ -23,6 +22,7 @@ from gossamer.peers.http import (
     json_response,
 )
 from gossamer.peers.model import GossamerError, format_address
+from gossamer.peers.model.api import Catalog
 from gossamer.peers.peer import http_front
 
 from ._mesh import DemoMesh, DemoPeer, root_of

@@ -14,7 +14,6 @@ from urllib.parse import unquote_to_bytes
 
 import trio
 
-from gossamer.peers.catalog import Catalog, KeyValueAccess, Operator
 from gossamer.peers.http import (
     EVERYTHING,
     Caller,
@@ -25,6 +24,7 @@ from gossamer.peers.http import (
     shorten,
 )
 from gossamer.peers.model import ConfigError, Registration
+from gossamer.peers.model.api import Catalog, KeyValueAccess, Operator
 from gossamer.peers.settings import PeerConfig
 
 from ._guard import GuardedCatalog, GuardedKeyValues, GuardedOperator

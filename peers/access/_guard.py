@@ -1,6 +1,6 @@
 """Checks the scopes of callers over HTTP, and logs their changes.
 
-The table of operations (`peers/catalog/_operations.py`) says which scope each one needs, and
+The table of operations (`peers/model/api/_operations.py`) says which scope each one needs, and
 which services it concerns. The default namespace is checked like any other. An answer about
 several namespaces has only those that the caller may read.
 """
@@ -12,20 +12,6 @@ from dataclasses import replace
 from functools import lru_cache, partial
 from typing import Any, Generic, Protocol, Self, TypeVar, Unpack
 
-from gossamer.peers.catalog import (
-    KEY_VALUES,
-    MESH_KEYS,
-    PEER,
-    Catalog,
-    HistoryWatch,
-    KeyValueAccess,
-    LookupWatch,
-    Operation,
-    Operations,
-    Operator,
-    Runs,
-    Subject,
-)
 from gossamer.peers.health import read_checks, stays_at
 from gossamer.peers.http import (
     EVERYTHING,
@@ -51,6 +37,20 @@ from gossamer.peers.model import (
     one_name,
     split_name,
 )
+from gossamer.peers.model.api import (
+    KEY_VALUES,
+    MESH_KEYS,
+    PEER,
+    Catalog,
+    HistoryWatch,
+    KeyValueAccess,
+    LookupWatch,
+    Operation,
+    Operations,
+    Operator,
+    Runs,
+    Subject,
+)
 
 _log = logging.getLogger("gossamer.http")
 
@@ -69,7 +69,7 @@ class Guarded:
     def __getattr__(self, name: str) -> Any:
         row = self._operations.get(name)
         if row is None or row.scope is None:
-            raise AttributeError(f"{name} is not for callers: see peers/catalog/_operations.py")
+            raise AttributeError(f"{name} is not for callers: see peers/model/api/_operations.py")
         found = getattr(self._target, name)
         if not callable(found):
             if row.scope:
@@ -173,7 +173,7 @@ class GuardedCatalog(Guarded):
     def __getattr__(self, name: str) -> Any:
         row = PEER.get(name)
         if row is None or row.subject in {None, Subject.SEVERAL}:
-            raise AttributeError(f"{name} is not for callers: see peers/catalog/_operations.py")
+            raise AttributeError(f"{name} is not for callers: see peers/model/api/_operations.py")
         found = super().__getattr__(name)
         if not row.scope and row.subject is not Subject.NONE:
             found = self.__dict__[name] = _in_readable_namespace(found, row.subject)

@@ -15,7 +15,6 @@ from json import loads
 from time import monotonic, time
 from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, Self, TypeVar, Unpack, cast
 
-from gossamer.peers.catalog import Condition
 from gossamer.peers.inputs import Credentials, Events, Json, clean_token
 from gossamer.peers.model import (
     KV_KEY_BYTES,
@@ -52,6 +51,7 @@ from gossamer.peers.model import (
     full_name,
     one_name,
 )
+from gossamer.peers.model.api import Condition
 
 from . import _key_questions as key_questions, _questions as questions
 from ._attachment import AttachedWatch, Attachment, seconds, stopped
@@ -65,7 +65,7 @@ from ._wire import Access, why
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from gossamer.peers.catalog import DeregisterFields
+    from gossamer.peers.model.api import DeregisterFields
     from gossamer.peers.selection import Chooser, Policy, PolicyName
 
     StrPath = str | os.PathLike[str]

@@ -1,6 +1,6 @@
 """The requests of a client: each function describes one, and reads its answer.
 
-They have the names and arguments of the operations in `peers/catalog`, whose docstrings the
+They have the names and arguments of the operations in `peers/model/api`, whose docstrings the
 methods of a client show. A docstring here says what else holds for a client.
 """
 
@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, NamedTuple, TypeVar, Unpack
 
 from gossamer.gossip import Address, Reason
-from gossamer.peers.catalog import DeregisterFields, StatusFields
 from gossamer.peers.inputs import Json, path_of
 from gossamer.peers.model import (
     BadInput,
@@ -37,6 +36,7 @@ from gossamer.peers.model import (
     read_reasons,
     spelled_out,
 )
+from gossamer.peers.model.api import DeregisterFields, StatusFields
 
 Result = TypeVar("Result")
 Result_co = TypeVar("Result_co", covariant=True)

@@ -7,7 +7,7 @@ Each line of a list such as `PeerMethods` takes one member of the object:
     Waits   an asynchronous method: it blocks in threads, and is awaited under asyncio
 
 In which thread a method runs, and what its errors say, is in the table of operations
-(`peers/catalog/_operations.py`).
+(`peers/model/api/_operations.py`).
 The signature is that of the method; `Waits` adds the argument `timeout`.
 Type checkers see it through the overloads of `__get__`.
 """
@@ -34,8 +34,8 @@ from typing import (
 
 import trio
 
-from gossamer.peers.catalog import Operation, Operations, Runs
 from gossamer.peers.model import BadInput, WaitTimeout, hide_self
+from gossamer.peers.model.api import Operation, Operations, Runs
 
 from ._bridge import RAISE, Bridge
 

@@ -1,7 +1,7 @@
 """The methods of a peer that runs in another thread: one list for threads and asyncio.
 
 A public method of `Peer` needs a line here and a row in the table of operations
-(`peers/catalog/_operations.py`); a test names the methods that lack one.
+(`peers/model/api/_operations.py`); a test names the methods that lack one.
 If HTTP has a route for it, describe the request in `peers/client/_questions.py`, and add its line
 to `peers/client/_clients.py`.
 """
@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack, overload
 
 from gossamer.gossip import Address, Metric, Reason
 from gossamer.peers.balancing import Finder
-from gossamer.peers.catalog import KEY_VALUES, MESH_KEYS, PEER, WATCH
 from gossamer.peers.encryption import KeyActions
 from gossamer.peers.model import (
     FilterFields,
@@ -23,6 +22,7 @@ from gossamer.peers.model import (
     ServiceFields,
     spelled_out,
 )
+from gossamer.peers.model.api import KEY_VALUES, MESH_KEYS, PEER, WATCH
 from gossamer.peers.peer import Following, KeyValues, Peer
 from gossamer.peers.selection import Policy, PolicyName
 from gossamer.peers.settings import PeerConfig

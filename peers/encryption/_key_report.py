@@ -5,8 +5,8 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 from gossamer.gossip import PLAIN, KeyRing, Member, show_value
-from gossamer.peers.catalog import KeyManagement
 from gossamer.peers.model import BadInput, ConfigError, KeyJson, KeyName, KeysInUse, KeysJson
+from gossamer.peers.model.api import KeyManagement
 
 from ._key_file import StrPath, read_key_file
 from ._key_records import KeyRecord

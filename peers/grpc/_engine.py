@@ -24,7 +24,7 @@ from ._crossing import Crossing
 from ._encryption import TlsProxy
 
 if TYPE_CHECKING:
-    from gossamer.peers.catalog import Address
+    from gossamer.peers.model.api import Address
 
     from ._host import GrpcHost
 

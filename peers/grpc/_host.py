@@ -19,7 +19,7 @@ from ._limits import GrpcLimits
 from ._statistics import server_metrics
 
 if TYPE_CHECKING:
-    from gossamer.peers.catalog import Address, Metric
+    from gossamer.peers.model.api import Address, Metric
 
     from ._engine import Engine
 

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
-from gossamer.peers.catalog import Kind, Metric, Statistic
+from gossamer.peers.model.api import Kind, Metric, Statistic
 
 SERVER: tuple[Statistic, ...] = (
     Statistic(

@@ -21,8 +21,8 @@ from ._messages import Headers, HttpError
 if TYPE_CHECKING:
     import trio
 
-    from gossamer.peers.catalog import Catalog
     from gossamer.peers.model import Registration
+    from gossamer.peers.model.api import Catalog
 
     from ._messages import Request
 

@@ -13,8 +13,8 @@ from ._messages import HttpError, Response
 from ._router import Route, RouteMatch, Router, split_pattern
 
 if TYPE_CHECKING:
-    from gossamer.peers.catalog import Catalog
     from gossamer.peers.model import Registration
+    from gossamer.peers.model.api import Catalog
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,8 +23,8 @@ from ._tls import TlsStream
 
 if TYPE_CHECKING:
     from gossamer.gossip import Address, Metric
-    from gossamer.peers.catalog import Catalog
     from gossamer.peers.model import Registration
+    from gossamer.peers.model.api import Catalog
 
 _log = logging.getLogger("gossamer.http")
 

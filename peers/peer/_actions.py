@@ -7,7 +7,6 @@ from typing import Any, Unpack, cast, overload
 import trio
 
 from gossamer.gossip import Gossip, Status
-from gossamer.peers.catalog import Changing, DeregisterFields, Operator, OverrideFields
 from gossamer.peers.log import logger
 from gossamer.peers.model import (
     BadInput,
@@ -31,6 +30,7 @@ from gossamer.peers.model import (
     spelled_out,
     without_check,
 )
+from gossamer.peers.model.api import Changing, DeregisterFields, Operator, OverrideFields
 from gossamer.peers.registry import Registry, bare
 
 from ._late_checks import LateChecks

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Unpack
 import trio
 
 from gossamer.gossip import Reason
-from gossamer.peers.catalog import KeyValueAccess, PutAllFields, PutFields
 from gossamer.peers.model import KeyValue, check_arguments, spelled_out
+from gossamer.peers.model.api import KeyValueAccess, PutAllFields, PutFields
 
 from ._life import Life
 from ._watch import KeyWatch, Watches

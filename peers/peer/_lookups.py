@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Unpack
 import trio
 
 from gossamer.gossip import Metric, Reason, measured
-from gossamer.peers.catalog import Reading
 from gossamer.peers.history import EventLog, Reader
 from gossamer.peers.model import (
     EventFields,
@@ -34,6 +33,7 @@ from gossamer.peers.model import (
     spelled_out,
     split_name,
 )
+from gossamer.peers.model.api import Reading
 from gossamer.peers.registry import DegradedAnswers, Registry
 
 from ._lags import Pulse

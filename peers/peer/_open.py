@@ -13,9 +13,9 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from gossamer.peers.catalog import Source
 from gossamer.peers.log import keep_log, logger
 from gossamer.peers.model import GossamerError, RegistryConfig, WrongLoop, format_address
+from gossamer.peers.model.api import Source
 from gossamer.peers.network import Network, SocketNetwork
 from gossamer.peers.process import describe_fault
 from gossamer.peers.settings import PeerConfig, check_config

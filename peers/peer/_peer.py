@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.gossip import Address, Gossip, Metric, Reason, by_key, measured
-from gossamer.peers.catalog import Condition, Front, Source
 from gossamer.peers.history import EventLog, MeshCourse
 from gossamer.peers.model import (
     BadInput,
@@ -20,6 +19,7 @@ from gossamer.peers.model import (
     Sample,
     format_address,
 )
+from gossamer.peers.model.api import Condition, Front, Source
 from gossamer.peers.network import SeedAddresses
 from gossamer.peers.process import when_forked
 from gossamer.peers.registry import Registry

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.gossip import Address, Metric
-from gossamer.peers.catalog import Catalog, Front, Source
 from gossamer.peers.log import logger
 from gossamer.peers.model import (
     ConfigError,
@@ -24,6 +23,7 @@ from gossamer.peers.model import (
     numeric,
     parse_address,
 )
+from gossamer.peers.model.api import Catalog, Front, Source
 from gossamer.peers.network import SocketNetwork
 from gossamer.peers.process import RAISE, open_listeners
 from gossamer.peers.settings import PeerConfig

@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 import trio
 
-from gossamer.peers.catalog import Catalog, Kind, Metric, Statistic
 from gossamer.peers.log import logger
 from gossamer.peers.model import (
     FailingComponent,
@@ -26,6 +25,7 @@ from gossamer.peers.model import (
     Registration,
     one_name,
 )
+from gossamer.peers.model.api import Catalog, Kind, Metric, Statistic
 from gossamer.peers.process import describe_fault, ends_peer, name_some
 
 

@@ -13,9 +13,9 @@ from urllib.parse import urlencode
 import h11
 import trio
 
-from gossamer.peers.catalog import Catalog, Metric
 from gossamer.peers.log import logger
 from gossamer.peers.model import FailingComponent, format_address
+from gossamer.peers.model.api import Catalog, Metric
 from gossamer.peers.requests import HttpExchange
 
 from ._reconciler import Reconciler

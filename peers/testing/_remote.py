@@ -4,7 +4,6 @@ from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from gossamer.peers.catalog import Operation, Operations, Runs
 from gossamer.peers.embedding import (
     Awaits,
     Blocks,
@@ -16,6 +15,7 @@ from gossamer.peers.embedding import (
     Waits,
 )
 from gossamer.peers.embedding.on_asyncio import AsyncioPeer
+from gossamer.peers.model.api import Operation, Operations, Runs
 from gossamer.peers.peer import Peer
 
 from ._mesh import MemoryMesh

@@ -12,8 +12,8 @@ from whole_peers import PORT, alive, ids, open_town, schedule_by_seed, until, wa
 
 from gossamer.gossip import Address, Gossip
 from gossamer.peers import ConfigError, Conflict, PeerConfig, format_address, open_peer
-from gossamer.peers.catalog import Catalog, Kind, Metric, Statistic
 from gossamer.peers.model import NameRival
+from gossamer.peers.model.api import Catalog, Kind, Metric, Statistic
 from gossamer.peers.peer import FRONTS
 from gossamer.peers.storage import DataDirectory
 

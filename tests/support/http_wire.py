@@ -12,7 +12,6 @@ import trio.testing
 
 from gossamer.peers import Peer
 from gossamer.peers.access import Gatekeeper
-from gossamer.peers.catalog import Catalog
 from gossamer.peers.fronts.native import NativeLimits, NativeMount
 from gossamer.peers.http import (
     HttpError,
@@ -27,6 +26,7 @@ from gossamer.peers.http import (
     Site,
     json_response,
 )
+from gossamer.peers.model.api import Catalog
 
 # The error for an unknown service also has these fields of a lookup.
 _LOOKUP = {"service", "degraded", "reasons", "instances"}

@@ -12,7 +12,6 @@ from contextlib import suppress
 from typing import Protocol
 from zlib import crc32
 
-from gossamer.peers.catalog import BoundedMap, Catalog, Reading, register_lasting
 from gossamer.peers.http import (
     HttpError,
     Pending,
@@ -33,6 +32,7 @@ from gossamer.peers.model import (
     full_name,
     split_name,
 )
+from gossamer.peers.model.api import BoundedMap, Catalog, Reading, register_lasting
 
 from ._ids import OWN_MOST, Ids, may_change
 from ._mapping import (

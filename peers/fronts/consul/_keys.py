@@ -6,7 +6,6 @@ from functools import partial
 
 import trio
 
-from gossamer.peers.catalog import Catalog, KeyValueAccess
 from gossamer.peers.consul import flags_of, value_type
 from gossamer.peers.http import (
     Answer,
@@ -21,6 +20,7 @@ from gossamer.peers.http import (
     json_response,
 )
 from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, KeyValue
+from gossamer.peers.model.api import Catalog, KeyValueAccess
 
 from ._reads import check_joined, show_index
 from ._requests import Steps, read_flag, read_query, read_wait

@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
-from gossamer.peers.catalog import Catalog, KeyValueAccess, Metric, Reading
 from gossamer.peers.consul import DEFAULT_NAMESPACE
 from gossamer.peers.http import (
     Answer,
@@ -40,6 +39,7 @@ from gossamer.peers.model import (
     format_address,
     full_name,
 )
+from gossamer.peers.model.api import Catalog, KeyValueAccess, Metric, Reading
 
 from ._agent import Agent, Maintenance
 from ._ids import Ids

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Mapping
 
-from gossamer.peers.catalog import BoundedMap, Reading
 from gossamer.peers.model import IMPORT, BadInput, Instance, NotFound, split_name
+from gossamer.peers.model.api import BoundedMap, Reading
 
 from ._mapping import Node, show_host, show_peer, unpack
 

@@ -8,7 +8,6 @@ from functools import cache
 from hashlib import sha256
 from pathlib import PurePosixPath
 
-from gossamer.peers.catalog import Catalog
 from gossamer.peers.http import (
     Contract,
     Headers,
@@ -20,6 +19,7 @@ from gossamer.peers.http import (
     json_response,
     on_condition,
 )
+from gossamer.peers.model.api import Catalog
 
 _TYPES = {
     ".css": b"text/css; charset=utf-8",

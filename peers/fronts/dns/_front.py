@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.peers.catalog import Kind, Metric, Statistic, family
 from gossamer.peers.model import DnsConfig
+from gossamer.peers.model.api import Kind, Metric, Statistic, family
 from gossamer.peers.process import open_listeners
 
 from ._answers import DnsAnswers
@@ -18,7 +18,7 @@ from ._responder import DnsResponder, Recursors, Sources
 from ._transports import Connections, Datagrams, PlainSocket, most_connections, open_datagrams
 
 if TYPE_CHECKING:
-    from gossamer.peers.catalog import Address, Catalog, Metric
+    from gossamer.peers.model.api import Address, Catalog, Metric
 
 # Port 0: the system picks a free port of TCP; the same port may be in use for UDP.
 _ATTEMPTS = 32

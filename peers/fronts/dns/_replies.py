@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 import dns.rcode
 
-from gossamer.peers.catalog import BoundedMap
 from gossamer.peers.model import Lookup
+from gossamer.peers.model.api import BoundedMap
 
 from ._messages import HEAD, MOST_BY_TCP, OPT, DnsQuery
 

@@ -11,7 +11,7 @@ from ipaddress import IPv6Address, ip_network
 import dns.rcode
 import trio
 
-from gossamer.peers.catalog import Address, BoundedMap
+from gossamer.peers.model.api import Address, BoundedMap
 from gossamer.peers.process import open_socket
 
 from ._answers import DnsAnswers, Later

@@ -15,8 +15,8 @@ from typing import Any
 
 import trio
 
-from gossamer.peers.catalog import BoundedMap
 from gossamer.peers.model import is_wildcard
+from gossamer.peers.model.api import BoundedMap
 from gossamer.peers.process import PatientListener, close_when_forked, gives_back, spare_descriptors
 
 from ._messages import QUERY_BYTES, MessageStream

@@ -21,8 +21,8 @@ from typing import NamedTuple
 
 import trio
 
-from gossamer.peers.catalog import Catalog, unguarded
 from gossamer.peers.model import Instance, NotFound, Unavailable
+from gossamer.peers.model.api import Catalog, unguarded
 
 from ._forms import Action, Form
 from ._instances import INT_MOST, vip_addresses

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.peers.catalog import BoundedMap, Catalog, within
 from gossamer.peers.http import (
     Answer,
     Handler,
@@ -24,6 +23,7 @@ from gossamer.peers.http import (
     json_response,
 )
 from gossamer.peers.model import NotFound, Registration
+from gossamer.peers.model.api import BoundedMap, Catalog, within
 
 from ._instances import vip_addresses
 from ._refusals import log_refusal, refusing

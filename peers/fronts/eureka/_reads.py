@@ -13,7 +13,6 @@ from typing import Literal, NamedTuple
 
 import trio
 
-from gossamer.peers.catalog import Catalog
 from gossamer.peers.http import (
     Answer,
     HttpError,
@@ -24,6 +23,7 @@ from gossamer.peers.http import (
     shorten,
 )
 from gossamer.peers.model import Instance, NotFound
+from gossamer.peers.model.api import Catalog
 
 from ._applications import Applications, Change, Shown, Subject, write_hashcode
 from ._forms import FORMS, Form, Frame, read_form, takes_gzip

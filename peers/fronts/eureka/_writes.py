@@ -3,7 +3,6 @@
 from contextlib import suppress
 from dataclasses import replace
 
-from gossamer.peers.catalog import Catalog
 from gossamer.peers.http import HttpError, Request, Response, current_caller, shorten
 from gossamer.peers.model import (
     IMPORT,
@@ -14,6 +13,7 @@ from gossamer.peers.model import (
     NotFound,
     Unavailable,
 )
+from gossamer.peers.model.api import Catalog
 
 from ._applications import Applications
 from ._forms import read_body, read_query

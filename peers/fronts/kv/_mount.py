@@ -8,7 +8,6 @@ from typing import Annotated, TypedDict
 
 import trio
 
-from gossamer.peers.catalog import Catalog, KeyValueAccess
 from gossamer.peers.http import (
     SECURING,
     Answer,
@@ -55,6 +54,7 @@ from gossamer.peers.model import (
     one_name,
     read_duration,
 )
+from gossamer.peers.model.api import Catalog, KeyValueAccess
 
 from ._answers import Listed, ListQuestion, Lists, encode_event
 

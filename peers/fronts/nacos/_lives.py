@@ -15,8 +15,8 @@ from secrets import token_hex
 
 import trio
 
-from gossamer.peers.catalog import Catalog
 from gossamer.peers.model import GossamerError, NotFound, Registration
+from gossamer.peers.model.api import Catalog
 from gossamer.peers.nacos import holder_of
 
 # In seconds.

@@ -8,7 +8,6 @@ from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
 
-from gossamer.peers.catalog import Catalog
 from gossamer.peers.http import (
     AccessControl,
     Caller,
@@ -20,6 +19,7 @@ from gossamer.peers.http import (
     json_response,
 )
 from gossamer.peers.model import BadInput, Registration
+from gossamer.peers.model.api import Catalog
 
 from ._requests import Fields, read_fields
 

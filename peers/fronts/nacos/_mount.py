@@ -6,7 +6,6 @@ from typing import Any
 
 import trio
 
-from gossamer.peers.catalog import Catalog
 from gossamer.peers.http import (
     Answer,
     Handler,
@@ -20,6 +19,7 @@ from gossamer.peers.http import (
     reading,
 )
 from gossamer.peers.model import KV_VALUE_BYTES, Unavailable, format_address
+from gossamer.peers.model.api import Catalog
 from gossamer.peers.nacos import PUBLIC, SETTINGS
 
 from ._configurations import ConfigurationRequests

@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 
 import trio
 
-from gossamer.peers.catalog import BoundedMap, Catalog, register_lasting
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     IMPORT,
@@ -23,6 +22,7 @@ from gossamer.peers.model import (
     full_name as name_in_registry,
     split_name as split_namespace,
 )
+from gossamer.peers.model.api import BoundedMap, Catalog, register_lasting
 from gossamer.peers.nacos import (
     DEFAULT_GROUP,
     PUBLIC,

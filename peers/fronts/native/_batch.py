@@ -9,7 +9,6 @@ from typing import Annotated, Any, Literal, NotRequired, Required, TypedDict
 
 import trio
 
-from gossamer.peers.catalog import Catalog
 from gossamer.peers.http import (
     SECURING,
     Answer,
@@ -34,6 +33,7 @@ from gossamer.peers.model import (
     full_name,
     one_namespace,
 )
+from gossamer.peers.model.api import Catalog
 
 from ._registrations import RegistrationJson, read_registration
 from ._shared import NAMESPACE, as_http, error_document

@@ -7,7 +7,6 @@ from typing import Annotated, TypedDict
 
 import trio
 
-from gossamer.peers.catalog import Catalog, HistoryWatch, within
 from gossamer.peers.http import (
     Answer,
     Contract,
@@ -34,6 +33,7 @@ from gossamer.peers.model import (
     HistoryEvent,
     SampleJson,
 )
+from gossamer.peers.model.api import Catalog, HistoryWatch, within
 
 from ._shared import OF_LISTS, NativeLimits, read_wait, wait_parameter
 

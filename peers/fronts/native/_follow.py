@@ -35,7 +35,6 @@ from typing import Annotated, Any, Protocol, TypedDict
 
 import trio
 
-from gossamer.peers.catalog import Catalog, KeyValueAccess
 from gossamer.peers.http import (
     Contract,
     HttpError,
@@ -67,6 +66,7 @@ from gossamer.peers.model import (
     show_reasons,
     split_name,
 )
+from gossamer.peers.model.api import Catalog, KeyValueAccess
 
 from ._shared import as_http, error_document
 

@@ -10,7 +10,6 @@ import logging
 from collections.abc import Mapping
 from typing import Any, Required, TypedDict
 
-from gossamer.peers.catalog import Operator
 from gossamer.peers.http import (
     Contract,
     HttpError,
@@ -22,6 +21,7 @@ from gossamer.peers.http import (
     json_response,
 )
 from gossamer.peers.model import BadInput, KeyName, KeysJson
+from gossamer.peers.model.api import Operator
 
 _log = logging.getLogger("gossamer.http")
 

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any
 
-from gossamer.peers.catalog import Catalog, Operator
 from gossamer.peers.http import (
     Contract,
     HttpError,
@@ -23,6 +22,7 @@ from gossamer.peers.http import (
     translating,
 )
 from gossamer.peers.model import METADATA_VALUE_LENGTH, RECORD_BYTES, GossamerError
+from gossamer.peers.model.api import Catalog, Operator
 
 from ._batch import Batch
 from ._events import EventRoutes

@@ -3,7 +3,6 @@
 from functools import partial
 from typing import Annotated, Literal, NotRequired, TypedDict
 
-from gossamer.peers.catalog import Catalog, Operator
 from gossamer.peers.http import (
     Contract,
     HttpError,
@@ -26,6 +25,7 @@ from gossamer.peers.model import (
     missing,
     show_reasons,
 )
+from gossamer.peers.model.api import Catalog, Operator
 
 
 class DroppedJson(TypedDict):

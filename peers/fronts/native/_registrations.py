@@ -7,7 +7,6 @@ back a document that they received, with some values changed.
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal, Required, TypedDict, cast
 
-from gossamer.peers.catalog import Catalog, StatusFields
 from gossamer.peers.http import (
     SECURING,
     Answer,
@@ -38,6 +37,7 @@ from gossamer.peers.model import (
     read_duration,
     split_name,
 )
+from gossamer.peers.model.api import Catalog, StatusFields
 
 # The fields whose values the client chooses.
 _NAMES = {"id", "stamp", "namespace"}

@@ -9,7 +9,6 @@ from typing import Annotated
 
 import trio
 
-from gossamer.peers.catalog import Catalog, Operator
 from gossamer.peers.http import (
     Answer,
     Contract,
@@ -49,6 +48,7 @@ from gossamer.peers.model import (
     missing,
     show_reasons,
 )
+from gossamer.peers.model.api import Catalog, Operator
 
 from ._answers import AnswerCache, EncodedLookup, Pace, send_events, wait_for_change
 from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter

@@ -13,7 +13,6 @@ from typing import TypedDict
 
 import trio
 
-from gossamer.peers.catalog import Catalog, Metric
 from gossamer.peers.http import (
     Contract,
     HttpError,
@@ -41,6 +40,7 @@ from gossamer.peers.model import (
     one_namespace,
     split_name,
 )
+from gossamer.peers.model.api import Catalog, Metric
 
 # Instances that are encoded in one slice, which takes 2 ms.
 SLICE = 200

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from math import inf
 from typing import Final
 
-from gossamer.peers.catalog import Catalog, Kind, Metric, Statistic
 from gossamer.peers.model import Instance, Lookup, format_address, split_name
+from gossamer.peers.model.api import Catalog, Kind, Metric, Statistic
 
 _log = logging.getLogger("gossamer.xds")
 

@@ -12,7 +12,7 @@ from typing import Final
 
 import trio
 
-from gossamer.peers.catalog import Catalog
+from gossamer.peers.model.api import Catalog
 
 # In seconds: how long instances may take to register again.
 _EARLY: Final = 60.0

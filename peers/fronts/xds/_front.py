@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.peers.catalog import (
+from gossamer.peers.http import AccessControl
+from gossamer.peers.model import ConfigError
+from gossamer.peers.model.api import (
     Address,
     Catalog,
     KeyValueAccess,
@@ -16,8 +18,6 @@ from gossamer.peers.catalog import (
     Statistic,
     measured,
 )
-from gossamer.peers.http import AccessControl
-from gossamer.peers.model import ConfigError
 
 from ._conflicts import left_out_metric
 

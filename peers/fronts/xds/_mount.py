@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.peers.catalog import Catalog, KeyValueAccess, Metric
 from gossamer.peers.http import (
     Answer,
     HttpError,
@@ -29,6 +28,7 @@ from gossamer.peers.http import (
     reading_any,
 )
 from gossamer.peers.model import TRAFFIC_KEYS, BadInput, Unavailable, check_namespace, split_name
+from gossamer.peers.model.api import Catalog, KeyValueAccess, Metric
 
 from ._conflicts import left_out_metric
 from ._requests import (

@@ -35,8 +35,8 @@ from envoy.extensions.retry.priority.previous_priorities.v3.previous_priorities_
 from google.protobuf.any_pb2 import Any as Packed
 from google.protobuf.json_format import MessageToDict, ParseDict
 
-from gossamer.peers.catalog import BoundedMap, Catalog, KeyValueAccess
 from gossamer.peers.model import Canary, Instance, Lookup, Traffic, split_name
+from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 
 from ._conflicts import as_host, can_be_cluster, one_per_address, rank, report, why_no_host
 from ._pace import Pace

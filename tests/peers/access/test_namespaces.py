@@ -16,7 +16,6 @@ from whole_peers import open_town
 from gossamer.gossip import SetAside
 from gossamer.peers import BadInput, Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
-from gossamer.peers.catalog import PEER, within
 from gossamer.peers.fronts.eureka import EurekaMount
 from gossamer.peers.fronts.kv import KeyValueMount
 from gossamer.peers.fronts.native import NativeMount
@@ -31,6 +30,7 @@ from gossamer.peers.http import (
     begin_request,
 )
 from gossamer.peers.model import FailingComponent
+from gossamer.peers.model.api import PEER, within
 
 SCOPES = {
     "default": ["read"],

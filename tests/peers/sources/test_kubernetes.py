@@ -12,7 +12,7 @@ from trio.testing import MockClock
 from whole_peers import Town, ids, open_town, until
 
 from gossamer.peers import ConfigError, Peer
-from gossamer.peers.catalog import Catalog
+from gossamer.peers.model.api import Catalog
 from gossamer.peers.sources.kubernetes import (
     Cluster,
     KubernetesSource,

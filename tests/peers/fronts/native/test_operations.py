@@ -11,10 +11,10 @@ from trio.testing import MockClock
 from whole_peers import Town, alive, status, until
 
 from gossamer.peers import Peer
-from gossamer.peers.catalog import Condition
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.http import MountedRoutes
 from gossamer.peers.model import FailingComponent
+from gossamer.peers.model.api import Condition
 
 ORDERS = "/v1/services/orders"
 ANSWERS = ("/health/ready", "/v1/services", "/v1/members")

@@ -7,7 +7,7 @@ from typing import get_overloads
 import pytest
 
 from gossamer.peers import Peer
-from gossamer.peers.catalog import Catalog, Operator
+from gossamer.peers.model.api import Catalog, Operator
 
 # mypy compares the types; these tests compare names, arguments and defaults.
 PROMISED = [

@@ -67,7 +67,7 @@ class _Within:
             return partial(self._call, getattr(self._catalog, name))
         if subject is Subject.NONE:
             return getattr(self._catalog, name)
-        raise AttributeError(f"{name} is not for one namespace: see peers/catalog/_operations.py")
+        raise AttributeError(f"{name} is not for one namespace: see peers/model/api/_operations.py")
 
     @property
     def unguarded(self) -> Catalog:

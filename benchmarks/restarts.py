@@ -24,7 +24,7 @@ from pathlib import Path
 
 from gossamer.gossip import Gossip, GossipConfig
 from gossamer.peers.model import Registration, RegistryConfig
-from gossamer.peers.registry import Registry
+from gossamer.peers.state.registry import Registry
 from gossamer.peers.storage import DataDirectory, PartChange, WriteBatch, open_file
 
 _OWNERS = 10

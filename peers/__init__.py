@@ -73,7 +73,6 @@ if TYPE_CHECKING:
         open_peer as open_peer,
     )
     from .process import collect_rarely as collect_rarely, take_descriptors as take_descriptors
-    from .registry import Registry as Registry, Subscription as Subscription
     from .selection import (
         Policy as Policy,
         PolicyName as PolicyName,
@@ -81,6 +80,7 @@ if TYPE_CHECKING:
         WeightedRandom as WeightedRandom,
     )
     from .settings import PeerConfig as PeerConfig, read_toml as read_toml
+    from .state.registry import Registry as Registry, Subscription as Subscription
 else:
     # Imported on use: code that imports only the registry, as the simulator does, loads no I/O
     # modules, and short commands load no runtime.
@@ -102,7 +102,7 @@ else:
         "network": "Endpoint Network SocketNetwork",
         "peer": "EventWatch KeyValues KeyWatch Peer Watch open_peer",
         "process": "collect_rarely take_descriptors",
-        "registry": "Registry Subscription",
+        "state.registry": "Registry Subscription",
         "selection": "Policy PolicyName RoundRobin WeightedRandom",
         "settings": "PeerConfig read_toml",
     }

@@ -31,7 +31,7 @@ from gossamer.gossip import (
 )
 from gossamer.peers.log import logger
 from gossamer.peers.model import BadInput, Conflict, GossamerError, KeysInUse, KeysJson
-from gossamer.peers.registry import KEYS_RECORD, RecordRefused
+from gossamer.peers.state.registry import KEYS_RECORD, RecordRefused
 
 from ._key_decisions import PLAIN_NAMED, Decisions, KeyDecision, Named, Verb
 from ._key_records import KeyRecord, KeysOfOthers, decode_key_record

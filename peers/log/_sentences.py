@@ -40,8 +40,8 @@ from gossamer.gossip import (
     describe_key,
     describe_time,
 )
-from gossamer.peers.history import EventLine
 from gossamer.peers.model import EventLevel, format_address
+from gossamer.peers.state.history import EventLine
 
 logger = logging.getLogger("gossamer")
 

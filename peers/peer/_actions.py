@@ -31,7 +31,7 @@ from gossamer.peers.model import (
     without_check,
 )
 from gossamer.peers.model.api import Changing, DeregisterFields, Operator, OverrideFields
-from gossamer.peers.registry import Registry, bare
+from gossamer.peers.state.registry import Registry, bare
 
 from ._late_checks import LateChecks
 from ._life import Life

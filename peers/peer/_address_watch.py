@@ -30,7 +30,7 @@ from gossamer.gossip import (
 from gossamer.peers.log import logger
 from gossamer.peers.model import ConfigError, format_address
 from gossamer.peers.network import Network, OwnAddress, OwnAddresses, SeedAddresses, refuse_loopback
-from gossamer.peers.registry import Registry
+from gossamer.peers.state.registry import Registry
 
 # In seconds. Routes and the like change shortly after an address.
 _SETTLE = 0.1

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, NamedTuple
 import trio
 
 from gossamer.gossip import ConditionChanged, EarlierMesh, Follower, Gossip, Observer, Poison
-from gossamer.peers.history import EventLog, Historian, MeshCourse
 from gossamer.peers.log import describe_event, logger
 from gossamer.peers.model import ConfigError, RegistryConfig
 from gossamer.peers.network import (
@@ -32,8 +31,9 @@ from gossamer.peers.network import (
     refuse_loopback,
 )
 from gossamer.peers.process import Supervisor
-from gossamer.peers.registry import KEY_NOTICE, KEY_VALUES, KEYS_RECORD, Ignored, Registry
 from gossamer.peers.settings import PeerConfig, parse_bind, ports_to_try
+from gossamer.peers.state.history import EventLog, Historian, MeshCourse
+from gossamer.peers.state.registry import KEY_NOTICE, KEY_VALUES, KEYS_RECORD, Ignored, Registry
 
 from ._address_watch import AddressWatch
 from ._driver import Brake
@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from gossamer.gossip.sealing.keyed_seal import KeyedSeal
     from gossamer.peers.encryption import KeyFile, Keys
     from gossamer.peers.health import Checks
-    from gossamer.peers.kv import KeyValueStore
+    from gossamer.peers.state.kv import KeyValueStore
     from gossamer.peers.storage import DataDirectory, DiskWriter, EarlierLife, RestoredMesh
 
 # The size of the nonce in the core's packets.
@@ -130,7 +130,7 @@ async def build_peer(
         rules = TrafficRules(gossip.name)
 
         def make_store() -> KeyValueStore:
-            from gossamer.peers.kv import KeyValueStore
+            from gossamer.peers.state.kv import KeyValueStore
 
             store = KeyValueStore(
                 mesh,

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from gossamer.gossip import Gossip
 from gossamer.peers.health import gravest
 from gossamer.peers.model import CheckState, Instance, KnownStatus, Lookup
-from gossamer.peers.registry import Registry
+from gossamer.peers.state.registry import Registry
 
 from ._life import Life
 

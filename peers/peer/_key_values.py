@@ -15,7 +15,7 @@ from ._life import Life
 from ._watch import KeyWatch, Watches
 
 if TYPE_CHECKING:
-    from gossamer.peers.kv import KeyValueStore
+    from gossamer.peers.state.kv import KeyValueStore
 
 
 class KeyValues(KeyValueAccess):

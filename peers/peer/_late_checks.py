@@ -11,7 +11,7 @@ from gossamer.gossip import Metric, measured
 
 if TYPE_CHECKING:
     from gossamer.peers.health import Checks
-    from gossamer.peers.registry import Permanents
+    from gossamer.peers.state.registry import Permanents
 
     from ._own_instances import Resolve
 

@@ -12,10 +12,10 @@ from threading import Lock
 from typing import TYPE_CHECKING
 
 from gossamer.gossip import Event, Gossip, PreviousLife
-from gossamer.peers.registry import KEY_VALUES, family_of
+from gossamer.peers.state.registry import KEY_VALUES, family_of
 
 if TYPE_CHECKING:
-    from gossamer.peers.kv import KeyValueStore
+    from gossamer.peers.state.kv import KeyValueStore
 
 # The store warns before this peer's room is full. Without keys, instances and interventions may use
 # at least three quarters of the part's records and two thirds of its size, and it warns at 80 %.

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Unpack
 import trio
 
 from gossamer.gossip import Metric, Reason, measured
-from gossamer.peers.history import EventLog, Reader
 from gossamer.peers.model import (
     EventFields,
     EventFilter,
@@ -34,7 +33,8 @@ from gossamer.peers.model import (
     split_name,
 )
 from gossamer.peers.model.api import Reading
-from gossamer.peers.registry import DegradedAnswers, Registry
+from gossamer.peers.state.history import EventLog, Reader
+from gossamer.peers.state.registry import DegradedAnswers, Registry
 
 from ._lags import Pulse
 from ._life import Life

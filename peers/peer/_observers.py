@@ -21,7 +21,7 @@ from gossamer.gossip import (
 from gossamer.peers.log import log_event, logger
 from gossamer.peers.model import BadInput, GossamerError
 from gossamer.peers.process import Supervisor
-from gossamer.peers.registry import (
+from gossamer.peers.state.registry import (
     INSTANCES,
     VALUES,
     Contested,

@@ -25,7 +25,7 @@ from gossamer.peers.model import (
     leads_elsewhere,
 )
 from gossamer.peers.process import none_left
-from gossamer.peers.registry import Deadlines, Registry
+from gossamer.peers.state.registry import Deadlines, Registry
 
 from ._life import Life
 

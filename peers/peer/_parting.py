@@ -18,7 +18,7 @@ from gossamer.peers.model import (
     Unavailable,
     missing_member,
 )
-from gossamer.peers.registry import bare
+from gossamer.peers.state.registry import bare
 
 from ._life import Life
 

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.gossip import Address, Gossip, Metric, Reason, by_key, measured
-from gossamer.peers.history import EventLog, MeshCourse
 from gossamer.peers.model import (
     BadInput,
     Conflict,
@@ -22,8 +21,9 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import Condition, Front, Source
 from gossamer.peers.network import SeedAddresses
 from gossamer.peers.process import when_forked
-from gossamer.peers.registry import Registry
 from gossamer.peers.settings import PeerConfig, SeedKind, parse_seed
+from gossamer.peers.state.history import EventLog, MeshCourse
+from gossamer.peers.state.registry import Registry
 
 from ._actions import Actions
 from ._key_values import KeyValues

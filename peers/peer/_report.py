@@ -27,8 +27,8 @@ from gossamer.peers.model import (
     format_mesh_id,
 )
 from gossamer.peers.network import SeedAddresses
-from gossamer.peers.registry import Registry
 from gossamer.peers.settings import PeerConfig
+from gossamer.peers.state.registry import Registry
 
 _UNHEARD = "not heard since this peer started"
 

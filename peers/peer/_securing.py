@@ -19,7 +19,7 @@ from gossamer.peers.model import (
     Unavailable,
     check_grace,
 )
-from gossamer.peers.registry import Registry, check_stamp
+from gossamer.peers.state.registry import Registry, check_stamp
 
 from ._late_checks import LateChecks
 from ._life import Life

@@ -8,7 +8,7 @@ from gossamer.peers.log import logger
 from gossamer.peers.model import TRAFFIC_KEYS, BadInput, Traffic
 
 if TYPE_CHECKING:
-    from gossamer.peers.kv import KeyValueStore
+    from gossamer.peers.state.kv import KeyValueStore
 
 
 class TrafficRules(dict[str, Traffic]):

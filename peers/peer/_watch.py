@@ -8,8 +8,8 @@ from weakref import WeakSet
 
 import trio
 
-from gossamer.peers.history import EventLog, Reader
 from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
+from gossamer.peers.state.history import EventLog, Reader
 
 Found = TypeVar("Found")
 

@@ -24,7 +24,7 @@ from pathlib import Path
 from gossamer.gossip import Operation
 from gossamer.peers.log import logger
 from gossamer.peers.model import shorten
-from gossamer.peers.registry import (
+from gossamer.peers.state.registry import (
     INSTANCES,
     KEY_VALUES,
     VALUES,
@@ -74,7 +74,7 @@ def _to_keep(
             keys.add(key)
         elif key.startswith(_VALUE):
             if value >= _TEN_ITEMS:
-                from gossamer.peers.kv import records_tied_to_namespace
+                from gossamer.peers.state.kv import records_tied_to_namespace
 
                 with suppress(RecordRefused, RecordUnknown):
                     keys.update(records_tied_to_namespace(key, value))

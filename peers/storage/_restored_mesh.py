@@ -27,7 +27,7 @@ from gossamer.gossip import (
     Room,
     Status,
 )
-from gossamer.peers.registry import Remembered, RememberedPart, SharedClock
+from gossamer.peers.state.registry import Remembered, RememberedPart, SharedClock
 
 from ._file import KeptPart, StoredState
 

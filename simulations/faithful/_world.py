@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from gossamer.gossip import Event, GossipConfig, LeaveCompleted, Observer, SettingError
 from gossamer.peers import Registry
-from gossamer.peers.registry import Family
+from gossamer.peers.state.registry import Family
 from gossamer.simulations import Address, Mesh, Rule, SimulatedPeer
 from gossamer.simulations.scenario import (
     JoinAction,

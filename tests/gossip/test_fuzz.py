@@ -18,9 +18,9 @@ from gossamer.gossip import Address, Exchange, Gossip, Status, decode
 from gossamer.gossip.basis import array
 from gossamer.gossip.messages import Ask, Denied, PartEntries, decode_body
 from gossamer.gossip.state import TAIL_LIMIT
-from gossamer.peers.registry import RecordRefused, RecordUnknown, parse_key
-from gossamer.peers.registry._intervention import decode_intervention
-from gossamer.peers.registry._records import decode_record
+from gossamer.peers.state.registry import RecordRefused, RecordUnknown, parse_key
+from gossamer.peers.state.registry._intervention import decode_intervention
+from gossamer.peers.state.registry._records import decode_record
 from gossamer.simulations import Mesh
 
 CAPTURED = capture()

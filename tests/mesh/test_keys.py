@@ -19,7 +19,7 @@ from gossamer.gossip.sealing import ChecksumSeal
 from gossamer.peers import BadInput, Conflict
 from gossamer.peers.encryption._key_decisions import PLAIN_NAMED, Decisions, KeyDecision, Verb
 from gossamer.peers.encryption._key_records import KeyRecord
-from gossamer.peers.registry import KEYS_RECORD
+from gossamer.peers.state.registry import KEYS_RECORD
 from gossamer.simulations import Kind, Mesh, Packet, SimulatedPeer
 
 ONE, TWO = key(1), key(2)

@@ -21,7 +21,7 @@ from registries import Registries
 from written_keys import KEYS, TAKEN_OVER_WITHIN
 
 from gossamer.gossip import Gossip, Observer
-from gossamer.peers.registry import instance_key
+from gossamer.peers.state.registry import instance_key
 from gossamer.simulations import Mesh, SimulatedPeer, State
 
 Topic = tuple[str, str]

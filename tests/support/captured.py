@@ -17,14 +17,14 @@ from future import FAMILY, NextVersion
 from gossamer.gossip import Address, Exchange, Gossip, GossipConfig, decode, encode, join_tail
 from gossamer.gossip.sealing import ChecksumSeal, Refused
 from gossamer.peers.model import Override
-from gossamer.peers.registry import instance_key
-from gossamer.peers.registry._intervention import (
+from gossamer.peers.state.registry import instance_key
+from gossamer.peers.state.registry._intervention import (
     Intervention,
     InterventionKind,
     encode_intervention,
     report_tail,
 )
-from gossamer.peers.registry._records import Record, encode_record, intervention_key
+from gossamer.peers.state.registry._records import Record, encode_record, intervention_key
 from gossamer.simulations import Block, Mesh
 
 SEAL = ChecksumSeal("default")

@@ -22,7 +22,7 @@ from gossamer.gossip.messages import PartEntries
 from gossamer.gossip.sealing import ChecksumSeal
 from gossamer.gossip.sealing.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.gossip.state import OWN_CAPABILITIES
-from gossamer.peers.registry import Replication
+from gossamer.peers.state.registry import Replication
 from gossamer.simulations import Mesh, SimulatedPeer
 
 LATER = "later"

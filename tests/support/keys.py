@@ -11,7 +11,7 @@ from gossamer.gossip.sealing.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.peers import GossamerError
 from gossamer.peers.encryption import Keys
 from gossamer.peers.encryption._key_decisions import Decisions
-from gossamer.peers.registry import KEYS_RECORD, Registry
+from gossamer.peers.state.registry import KEYS_RECORD, Registry
 from gossamer.simulations import Mesh, SimulatedPeer
 
 T = TypeVar("T")

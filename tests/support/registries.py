@@ -6,8 +6,8 @@ from typing import TypeVar
 from disks import Disks
 
 from gossamer.peers import Registration
-from gossamer.peers.kv import FAMILIES as KEY_VALUES, KeyValueStore
-from gossamer.peers.registry import OwnChange, Registry, Replication
+from gossamer.peers.state.kv import FAMILIES as KEY_VALUES, KeyValueStore
+from gossamer.peers.state.registry import OwnChange, Registry, Replication
 from gossamer.simulations import Mesh, SimulatedPeer
 
 T = TypeVar("T")

@@ -42,8 +42,8 @@ from gossamer.gossip import (
     Status,
 )
 from gossamer.peers import NotFound, Registration
-from gossamer.peers.registry import Outdated, OwnChange
-from gossamer.peers.registry._reading import SLICE
+from gossamer.peers.state.registry import Outdated, OwnChange
+from gossamer.peers.state.registry._reading import SLICE
 from gossamer.simulations import (
     Carrier,
     Duplication,

@@ -30,7 +30,7 @@ from gossamer.gossip import Address, Status
 from gossamer.gossip.basis import array, decode
 from gossamer.gossip.state import decode_member_update, unvouched
 from gossamer.peers import Instance, NotFound, Registration, Unavailable
-from gossamer.peers.registry import Registry, instance_key
+from gossamer.peers.state.registry import Registry, instance_key
 from gossamer.simulations import (
     Corruption,
     Duplication,

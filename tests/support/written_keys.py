@@ -7,7 +7,7 @@ from registries import Registries
 
 from gossamer.gossip import Gossip
 from gossamer.peers import KeyValue
-from gossamer.peers.kv import KeyValueStore
+from gossamer.peers.state.kv import KeyValueStore
 from gossamer.simulations import Mesh, SimulatedPeer
 
 KEYS = tuple("vwxyz")

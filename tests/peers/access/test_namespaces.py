@@ -300,7 +300,9 @@ async def test_a_value_that_is_no_rule_needs_the_scope_of_keys(
     site: Guarded, value: str, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
 ) -> None:
     # As a peer of an earlier version has stored it.
-    monkeypatch.setattr("gossamer.peers.kv._writes.clean_rules", lambda data: data, raising=False)
+    monkeypatch.setattr(
+        "gossamer.peers.state.kv._writes.clean_rules", lambda data: data, raising=False
+    )
     site.peer.kv.put(f"{RULES}note", value)
     await trio.sleep(1)
     assert "kv:read:" in (await site.ask("default", f"/v1/kv/{RULES}note")).error

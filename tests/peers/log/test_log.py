@@ -43,7 +43,7 @@ from gossamer.peers import Peer
 from gossamer.peers.encryption import write_key_file
 from gossamer.peers.log import LOGGERS, keep_log, log_event, logger
 from gossamer.peers.peer import WithdrawalLog
-from gossamer.peers.registry import Withdrawn
+from gossamer.peers.state.registry import Withdrawn
 
 MINUTE, HOUR = 60.0, 3600.0
 HOSTS = [f"10.{a}.{b}.{c}" for a in (7, 8) for b in range(1, 200, 7) for c in range(1, 200, 7)]

@@ -12,8 +12,8 @@ from gossamer.peers.model import (
     check_names,
     check_text,
 )
-from gossamer.peers.registry._records import Record, decode_record, encode_record
-from gossamer.peers.registry._registration import read_override, read_registration
+from gossamer.peers.state.registry._records import Record, decode_record, encode_record
+from gossamer.peers.state.registry._registration import read_override, read_registration
 
 VALID: dict[str, Any] = {
     "service": "orders",

@@ -5,7 +5,7 @@ import logging
 import pytest
 
 from gossamer.peers.peer import WithdrawalLog
-from gossamer.peers.registry import Withdrawn
+from gossamer.peers.state.registry import Withdrawn
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from trio.testing import MockClock
 
 from gossamer.gossip import Gossip
 from gossamer.peers.process import Supervisor
-from gossamer.peers.registry import instance_key
+from gossamer.peers.state.registry import instance_key
 from gossamer.peers.storage import DataDirectory, Definitions, DiskWriter, EarlierLife, Worker
 
 

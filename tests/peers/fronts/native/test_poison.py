@@ -12,7 +12,7 @@ from whole_peers import Town, alive, until
 
 from gossamer.peers import Peer
 from gossamer.peers.model import MemberInfo, MemberJson
-from gossamer.peers.registry import Registry
+from gossamer.peers.state.registry import Registry
 
 ORDERS = "/v1/services/orders"
 

@@ -1,0 +1,1 @@
+"""The replicated state of a peer, without I/O: instances, keys and their history."""

@@ -1,0 +1,454 @@
+"""All keys with their writes, whichever peers have the records.
+
+Any thread may read, since values are replaced as a whole.
+
+Spellings of a key that differ only in their Unicode form mean one key, whose name is in NFC.
+But earlier versions, or two peers at once, may have stored several of them. Each is then a key with
+the name as stored, and a spelling without a value of its own means the one that was written last.
+"""
+
+from bisect import bisect_left, insort
+from collections import Counter, deque
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice, product
+
+from gossamer.gossip import STRICT, Poison
+from gossamer.peers.model import KeyValue, one_name
+from gossamer.peers.state.registry import Deadlines, family_of
+
+from ._ephemeral import EphemeralKeys
+from ._merge import Writes, conflicts, merge, next_change, remaining, shown
+from ._packed import PACKED, PackedDeletions
+from ._pieces import PIECES, PieceStore, piece_key
+from ._writes import KEPT_CONFLICTS_MOST, Write, record_key, split_record_key
+
+# The latest changes, which answer whether a value has changed since an index.
+_CHANGES = 4096
+# How long a lost write is shown as a conflict after this peer has found it.
+CONFLICT_MS = 24 * 3600 * 1000
+
+Changed = Callable[[str], None]
+
+
+class KeySubscription:
+    """Notifies a subscriber of each key under a prefix whose value changed."""
+
+    __slots__ = ("_keyspace", "changed", "prefix")
+
+    def __init__(self, prefix: str, changed: Changed | None, keyspace: "Keyspace") -> None:
+        self.prefix = prefix
+        self.changed = changed
+        self._keyspace = keyspace
+
+    @property
+    def index(self) -> int:
+        """The index of the store, which grows with each change of a value."""
+        return self._keyspace.index
+
+    def close(self) -> None:
+        """Stop the notifications; a second call has no effect."""
+        self._keyspace.unsubscribe(self)
+
+
+class Keyspace:
+    """The writes of each key, and the values that readers get."""
+
+    def __init__(self, first_index: int, ephemeral: EphemeralKeys, poison: Poison = STRICT) -> None:
+        self._writes: dict[str, Writes] = {}
+        self._shown: dict[str, Write] = {}
+        self._names: list[str] = []
+        # By the names that users see: the Unicode normalizations of a key in records. Other peers
+        # may have only one of them, so each keeps its own writes.
+        self._spellings: dict[str, dict[str, None]] = {}
+        self._due: Deadlines[str] = Deadlines()
+        # By key: the ids of its conflicts, each with the time at which this peer found it.
+        self._conflicts: dict[str, dict[str, int]] = {}
+        self._ephemeral = ephemeral
+        self._poison = poison
+        self.pieces = PieceStore()
+        """The pieces of large values."""
+        self.packed = PackedDeletions()
+        """The keys of which only the deletion is kept."""
+        self.writes_changed: Callable[[str, Writes, int], object] = lambda _key, _writes, _time: (
+            None
+        )
+        """Called with the writes of a key when the latest one may have changed or ended."""
+        # By record key: writes that do not count yet, because pieces are missing.
+        self._incomplete: dict[str, Write] = {}
+        # By prefix; dicts serve as ordered sets.
+        self._subscriptions: dict[str, dict[KeySubscription, None]] = {}
+        self._changes = deque[str](maxlen=_CHANGES)
+        self.index = first_index
+        """It grows with each change of a value."""
+        self.forgotten_ms = 0
+        """Deletions up to this time may have been dropped early, because no peer had room."""
+        self._size = 0
+        self.living_size = 0
+        """The bytes of the values that readers get, with their keys."""
+        # The pieces of these values, each with the number of values that need it.
+        self._living_pieces = Counter[str]()
+        self.lost: Callable[[str, Write], object] | None = None
+        """Called with the key and the write of each new conflict."""
+        self.conflicts_found = 0
+        """The number of conflicts: writes that lost to one whose writer had not seen them."""
+        self.conflicts_dropped = 0
+        """The number of conflicts that were dropped within a day, for lack of room."""
+        self.dropped_last = ""
+        """The key of the last dropped conflict."""
+
+    def __len__(self) -> int:
+        """Return the number of keys that have a value."""
+        return len(self._shown)
+
+    @property
+    def living_records(self) -> int:
+        """The number of records that the present values need."""
+        return len(self._shown) + len(self._living_pieces)
+
+    @property
+    def size(self) -> int:
+        """The bytes of all writes with their keys."""
+        return self._size + self.packed.size
+
+    @property
+    def next_due(self) -> int | None:
+        """The time at which `expire` must be called next, in the mesh's time; None if never."""
+        due = min(self._due.next, self.packed.next_due)
+        return None if due == float("inf") else int(due)
+
+    # Reading, from any thread
+
+    def spellings(self, key: str) -> Sequence[str]:
+        """Return all normalizations of a key in records; the first is the one that it means."""
+        if key.isascii():
+            return (key,)
+        found = self._spellings.get(one_name(key)) or (key,)
+
+        def rank(spelling: str) -> tuple[bool, list[str]]:
+            is_exact = spelling == key and key in self._shown
+            return is_exact, [write.id for write in self.history(spelling)[:1]]
+
+        return sorted(found, key=rank, reverse=True)
+
+    def name_of(self, spelling: str) -> str:
+        """Return the name that users see for the key in a record."""
+        name = one_name(spelling)
+        return spelling if len(self._spellings.get(name, ())) > 1 else name
+
+    def get(self, key: str) -> KeyValue | None:
+        """Return the value of a key, if it has one."""
+        spelling = self.spellings(key)[0]
+        write = self._shown.get(spelling)
+        return None if write is None else write.show(self.name_of(spelling))
+
+    def shown_size(self, key: str) -> int:
+        """Return the bytes of a key with its value; 0 if it has none."""
+        write = self._shown.get(key)
+        return 0 if write is None else _size(key, (write,))
+
+    def stamp(self, key: str) -> str:
+        """Return the stamp of a key's value; empty if it has none."""
+        write = self._shown.get(key)
+        return "" if write is None else write.id
+
+    def names(self, prefix: str) -> list[str]:
+        """Return the keys that begin with a prefix and have a value, in order."""
+        found = self._stored(prefix)
+        return list(map(self.name_of, found)) if self._spellings else found
+
+    def _stored(self, prefix: str) -> list[str]:
+        names, prefix = self._names, one_name(prefix)
+        begin = bisect_left(names, prefix)
+        end = bisect_left(names, f"{prefix}\U0010ffff", begin) if prefix else len(names)
+        spellings, shown = self._spellings, self._shown
+        return [
+            each
+            for name in names[begin:end]
+            for each in (sorted(spellings.get(name, (name,))) if name in spellings else (name,))
+            if each in shown
+        ]
+
+    def values(self, prefix: str) -> Iterator[KeyValue]:
+        """Yield the present values of the keys that begin with a prefix, in order."""
+        found = [(self.name_of(each), self._shown.get(each)) for each in self._stored(prefix)]
+        return (write.show(name) for name, write in found if write is not None)
+
+    def history(self, key: str) -> Writes:
+        """Return the writes of a key, the latest first."""
+        writes = self._writes.get(key)
+        deletion = None if writes else self.packed.find(key)
+        return writes or (() if deletion is None else (deletion,))
+
+    def conflicts(self, prefix: str, time_ms: int) -> list[tuple[str, Write]]:
+        """Return the conflicts of the last day under a prefix.
+
+        They are sorted by key, and the conflicts of one key have the latest first.
+        """
+        return [
+            (self.name_of(key), write)
+            for key, found in sorted(self._conflicts.items())
+            if one_name(key).startswith(one_name(prefix))
+            for write in self._writes.get(key, ())
+            if found.get(write.id, -CONFLICT_MS) + CONFLICT_MS > time_ms
+        ]
+
+    def open_conflicts(self, key: str, time_ms: int) -> list[str]:
+        """Return the ids of a key's conflicts of the last day, which a new write must not end."""
+        found = self._conflicts.get(key, {})
+        recent = [each for each, at in found.items() if at + CONFLICT_MS > time_ms]
+        return sorted(recent, reverse=True)[:KEPT_CONFLICTS_MOST]
+
+    def changed_since(self, prefix: str, index: int, *, exact: bool = False) -> bool:
+        """Whether a value under a prefix, or of exactly that key, may be newer than `index`."""
+        if index >= self.index:
+            return index > self.index  # a higher one is from an earlier life, or another peer
+        missed = self.index - index
+        if missed > len(self._changes):
+            return True
+        later, prefix = islice(reversed(self._changes), missed), one_name(prefix)
+        return any(name == prefix if exact else name.startswith(prefix) for name in later)
+
+    # Writing, in the peer's thread
+
+    def find(self, key: str, id: str) -> Write | None:
+        """Return one write, if it is known."""
+        return next((each for each in self._writes.get(key, ()) if each.id == id), None)
+
+    def wanted(self, record: str) -> bytes | None:
+        """Return the value of a record that a peer must have in its part; None if none needs to."""
+        family, _, digest = record.partition("\n")
+        if family == PIECES:
+            is_needed = digest in self.pieces and self.pieces.users(digest)
+            return self.pieces[digest] if is_needed else None
+        if family == PACKED:
+            return self.packed.data(record)
+        write = self._incomplete.get(record) or self.find(*split_record_key(record))
+        return None if write is None else write.data
+
+    def set_incomplete(self, record: str, write: Write) -> None:
+        """Keep a write with the pieces that are here, until the missing ones arrive."""
+        self._incomplete[record] = write
+        self.pieces.use(record, write.needs)
+
+    def discard_incomplete(self, record: str) -> None:
+        """Drop an incomplete write, if this is one."""
+        write = self._incomplete.pop(record, None)
+        if write is not None:
+            self.pieces.release(record, write.needs)
+
+    def completed(self) -> list[tuple[str, Write]]:
+        """Return the incomplete writes whose last piece has arrived, with their record keys."""
+        return [
+            (record, write)
+            for record, write in self._incomplete.items()
+            if all(each in self.pieces for each in write.needs)
+        ]
+
+    def add(self, key: str, write: Write, time_ms: int) -> Sequence[str]:
+        """Add a write; return the records that are not needed any more, which may be its own."""
+        before = self._writes.get(key, ())
+        # Ids are compared faster than writes.
+        if write.id in [each.id for each in before]:
+            return ()
+        after = remaining(self._after_packed(key, merge(before, (write,))), time_ms)
+        kept = {each.id for each in after}
+        gone = tuple([each for each in (*before, write) if each.id not in kept])
+        deletion = self.packed.find(key)
+        every = (*after, *gone) if deletion is None else (*after, *gone, deletion)
+        self._count_dropped(key, gone, every, time_ms)
+        self._put(key, before, after, time_ms)
+        return list(_records(key, gone))
+
+    def add_packed(self, record: str, data: bytes, time_ms: int) -> Iterator[str]:
+        """Add a record of packed deletions; yield the records that are not needed any more."""
+        for key in self.packed.add(record, data, time_ms):
+            before = self._writes.get(key, ())
+            after = remaining(self._after_packed(key, before), time_ms)
+            if after != before:
+                self._put(key, before, after, time_ms)
+                yield from _records(key, [each for each in before if each not in after])
+
+    def forget(self, record: str, time_ms: int) -> Sequence[str]:
+        """Drop one record for lack of room; return the records that are not needed any more."""
+        if family_of(record) == PACKED:
+            self.forgotten_ms = max(self.forgotten_ms, self.packed.forget(record))
+            return ()
+        key, write_id = split_record_key(record)
+        before = self._writes.get(key, ())
+        after = tuple(each for each in before if each.id != write_id)
+        if after == before:
+            return ()
+        if not after:
+            self.forgotten_ms = max(self.forgotten_ms, before[0].written_ms)
+        self._put(key, before, after, time_ms)
+        return list(_records(key, [each for each in before if each not in after]))
+
+    def expire(self, time_ms: int) -> Iterator[str]:
+        """End expired keys and deletions; yield the records that may not be needed any more."""
+        for key in self._due.pop_due(time_ms):
+            before = self._writes.get(key, ())
+            after = remaining(before, time_ms)
+            self._put(key, before, after, time_ms)
+            yield from _records(key, [each for each in before if each not in after])
+        yield from self.packed.expire(time_ms)
+
+    def forget_before(self, stamp: float, time_ms: int) -> Iterator[str]:
+        """Drop all writes with lower stamps; yield their records."""
+        for record in list(self._incomplete):
+            self.discard_incomplete(record)
+            yield record
+        for key, before in list(self._writes.items()):
+            after = tuple(each for each in before if each.stamp >= stamp)
+            self._put(key, before, after, time_ms)
+            yield from _records(key, [each for each in before if each not in after])
+        records, deletions = self.packed.clear()
+        yield from records
+        for key, write in deletions.items():
+            if write.stamp >= stamp and key not in self._writes:
+                self._put(key, (), (write,), time_ms)
+                yield record_key(key, write.id)
+
+    def update(self, key: str, time_ms: int) -> None:
+        """Show or hide a key, since its instance has come or gone."""
+        self._show(key, shown(self.history(key), time_ms))
+
+    def _after_packed(self, key: str, writes: Writes) -> Writes:
+        """Return the writes of a key that its packed deletion, if there is one, does not end."""
+        deletion = self.packed.find(key)
+        if deletion is None:
+            return writes
+        kept = tuple(
+            each
+            for each in writes
+            if each.id > deletion.id or not (each.id == deletion.id or deletion.replaces(each))
+        )
+        if kept and kept[0].id < deletion.id:
+            # Use the known object, since pieces may be registered for it.
+            return next((each for each in writes if each.id == deletion.id), deletion), *kept
+        return kept
+
+    def _put(self, key: str, before: Writes, after: Writes, time_ms: int) -> None:
+        if after:
+            if not before:
+                self._note_name(key)
+            self._writes[key] = after
+        elif before:
+            del self._writes[key]
+            self._forget_name(key)
+        self._size += _size(key, after) - _size(key, before)
+        for write in after:
+            if write.needs and write not in before:
+                self.pieces.use(record_key(key, write.id), write.needs)
+        for write in before:
+            if write.needs and write not in after:
+                self.pieces.release(record_key(key, write.id), write.needs)
+        if before[:1] != after[:1]:
+            for write in before[:1]:
+                self._ephemeral.untie(key, write)
+            for write in after[:1]:
+                self._ephemeral.tie(key, write)
+        self._note_conflicts(key, conflicts(after), time_ms)
+        due = next_change(after, time_ms)
+        if due is None:
+            self._due.discard(key)
+        else:
+            self._due.set(key, due)
+        self.writes_changed(key, after, time_ms)
+        self._show(key, shown(after, time_ms))
+
+    def _note_name(self, key: str) -> None:
+        name = one_name(key)
+        if not key.isascii():
+            spellings = self._spellings.setdefault(name, {})
+            spellings[key] = None
+            if len(spellings) > 1:
+                return
+        insort(self._names, name)
+
+    def _forget_name(self, key: str) -> None:
+        name = one_name(key)
+        if not key.isascii():
+            spellings = self._spellings[name]
+            del spellings[key]
+            if spellings:
+                return
+            del self._spellings[name]
+        del self._names[bisect_left(self._names, name)]
+
+    def _note_conflicts(self, key: str, lost: Writes, time_ms: int) -> None:
+        known = self._conflicts.pop(key, {})
+        if lost:
+            self._conflicts[key] = {each.id: known.get(each.id, time_ms) for each in lost}
+            fresh = [each for each in lost if each.id not in known]
+            self.conflicts_found += len(fresh)
+            if self.lost is not None:
+                for each in fresh:
+                    self._poison.attempt("history", self.lost, self.name_of(key), each)
+
+    def _count_dropped(self, key: str, gone: Writes, every: Writes, time_ms: int) -> None:
+        found = self._conflicts.get(key, {})
+        for write in gone:
+            is_recent = found.get(write.id, time_ms) + CONFLICT_MS > time_ms
+            if is_recent and write.context and not any(each.replaces(write) for each in every):
+                self.conflicts_dropped += 1
+                self.dropped_last = key
+
+    def _show(self, key: str, write: Write | None) -> None:
+        if write is not None and not self._ephemeral.shows(write):
+            write = None
+        former = self._shown.get(key)
+        if former == write:
+            return
+        if former is not None:
+            self.living_size -= _size(key, (former,))
+            for piece in former.needs:
+                self._living_pieces[piece] -= 1
+                if not self._living_pieces[piece]:
+                    del self._living_pieces[piece]
+        if write is None:
+            del self._shown[key]
+        else:
+            self._shown[key] = write
+            self.living_size += _size(key, (write,))
+            self._living_pieces.update(write.needs)
+        self.index += 1
+        name = one_name(key)
+        self._changes.append(name)
+        changed = [name]
+        if len(spellings := self._spellings.get(name, ())) > 1:
+            # Beside a new spelling, the others are no longer shown under the name in NFC.
+            others = [each for each in spellings if each not in (key, name) and each in self._shown]
+            changed = [key, *others] if former is None else [key]
+        for prefix, group in list(self._subscriptions.items()):
+            if name.startswith(prefix):
+                for each, told in product(list(group), changed):
+                    if each.changed is not None:
+                        self._poison.attempt("watch", each.changed, told)
+
+    # Following
+
+    def subscribe(self, prefix: str, changed: Changed | None = None) -> KeySubscription:
+        """Call `changed` with each key under a prefix whose value changes."""
+        prefix = one_name(prefix)
+        subscription = KeySubscription(prefix, changed, self)
+        self._subscriptions.setdefault(prefix, {})[subscription] = None
+        return subscription
+
+    def unsubscribe(self, subscription: KeySubscription) -> None:
+        """End a subscription, if it has not ended."""
+        subscription.changed = None
+        group = self._subscriptions.get(subscription.prefix)
+        if group is not None:
+            group.pop(subscription, None)
+            if not group:
+                del self._subscriptions[subscription.prefix]
+
+
+def _size(key: str, writes: Writes) -> int:
+    return len(key) * len(writes) + sum([each.size for each in writes])
+
+
+def _records(key: str, writes: Sequence[Write]) -> Iterator[str]:
+    for write in writes:
+        yield record_key(key, write.id)
+        yield from map(piece_key, write.needs)

@@ -1,0 +1,86 @@
+"""Notices: a peer tells the others that its disk has keys which the mesh may lack.
+
+Copies from a disk are published only after a delay, since their writer may return first. So a
+peer that starts with copies has a notice in its part, from before it meets another peer until each
+copy is in some part. The notice says for how long the peer was away.
+
+A peer that started during that absence, or later, may lack these keys. Its answers have the reason
+`keys-on-disk` while a living member has such a notice. A peer that has run for longer got the keys
+when that disk did, so an ordinary restart degrades no other peer.
+
+Frozen are the two items of a notice: the form, and the absence in milliseconds.
+"""
+
+from contextlib import suppress
+
+from gossamer.gossip import Reason, RecordTooLarge, encode
+from gossamer.peers.model import KEYS_ON_DISK
+from gossamer.peers.state.registry import FORM, KEY_NOTICE, Remembered, read_items, read_whole
+
+from ._eviction import Core
+
+# Stands for an absence of unknown length.
+_LONGEST_MS = 1 << 48
+# The core keeps one reason about keys; of these, the first one that applies.
+_CODES = ("keys-without-room", "from-disk", KEYS_ON_DISK)
+
+
+class KeyDoubts:
+    """The reasons to doubt the keys of this peer."""
+
+    def __init__(self, mesh: Core) -> None:
+        self._mesh = mesh
+        self._texts: dict[str, str | None] = {}
+
+    def set(self, code: str, text: str | None) -> None:
+        """Set the sentence of a reason; None ends the reason."""
+        if self._texts.get(code) != text:
+            self._texts[code] = text
+            found = (Reason(each, said) for each in _CODES if (said := self._texts.get(each)))
+            self._mesh.doubt_keys(next(found, None))
+
+
+class Notices:
+    """Publishes the notice of this peer, and reads those of the others."""
+
+    def __init__(self, mesh: Core, doubts: KeyDoubts, now: float) -> None:
+        self._mesh = mesh
+        self._doubts = doubts
+        self._began = now
+        self._own_ms: int | None = None
+        # By member: its absence in milliseconds.
+        self._away: dict[str, int] = {}
+
+    def publish(self, age_ms: float, now: float) -> None:
+        """Say that this peer has keys on a disk of this age; of several ages the highest counts."""
+        self._own_ms = max(self._own_ms or 0, round(min(age_ms, _LONGEST_MS)))
+        with suppress(RecordTooLarge):
+            self._mesh.publish(KEY_NOTICE, encode([FORM, self._own_ms]), now)
+
+    def withdraw(self, now: float) -> None:
+        """Withdraw the notice of this peer, if it has one."""
+        if self._own_ms is not None:
+            self._own_ms = None
+            self._mesh.withdraw(KEY_NOTICE, now)
+
+    def apply(self, owner: str, value: bytes | None) -> None:
+        """Handle the notice of a peer; None if it was withdrawn."""
+        self._away.pop(owner, None)
+        try:
+            if value is not None and owner != self._mesh.name:
+                (_, away_ms), _ = read_items(value, 2)
+                self._away[owner] = read_whole(away_ms, _LONGEST_MS)
+        finally:
+            self.review()
+
+    def review(self) -> None:
+        """Set or end the reason; call it after members have changed."""
+        is_awaited = any(map(self._is_awaited, self._away))
+        text = "another peer has returned with keys on its disk, which this peer may still lack"
+        self._doubts.set(KEYS_ON_DISK, text if is_awaited else None)
+
+    def _is_awaited(self, name: str) -> bool:
+        member = self._mesh.members.get(name)
+        if member is None or isinstance(member, Remembered) or not member.status.living:
+            return False
+        return member.born - self._away[name] < self._mesh.clock.time(self._began)

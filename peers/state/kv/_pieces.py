@@ -1,0 +1,91 @@
+"""Pieces: the bytes of large values, in records beside the record of the write.
+
+    key      "w", a line feed, and a digest of the value
+    value    up to 32 KiB of the written value
+
+The write has only the digests. So it is small, and other small changes do not wait for it.
+Values share their equal pieces.
+Pieces are sent over streams, like all records that are too large for a datagram.
+"""
+
+from collections.abc import Collection
+from hashlib import blake2b
+
+from gossamer.peers.model import KV_VALUE_BYTES
+from gossamer.peers.state.registry import RecordRefused
+
+PIECES = "w"
+PIECE_BYTES = 32 * 1024
+PIECES_MOST = KV_VALUE_BYTES // PIECE_BYTES
+DIGEST_BYTES = 16
+
+
+def cut(value: bytes) -> dict[str, bytes]:
+    """Return the pieces of a value by their digests, in order; equal pieces occur once."""
+    return {_digest(each): each for each in _split(value)}
+
+
+def digests(value: bytes) -> tuple[str, ...]:
+    """Return the digests of a value's pieces, in order."""
+    return tuple(map(_digest, _split(value)))
+
+
+def piece_key(digest: str) -> str:
+    """Return the key of a piece's record."""
+    return f"{PIECES}\n{digest}"
+
+
+def check_piece(record: str, data: bytes) -> str:
+    """Return the digest of a piece; raises `RecordRefused` if it does not match the content."""
+    _, _, digest = record.partition("\n")
+    if len(data) > PIECE_BYTES or digest != _digest(data):
+        raise RecordRefused("the digest of a piece does not match its content")
+    return digest
+
+
+class PieceStore:
+    """The pieces that this peer has, and the writes that need them."""
+
+    def __init__(self) -> None:
+        self._data: dict[str, bytes] = {}
+        # By digest: the keys of the writes' records. Dicts serve as ordered sets.
+        self._users: dict[str, dict[str, None]] = {}
+
+    def __contains__(self, digest: str) -> bool:
+        return digest in self._data
+
+    def __getitem__(self, digest: str) -> bytes:
+        return self._data[digest]
+
+    def add(self, digest: str, data: bytes) -> None:
+        """Add a piece."""
+        self._data.setdefault(digest, data)
+
+    def users(self, digest: str) -> Collection[str]:
+        """Return the record keys of the writes that need a piece."""
+        return self._users.get(digest, {})
+
+    def use(self, record: str, needed: tuple[str, ...]) -> None:
+        """Add a write as a user of these pieces."""
+        for digest in needed:
+            self._users.setdefault(digest, {})[record] = None
+
+    def release(self, record: str, needed: tuple[str, ...]) -> None:
+        """Remove a write as a user of these pieces."""
+        for digest in set(needed):
+            del self._users[digest][record]
+            if not self._users[digest]:
+                del self._users[digest]
+
+    def discard(self, digest: str) -> None:
+        """Remove a piece, unless a write needs it."""
+        if digest not in self._users:
+            self._data.pop(digest, None)
+
+
+def _split(value: bytes) -> list[bytes]:
+    return [value[at : at + PIECE_BYTES] for at in range(0, len(value), PIECE_BYTES)]
+
+
+def _digest(data: bytes) -> str:
+    return blake2b(data, digest_size=DIGEST_BYTES).hexdigest()

@@ -1,0 +1,427 @@
+"""Recovery: publishes the writes of this peer's earlier life again, and those on its disk.
+
+The disk has this peer's own records, and copies of the other peers' records. Own records are
+published at once. A copy counts here, and `Placement` publishes it if no other peer does.
+Until then, a notice tells the others that they may lack keys (`_notices.py`).
+
+A deletion is remembered for two days, and the rules for a long absence follow from that:
+
+- Days in which all peers were down do not count. A peer renews the deletions on its disk by the
+  whole days that it was away, so that they still end the older values on other disks.
+- A peer that was away for more than two days may have missed a deletion that is forgotten. So its
+  values wait for a minute. If the mesh ran on meanwhile and does not have a key, an own value
+  returns only as a conflict, and a copy is dropped. If all peers were down, all values return.
+- The first peers after an outage publish its time, for the disks that return later.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from math import inf
+from typing import NamedTuple
+
+from gossamer.gossip import PreviousLife
+from gossamer.peers.model import DEFAULT_TYPE, Unavailable, release_of
+from gossamer.peers.state.registry import KEY_VALUES, RecordRefused, RecordUnknown, family_of
+
+from ._eviction import Core
+from ._keyspace import Keyspace
+from ._merge import END_REMEMBERED_MS
+from ._notices import Notices
+from ._packed import PACKED, pack, read_packed
+from ._pieces import PIECES, check_piece, piece_key
+from ._placement import Placement
+from ._writer import Writer
+from ._writes import (
+    FAMILY,
+    Write,
+    make_context,
+    make_write,
+    read_write,
+    record_key,
+    split_record_key,
+)
+
+# Records that are handled in one turn, which takes 2 ms.
+SLICE = 100
+# In seconds: until all parts have been read.
+_WAIT = 60.0
+# In seconds: how often it checks whether the mesh has all copies.
+_CHECK_EVERY = 0.25
+_HOUR_MS = 3600 * 1000
+_DAY_MS = 24 * _HOUR_MS
+# If a member has run for this much longer than this peer, it did not start together with it.
+_TOGETHER_MS = _HOUR_MS
+# A copy may be older than the disk, since peers keep the part of a dead owner for an hour.
+_COPIES_VALID_MS = END_REMEMBERED_MS - 2 * _HOUR_MS
+# An outage is published as a deletion of this key, which users cannot write. So peers of all
+# versions keep it for two days, and show it nowhere. Its stamp is the beginning of the outage.
+_OUTAGE = "\0outage"
+
+_WAITING = (
+    "this peer was away for long: it waits a minute for other peers before it shows all keys of"
+    " its disk"
+)
+
+Take = Callable[[str, Write, float], None]
+
+
+class _Stored(NamedTuple):
+    record: str
+    data: bytes
+    is_own: bool
+    """Whether this peer publishes it at once."""
+
+
+# The writes of one key, the latest last. Readers get them in one turn, and so see no earlier value.
+_Group = list[_Stored]
+
+
+class _Absence(NamedTuple):
+    """A long absence, and the values that wait until it is known whether the mesh ran on."""
+
+    age_ms: float
+    due: float
+    groups: list[_Group]
+
+
+class FormerWrites:
+    """Publishes the writes of this peer's earlier life again, if they are still needed."""
+
+    def __init__(
+        self,
+        mesh: Core,
+        keyspace: Keyspace,
+        placement: Placement,
+        writer: Writer,
+        notices: Notices,
+        take: Take,
+        now: float,
+    ) -> None:
+        self._mesh = mesh
+        self._keyspace = keyspace
+        self._placement = placement
+        self._writer = writer
+        self._notices = notices
+        self._take = take
+        self._began = now
+        self._first = deque[_Group]()
+        # Records that the first request need not wait for.
+        self._rest = deque[_Group]()
+        self._absences = deque[_Absence]()
+        # By record key. The store gets a piece only together with a write that needs it.
+        self._pieces: dict[str, bytes] = {}
+        # Keys of the copies that the mesh may lack.
+        self._unshared: list[str] = []
+        self._is_waiting = False
+        self._due = inf
+        self._checks_at = inf
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `tick` must be called next."""
+        return min(self._due, self._checks_at)
+
+    def remember(self, life: PreviousLife, now: float) -> None:
+        """Keep the records of an earlier life."""
+        own = {key: data for key, data in life.records.items() if family_of(key) in KEY_VALUES}
+        copies = {key: data for key, data in (life.copies or {}).items() if key not in own}
+        for records in (own, copies):
+            self._pieces.update(each for each in records.items() if family_of(each[0]) == PIECES)
+        age_ms = life.age * 1000
+        if age_ms <= _HOUR_MS or (age_ms == inf and not copies):
+            # Deletions come first, or readers would get deleted keys for a moment.
+            for record in sorted(own, key=lambda each: family_of(each) != PACKED):
+                self._first.append([_Stored(record, own[record], True)])
+            self._first.extend([_Stored(each, copies[each], True)] for each in _later(copies, own))
+            # The registry reads the copies too, but only until their owners are back.
+            self._rest.extend([_Stored(*each, False)] for each in copies.items())
+        else:
+            self._sort(own, copies, age_ms, now)
+        self._due = now
+        if copies or self._is_waiting:
+            self._notices.publish(age_ms, now)
+            self._checks_at = now
+
+    def forget(self) -> None:
+        """Drop the records that are not published yet."""
+        for each in (self._first, self._rest, self._absences, self._pieces):
+            each.clear()
+        self._set_waiting(False)
+        self._due = inf
+
+    def is_restoring(self) -> bool:
+        """Return whether readers lack keys that the next ticks publish."""
+        return bool(self._first)
+
+    def begin(self, now: float) -> None:
+        """Publish all records immediately, unless they have to wait."""
+        while self._first:
+            self._restore(self._first.popleft(), now)
+
+    def tick(self, now: float) -> None:
+        """Publish some of the records, if it is time."""
+        if now >= self._due:
+            self._restore_some(now)
+        if self._checks_at < inf:
+            self._check_shared(now)
+
+    def _restore_some(self, now: float) -> None:
+        while self._absences and self._absences[0].due <= now:
+            self._decide(self._absences.popleft(), now)
+        done = 0
+        while done < SLICE and (self._first or self._rest):
+            group = (self._first or self._rest).popleft()
+            self._restore(group, now)
+            done += len(group)
+        if self._first or self._rest:
+            self._due = now
+        elif not self._absences:
+            self.forget()
+        else:
+            self._due = min(now + 1, self._absences[0].due)
+            if self._has_older_member() and not self._keyspace.history(_OUTAGE):
+                self._set_waiting(False)  # the mesh has the keys
+
+    def _set_waiting(self, is_waiting: bool) -> None:
+        self._is_waiting = is_waiting
+        self._placement.doubts.set("from-disk", _WAITING if is_waiting else None)
+
+    def _check_shared(self, now: float) -> None:
+        """Withdraw the notice when the mesh has all that this peer's disk had."""
+        self._checks_at = now + _CHECK_EVERY
+        if self._first or self._rest or self._is_waiting or not self._mesh.joined:
+            return
+        for _ in range(5 * SLICE):
+            if not self._unshared:
+                self._notices.withdraw(now)
+                self._checks_at = inf
+                return
+            if self._placement.is_unshared(self._unshared[-1]):
+                return
+            self._unshared.pop()
+        self._checks_at = now
+
+    # After a long absence
+
+    def _sort(
+        self, own: Mapping[str, bytes], copies: Mapping[str, bytes], age_ms: float, now: float
+    ) -> None:
+        """Renew the deletions, and sort the values into those that return and those that wait."""
+        time_ms, records = self._mesh.clock.time(now), {**copies, **own}
+        writes: dict[str, list[Write]] = {}
+        for key, write in _read_writes(records):
+            writes.setdefault(key, []).append(write)
+        packed = dict(_read_packed(records))
+        latest: dict[str, Write] = {}
+        for key, write in (
+            *((key, write) for key, found in writes.items() for write in found),
+            *(each for deletions in packed.values() for each in deletions.items()),
+        ):
+            is_complete = all(piece_key(each) in records for each in write.needs)
+            if is_complete and (key not in latest or latest[key].id < write.id):
+                latest[key] = write
+        for record, deletions in packed.items():
+            renewed = {
+                key: _renewed(write, age_ms, time_ms)
+                for key, write in deletions.items()
+                if latest[key] == write
+            }
+            if renewed:
+                same = _days(age_ms) == 0
+                found = (record, records[record]) if same else pack(renewed)
+                self._first.append([_Stored(*found, record in own)])
+        waiting: list[_Group] = []
+        for key, found_writes in writes.items():
+            stored = ((record_key(key, each.id), each.data) for each in found_writes)
+            group = sorted(_Stored(record, data, record in own) for record, data in stored)
+            is_own = any(each.is_own for each in group)
+            # Other peers must not get an own value without the write that has replaced it.
+            group[-1] = group[-1]._replace(is_own=is_own)
+            last = latest.get(key)
+            if last is not None and last.over_since(time_ms) is not None:
+                self._sort_ended(key, last, group, age_ms, time_ms)
+            elif END_REMEMBERED_MS < age_ms < inf or (age_ms > _COPIES_VALID_MS and not is_own):
+                waiting.append(group)
+            else:
+                self._first.append(group)
+        pieces = [[_Stored(*each, True)] for each in own.items() if family_of(each[0]) == PIECES]
+        self._first.extend(pieces)
+        if waiting or _days(age_ms):
+            self._absences.append(_Absence(age_ms, now + _WAIT, waiting))
+        if waiting:
+            self._set_waiting(True)
+
+    def _sort_ended(
+        self, key: str, last: Write, group: _Group, age_ms: float, time_ms: int
+    ) -> None:
+        """Keep the end of a key; if it is forgotten by now, the earlier values go with it."""
+        end = _renewed(last, age_ms, time_ms) if last.is_deletion or last.base else last
+        if (end.over_since(time_ms) or 0) + END_REMEMBERED_MS <= time_ms:
+            return
+        if end != last:
+            group = [_Stored(record_key(key, end.id), end.data, group[-1].is_own)]
+        self._first.append(group)
+
+    def _decide(self, absence: _Absence, now: float) -> None:
+        """Let the values return that cannot have been deleted, and publish an outage."""
+        time_ms = self._mesh.clock.time(now)
+        running_ms = absence.age_ms - self._outage_within(absence.age_ms)
+        has_older = self._has_older_member()
+        # All members may have been restarted within the last hour; then only their keys show that
+        # the mesh ran on. Peers of earlier versions restore keys without publishing the outage.
+        has_keys = self._others_have_old_keys()
+        if absence.age_ms == inf:
+            has_keys = has_keys and not self._keyspace.history(_OUTAGE)
+        members = (each for each in self._mesh.members.values() if each.status.living)
+        are_current = all(release_of(each.about.version) for each in members)
+        ran_on = running_ms > END_REMEMBERED_MS and (has_older or (has_keys and are_current))
+        drops_copies = running_ms > _COPIES_VALID_MS and (has_older or has_keys)
+        if _days(absence.age_ms) and not has_older and not drops_copies:
+            self._publish_outage(absence.age_ms, now)
+        for group in absence.groups:
+            if not group[-1].is_own:
+                if not drops_copies:
+                    self._first.append(group)
+                continue
+            [(key, write)] = _read_writes({group[-1].record: group[-1].data})
+            if ran_on and not self._keyspace.history(key) and write.over_since(time_ms) is None:
+                try:
+                    self._writer.end(key, write, now, is_conflict=True)
+                except Unavailable:
+                    continue  # without the deletion, the value would return
+            self._first.append(group)
+
+    def _born_ms(self) -> int:
+        """Return the start of this peer, in the mesh's time."""
+        return self._mesh.clock.time(self._began)
+
+    def _oldest_ms(self) -> float:
+        """Return the start of the living member that has run longest."""
+        members = self._mesh.members.values()
+        return min((each.born for each in members if each.status.living), default=inf)
+
+    def _has_older_member(self) -> bool:
+        return self._oldest_ms() < self._born_ms() - _TOGETHER_MS
+
+    def _others_have_old_keys(self) -> bool:
+        """Whether another peer has a value from before the present members started."""
+        before_ms = min(self._oldest_ms(), self._born_ms() - _TOGETHER_MS)
+        for name in self._keyspace.names(""):
+            key = self._keyspace.spellings(name)[0]
+            write = self._keyspace.history(key)[0]
+            record = record_key(key, write.id)
+            is_mine = self._placement.has_holder(record, self._mesh.name)
+            if write.written_ms < before_ms and self._placement.has_holder(record) and not is_mine:
+                return True
+        return False
+
+    def _outage_within(self, age_ms: float) -> float:
+        """Return for how many milliseconds of this peer's absence all peers were down."""
+        for outage in self._keyspace.history(_OUTAGE)[:1]:
+            began = max(outage.written_ms, self._born_ms() - age_ms)
+            # A peer that was only cut off may have published it.
+            return max(0, min(outage.ends_ms or 0, self._oldest_ms()) - began)
+        return 0
+
+    def _publish_outage(self, age_ms: float, now: float) -> None:
+        write = make_write(
+            max(1, self._born_ms() - round(age_ms)) << 16,
+            base="",
+            by=self._mesh.name,
+            content_type=DEFAULT_TYPE,
+            value=None,
+            ttl_ms=_days(age_ms) * _DAY_MS,
+            # The same writer for all peers, so that two such writes are no conflict.
+            context=make_context(_OUTAGE, ()),
+        )
+        self._restore([_Stored(record_key(_OUTAGE, write.id), write.data, True)], now)
+
+    # Publishing
+
+    def _restore(self, group: Iterable[_Stored], now: float) -> None:
+        for stored in group:
+            with suppress(RecordRefused, RecordUnknown):
+                self._restore_record(*stored, now)
+
+    def _restore_record(self, record: str, data: bytes, is_own: bool, now: float) -> None:
+        if family_of(record) == PIECES:
+            if is_own:  # a write from another peer's disk may need it
+                self._keyspace.pieces.add(check_piece(record, data), data)
+                self._placement.offer(record, data, now)
+            return
+        if not is_own:
+            self._unshared.append(record)
+            if self._placement.has_holder(record):
+                return
+        if family_of(record) == PACKED:
+            for gone in self._keyspace.add_packed(record, data, self._mesh.clock.time(now)):
+                self._placement.check_soon(gone, now)
+        else:
+            key, write_id = split_record_key(record)
+            write = read_write(write_id, data)
+            for piece in map(piece_key, write.needs):
+                if piece in self._pieces:
+                    content = self._pieces[piece]
+                    self._keyspace.pieces.add(check_piece(piece, content), content)
+            self._take(key, write, now)
+        # Also an incomplete write: other peers may have its pieces, and only this one the write.
+        if self._keyspace.wanted(record) is None:
+            return
+        if is_own:
+            self._placement.claim(record, data, now)
+        else:
+            self._placement.check_soon(record, now)
+
+
+def _days(age_ms: float) -> int:
+    """Return the whole days of an absence; none if its length is unknown."""
+    return 0 if age_ms == inf else int(age_ms // _DAY_MS)
+
+
+def _renewed(end: Write, age_ms: float, time_ms: int) -> Write:
+    """Return a deletion that is remembered for the days of an absence longer than `end`.
+
+    All peers that were away for as many days return the same record.
+    """
+    since = end.over_since(time_ms) or 0
+    days = _days(min(age_ms, time_ms - since)) if age_ms < inf else 0
+    if days <= 0:
+        return end
+    return make_write(
+        end.stamp + 1,
+        base=end.base if end.context else end.id,
+        by=end.show("").by,
+        content_type=DEFAULT_TYPE,
+        value=None,
+        ttl_ms=since - end.written_ms + days * _DAY_MS,
+        context=end.context,
+        kept_conflicts=end.kept_conflicts,
+    )
+
+
+def _later(copies: Iterable[str], own: Iterable[str]) -> list[str]:
+    """Return the copies that have replaced own writes, which other peers must get with these."""
+
+    def latest(records: Iterable[str]) -> dict[str, str]:
+        writes = sorted(each for each in records if family_of(each) == FAMILY)
+        return {each.split("\n", 2)[-1]: each for each in writes}
+
+    mine = latest(own)
+    theirs = latest(each for each in copies if each.split("\n", 2)[-1] in mine)
+    return [record for key, record in theirs.items() if record > mine[key]]
+
+
+def _read_writes(records: Mapping[str, bytes]) -> Iterator[tuple[str, Write]]:
+    for record, data in records.items():
+        if family_of(record) == FAMILY:
+            with suppress(RecordRefused, RecordUnknown):
+                key, write_id = split_record_key(record)
+                yield key, read_write(write_id, data)
+
+
+def _read_packed(records: Mapping[str, bytes]) -> Iterator[tuple[str, dict[str, Write]]]:
+    for record, data in records.items():
+        if family_of(record) == PACKED:
+            with suppress(RecordRefused, RecordUnknown):
+                yield record, dict(read_packed(record, data))

@@ -1,0 +1,210 @@
+"""Publishes this peer's new writes."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import nullcontext
+from math import inf
+
+from gossamer.gossip import Room
+from gossamer.peers.model import (
+    DEFAULT_TYPE,
+    KeyValue,
+    RegistryConfig,
+    TooLarge,
+    Unavailable,
+    check_by,
+)
+from gossamer.peers.state.registry import (
+    Stamps,
+    check_growth,
+    raising_unavailable,
+    room_limit,
+)
+
+from ._ephemeral import EphemeralKeys
+from ._eviction import Core, spread
+from ._keyspace import Keyspace
+from ._merge import Writes
+from ._pieces import PIECE_BYTES, cut, piece_key
+from ._placement import Placement
+from ._writes import (
+    Draft,
+    Write,
+    make_context,
+    make_write,
+    record_key,
+)
+
+Apply = Callable[[str, str, bytes | None, float], None]
+
+
+class Writer:
+    """Writes keys into this peer's part; `apply` then shows them to readers immediately."""
+
+    def __init__(
+        self,
+        mesh: Core,
+        keyspace: Keyspace,
+        placement: Placement,
+        ephemeral: EphemeralKeys,
+        config: RegistryConfig,
+        apply: Apply,
+    ) -> None:
+        self._mesh = mesh
+        self._keyspace = keyspace
+        self._placement = placement
+        self._ephemeral = ephemeral
+        self._config = config
+        self._apply = apply
+        self.stamps = Stamps(mesh.clock)
+        self.first_stamp = inf
+        """The stamp of the first write in this life; writes from the disk have lower ones."""
+
+    def check_room(self, drafts: Iterable[Draft]) -> None:
+        """Raise `TooLarge` or `Unavailable` if there is no room for values.
+
+        Earlier values and deletions do not count, since they are evicted.
+        """
+        growth = self._growth(drafts)
+        if growth.size <= 0 and growth.records <= 0:
+            return
+        keyspace, part = self._keyspace, self._mesh.parts[self._mesh.name]
+        if growth.size > 0 and keyspace.living_size + growth.size > self._config.kv_bytes:
+            raise TooLarge(
+                f"the key-value store has reached its limit of {self._config.kv_bytes} bytes: raise"
+                " the setting registry.kv_bytes, or delete keys",
+                field="kv_bytes",
+            )
+        with raising_unavailable():
+            check_growth(part, "values", growth)
+        # If a peer leaves, the others have to take over its records.
+        room, peers = room_limit(part, "values"), spread(self._mesh)
+        for limit, wanted, allowed in (
+            ("records", keyspace.living_records + growth.records, room.records * peers),
+            ("bytes", keyspace.living_size + growth.size, room.size * peers),
+        ):
+            if wanted > allowed:
+                raise Unavailable(
+                    f"this mesh has room for {allowed} {limit} of values, since its other peers"
+                    " must be able to store all of them if one leaves: start another peer, or"
+                    " delete keys",
+                    field=limit,
+                )
+
+    def _growth(self, drafts: Iterable[Draft]) -> Room:
+        """Return the number of additional records, and of additional bytes."""
+        records = size = 0
+        for each in drafts:
+            before = self._keyspace.shown_size(each.key)
+            if each.value is not None:
+                records += 0 if before else 1 + len(each.value) // PIECE_BYTES
+                size += len(each.value)
+            size -= before
+        # Several writes together also need a commit marker.
+        return Room(records + (records > 1), size)
+
+    def write(self, drafts: Sequence[Draft], by: str | None, now: float) -> list[KeyValue]:
+        """Publish writes: first their pieces, then the writes, then their commit marker."""
+        me = self._mesh.name
+        by = me if by is None else check_by(by)
+        commit = f"{me}\n{self.stamps.next(0, now)}".encode() if len(drafts) > 1 else b""
+        [digest] = cut(commit) or [""]
+        records: dict[str, bytes] = {}
+        written: dict[str, str] = {}
+        replaced = [
+            record_key(each.key, write.id)
+            for each in drafts
+            for write in self._keyspace.history(each.key)[:1]
+        ]
+        for each in drafts:
+            write = self._make(each, by, digest, now)
+            self.first_stamp = min(self.first_stamp, write.stamp)
+            if write.pieces:
+                pieces = cut(each.value or b"")
+                records.update((piece_key(name), data) for name, data in pieces.items())
+            records[record_key(each.key, write.id)] = write.data
+            written[each.key] = write.id
+        if commit:
+            records[piece_key(digest)] = commit
+        grows = any(each.value is not None for each in drafts)
+        self._publish_all(records, now, replaced, grows=grows)
+        found = [(key, self._keyspace.find(key, write_id)) for key, write_id in written.items()]
+        return [
+            write.show(self._keyspace.name_of(key)) for key, write in found if write is not None
+        ]
+
+    def end(self, key: str, write: Write, now: float, *, is_conflict: bool = False) -> None:
+        """Delete a key with a stamp just above a write's, so that any later write wins.
+
+        With `is_conflict`, the write stays as a conflict.
+        Raises `Unavailable` if this peer is full.
+        """
+        me, history = self._mesh.name, self._keyspace.history(key)
+        time_ms = self._mesh.clock.time(now)
+        deletion = make_write(
+            write.stamp + 1,
+            base="" if is_conflict else write.id,
+            by=me,
+            content_type=DEFAULT_TYPE,
+            value=None,
+            ttl_ms=max(time_ms - write.written_ms, 1),
+            context=make_context(me, ((each.context, each.stamp) for each in history)),
+            kept_conflicts=[write.id]
+            if is_conflict
+            else self._keyspace.open_conflicts(key, time_ms),
+        )
+        self._publish_all({record_key(key, deletion.id): deletion.data}, now)
+
+    def unpublished(self, deletion: Draft, by: str | None, now: float) -> Write:
+        """Return the write of a deletion, without publishing it."""
+        return self._make(deletion, self._mesh.name if by is None else check_by(by), "", now)
+
+    def _make(self, draft: Draft, by: str, commit: str, now: float) -> Write:
+        history = self._keyspace.history(draft.key)
+        known = history[0].stamp if history else 0
+        if draft.instance:
+            known = max(known, self._ephemeral.registered_ms(draft.instance) << 16)
+        return make_write(
+            self.stamps.next(known, now),
+            base=_base(draft, history),
+            by=by,
+            content_type=draft.content_type,
+            value=draft.value,
+            ttl_ms=draft.ttl_ms,
+            commit=commit,
+            context=make_context(self._mesh.name, ((each.context, each.stamp) for each in history)),
+            kept_conflicts=self._keyspace.open_conflicts(draft.key, self._mesh.clock.time(now)),
+            instance=draft.instance,
+        )
+
+    def _publish_all(
+        self,
+        records: Mapping[str, bytes],
+        now: float,
+        replaced: Iterable[str] = (),
+        *,
+        grows: bool = False,
+    ) -> None:
+        """Publish all records, or none of them if there is no room.
+
+        Earlier values are evicted, including the `replaced` ones.
+        """
+        me = self._mesh.name
+        part = self._mesh.parts[me]
+        changes: dict[str, bytes | None] = {**records}
+        if not self._placement.eviction.evict_earlier(changes, now):
+            changes.update((each, None) for each in replaced if each in part.records)
+        # Other values move to make room for a deletion, but not for a new value.
+        with (
+            raising_unavailable(),
+            self._placement.eviction.keeping_values() if grows else nullcontext(),
+        ):
+            self._mesh.publish_all(changes, now)
+        for record, data in records.items():
+            self._apply(me, record, data, now)
+
+
+def _base(draft: Draft, history: Writes) -> str:
+    """Return the id of the write that a new one replaces."""
+    if draft.value is None and all(each.context for each in history):
+        return ""  # its causal context has it too, and deletions with equal bytes pack well
+    return history[0].id if history else ""

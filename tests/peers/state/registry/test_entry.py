@@ -1,0 +1,156 @@
+from dataclasses import replace
+from math import inf
+
+import pytest
+
+from gossamer.gossip import Member, Status
+from gossamer.peers.model import Override
+from gossamer.peers.state.registry._entry import NO_DECISION, Decision, Entry, Owner, Standing
+from gossamer.peers.state.registry._intervention import Intervention, InterventionKind
+from gossamer.peers.state.registry._records import Record
+
+DOWN = Override("DOWN", None, "x", None)
+STARTING = Override("STARTING", None, "y", None)
+RECORD = Record(
+    stamp=10,
+    status="UP",
+    address="10.0.0.5",
+    port=8080,
+    tags=(),
+    metadata=(),
+    weight=1,
+    zone=None,
+    ttl_ms=30_000,
+    registered_ms=1,
+    updated_ms=1,
+    override=None,
+    override_stamp=0,
+)
+
+
+def decide(stamp: int, kind: InterventionKind, override: Override | None = None) -> Intervention:
+    return Intervention(stamp, kind, "a", 1, override, 1)
+
+
+def member(status: Status, epoch: int = 5, since: float = 90.0, nonce: int = 1) -> Member:
+    return Member("a", epoch, 0, status, ("10.0.0.1", 7940), "", nonce, since)
+
+
+def test_nothing_known_is_no_decision() -> None:
+    """An instance without any decision has no override."""
+    assert Entry().decision() == NO_DECISION
+    assert Entry({"a": RECORD}).decision() == NO_DECISION
+    assert Entry().empty
+    assert Entry().highest == 0
+
+
+def test_the_highest_stamp_decides_wherever_it_stands() -> None:
+    """Decisions in the records of owners and in interventions are compared by their stamps."""
+    entry = Entry(
+        {"a": replace(RECORD, override=DOWN, override_stamp=20), "b": replace(RECORD, stamp=40)},
+        {"c": decide(30, InterventionKind.STATUS, STARTING)},
+    )
+    assert entry.decision() == Decision(30, STARTING)
+    entry.interventions["d"] = decide(35, InterventionKind.CLEAR)
+    assert entry.decision() == Decision(35, None)
+    entry.records["b"] = replace(RECORD, stamp=40, override=DOWN, override_stamp=36)
+    assert entry.decision() == Decision(36, DOWN)
+    assert entry.highest == 40
+
+
+def test_a_removal_voids_what_was_before_it() -> None:
+    """A removal also ends earlier interventions, and the overrides of earlier registrations."""
+    entry = Entry(
+        {
+            "a": replace(RECORD, override=DOWN, override_stamp=60),
+            "b": replace(RECORD, stamp=60, override=DOWN, override_stamp=70),
+        },
+        {
+            "c": decide(30, InterventionKind.STATUS, STARTING),
+            "d": decide(50, InterventionKind.REMOVE),
+        },
+    )
+    assert [entry.has_ended(each) for each in entry.records.values()] == [True, False]
+    assert entry.decision() == Decision(70, DOWN)
+    del entry.records["b"]
+    assert entry.decision() == Decision(50, None)
+    entry.interventions["c"] = decide(55, InterventionKind.STATUS, STARTING)
+    assert entry.decision() == Decision(55, STARTING)
+
+
+def test_equal_stamps_are_told_apart_by_name() -> None:
+    """Of two interventions with the same stamp, every peer chooses the same one in any order."""
+    one, two = (
+        decide(30, InterventionKind.STATUS, DOWN),
+        decide(30, InterventionKind.STATUS, STARTING),
+    )
+    assert Entry({}, {"c": one, "d": two}).decision() == Decision(30, STARTING)
+    assert Entry({}, {"d": two, "c": one}).decision() == Decision(30, STARTING)
+
+
+@pytest.mark.parametrize(
+    ("state", "standing"),
+    [
+        (member(Status.ALIVE), Standing.HERE),
+        (member(Status.SUSPECT), Standing.HERE),
+        (member(Status.DEAD), Standing.LOST),
+        (member(Status.LEFT), Standing.GONE),
+        (None, Standing.GONE),
+        # The part is from an earlier life.
+        (member(Status.ALIVE, epoch=6), Standing.GONE),
+        (member(Status.DEAD, epoch=6), Standing.GONE),
+        # The part is from a life that the list of members does not have yet.
+        (member(Status.ALIVE, epoch=4), Standing.HERE),
+        (member(Status.DEAD, epoch=4), Standing.GONE),
+    ],
+)
+def test_an_owner_stands_by_its_own_life(state: Member | None, standing: Standing) -> None:
+    """An owner verifies its instances only while it is alive, in the life that wrote the part."""
+    owner = Owner("a", 5)
+    owner.judge(state, 100.0)
+    assert owner.standing is standing
+
+
+@pytest.mark.parametrize(
+    ("status", "nonce", "standing"),
+    [
+        (Status.ALIVE, 1, Standing.HERE),
+        (Status.SUSPECT, 1, Standing.HERE),
+        (Status.DEAD, 1, Standing.LOST),
+        (Status.LEFT, 1, Standing.GONE),
+        (Status.ALIVE, 2, Standing.GONE),
+        (Status.DEAD, 2, Standing.GONE),
+    ],
+)
+def test_a_process_vouches_for_its_part_in_a_higher_epoch(
+    status: Status, nonce: int, standing: Standing
+) -> None:
+    """After a process raises its epoch, its instances stay verified.
+
+    Those of another process with the same name do not.
+    """
+    owner = Owner("a", 5)
+    owner.judge(member(Status.ALIVE), 80.0)
+    for epoch in (6, 9):
+        owner.judge(member(status, epoch, nonce=nonce), 100.0)
+        assert owner.standing is standing
+
+
+def test_grace_is_counted_from_the_verdict() -> None:
+    """When the owner dies, a leased instance stays for its lease.
+
+    One without a lease ends at once.
+    """
+    owner = Owner("a", 5)
+    assert not owner.judge(member(Status.ALIVE), 80.0)
+    assert owner.shown_until(RECORD) == owner.shown_until(replace(RECORD, ttl_ms=None)) == inf
+    assert owner.judge(member(Status.DEAD), 100.0)
+    assert owner.shown_until(RECORD) == 120.0
+    assert owner.shown_until(replace(RECORD, ttl_ms=None)) == 0.0
+    # A leave or a new life that is reported afterwards does not extend this.
+    assert owner.judge(member(Status.LEFT, since=110.0), 110.0)
+    assert owner.judge(member(Status.ALIVE, epoch=6, nonce=2), 115.0) is False
+    assert owner.shown_until(RECORD) == 120.0
+    assert owner.judge(member(Status.ALIVE), 116.0)
+    assert owner.judge(None, 130.0)
+    assert owner.shown_until(RECORD) == 160.0

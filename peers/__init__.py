@@ -3,6 +3,12 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from .balancing.policies import (
+        Policy as Policy,
+        PolicyName as PolicyName,
+        RoundRobin as RoundRobin,
+        WeightedRandom as WeightedRandom,
+    )
     from .embedding import (
         ThreadedPeer as ThreadedPeer,
         run_in_thread as run_in_thread,
@@ -73,12 +79,6 @@ if TYPE_CHECKING:
         open_peer as open_peer,
     )
     from .process import collect_rarely as collect_rarely, take_descriptors as take_descriptors
-    from .selection import (
-        Policy as Policy,
-        PolicyName as PolicyName,
-        RoundRobin as RoundRobin,
-        WeightedRandom as WeightedRandom,
-    )
     from .settings import PeerConfig as PeerConfig, read_toml as read_toml
     from .state.registry import Registry as Registry, Subscription as Subscription
 else:
@@ -103,7 +103,7 @@ else:
         "peer": "EventWatch KeyValues KeyWatch Peer Watch open_peer",
         "process": "collect_rarely take_descriptors",
         "state.registry": "Registry Subscription",
-        "selection": "Policy PolicyName RoundRobin WeightedRandom",
+        "balancing.policies": "Policy PolicyName RoundRobin WeightedRandom",
         "settings": "PeerConfig read_toml",
     }
     _LAZY = {name: home for home, names in _HOMES.items() for name in names.split()}

@@ -298,7 +298,7 @@ def test_simulations_use_only_the_part_of_peers_that_is_free_of_io() -> None:
 def test_the_registry_loads_neither_trio_nor_sockets() -> None:
     """Rooms without I/O must not load it through their own imports either."""
     code = "import sys, gossamer.peers.model, gossamer.peers.state.registry, gossamer.gossip;"
-    code += "import gossamer.peers.selection;"
+    code += "import gossamer.peers.balancing.policies;"
     code += "from gossamer.peers import Registry;"
     code += "print(*sorted({'trio', 'socket', 'fcntl', 'h11', 'ssl'} & set(sys.modules)))"
     done = subprocess.run(

@@ -1,3 +1,1 @@
-"""Balancers choose the instance for each call of a service, and learn from the results."""
-
-from ._balancer import Balancer as Balancer, Call as Call, Finder as Finder
+"""Client-side load balancing: the policies, and the balancer that learns from calls."""

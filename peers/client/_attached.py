@@ -65,8 +65,8 @@ from ._wire import Access, why
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
     from gossamer.peers.model.api import DeregisterFields
-    from gossamer.peers.selection import Chooser, Policy, PolicyName
 
     StrPath = str | os.PathLike[str]
 
@@ -347,7 +347,7 @@ class AttachedMethods:
             filters.pop("all", None)  # type: ignore[typeddict-item]
         found = self.lookup(service, **filters) if filters else self.lookup(service)
         if self._chooser is None:
-            from gossamer.peers.selection import Chooser
+            from gossamer.peers.balancing.policies import Chooser
 
             # The generator of the module is seeded anew after a fork.
             self._chooser = Chooser(cast("random.Random", random))

@@ -10,7 +10,7 @@ import asyncio
 from typing import Any, Unpack
 from weakref import WeakKeyDictionary
 
-from gossamer.peers.balancing import Finder
+from gossamer.peers.balancing.balancer import Finder
 from gossamer.peers.model import GossamerError, Instance
 
 from .calls import Attempts, Balancing, FailureKind, ServiceCalls, needs_extra

@@ -19,9 +19,9 @@ from threading import Lock
 from time import monotonic
 from typing import TypedDict, Unpack
 
-from gossamer.peers.balancing import Balancer, Call, Finder
+from gossamer.peers.balancing.balancer import Balancer, Call, Finder
+from gossamer.peers.balancing.policies import Policy, PolicyName
 from gossamer.peers.model import BadInput, Instance, NoInstanceError, full_name, split_name
-from gossamer.peers.selection import Policy, PolicyName
 
 # Programs call fewer services than this. Beyond it, the oldest balancer and its latencies go.
 _BALANCERS_LIMIT = 1000

@@ -2,7 +2,7 @@
 
 from typing import Unpack
 
-from gossamer.peers.balancing import Finder
+from gossamer.peers.balancing.balancer import Finder
 
 from .calls import Balancing, ServiceCalls, needs_extra
 from .transports import AsyncTransport, SyncTransport

@@ -15,7 +15,7 @@ from time import monotonic
 from typing import Any, NoReturn, Unpack
 from urllib.parse import urlsplit
 
-from gossamer.peers.balancing import Finder
+from gossamer.peers.balancing.balancer import Finder
 from gossamer.peers.model import GossamerError
 
 from .calls import Attempts, Balancing, FailureKind, ServiceCalls, kind_of_break, needs_extra

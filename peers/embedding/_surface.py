@@ -11,7 +11,8 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack, overload
 
 from gossamer.gossip import Address, Metric, Reason
-from gossamer.peers.balancing import Finder
+from gossamer.peers.balancing.balancer import Finder
+from gossamer.peers.balancing.policies import Policy, PolicyName
 from gossamer.peers.encryption import KeyActions
 from gossamer.peers.model import (
     FilterFields,
@@ -24,7 +25,6 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import KEY_VALUES, MESH_KEYS, PEER, WATCH
 from gossamer.peers.peer import Following, KeyValues, Peer
-from gossamer.peers.selection import Policy, PolicyName
 from gossamer.peers.settings import PeerConfig
 
 from ._methods import Calls, Remote, Shows, Waits

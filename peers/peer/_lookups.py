@@ -42,7 +42,7 @@ from ._report import DEGRADED, LOOKUPS
 from ._watch import EventWatch, Watch, Watches
 
 if TYPE_CHECKING:
-    from gossamer.peers.selection import Chooser, Policy, PolicyName
+    from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
 
 _STOPPED = Reason(
     "stopped", "this peer has stopped: its answers are as old as that; open another peer"
@@ -156,7 +156,7 @@ class Lookups(Reading):
 
     @cached_property
     def _chooser(self) -> "Chooser":
-        from gossamer.peers.selection import Chooser
+        from gossamer.peers.balancing.policies import Chooser
 
         return Chooser(self._rng)
 
@@ -181,7 +181,7 @@ class Lookups(Reading):
         try:
             return self._chooser.choose(found, policy)
         except NoInstanceError as error:
-            from gossamer.peers.selection import name_slip
+            from gossamer.peers.balancing.policies import name_slip
 
             raise name_slip(error, found, found.filter, self.knows) from None
 

@@ -14,8 +14,7 @@ from math import ceil, log, sqrt
 from statistics import mean, pstdev
 from types import MappingProxyType
 
-from gossamer.peers.model import Instance, Lookup
-from gossamer.peers.selection import (
+from gossamer.peers.balancing.policies import (
     PICKERS,
     Maglev,
     Pool,
@@ -25,6 +24,7 @@ from gossamer.peers.selection import (
     read_policy,
     subset,
 )
+from gossamer.peers.model import Instance, Lookup
 
 from ._harness import Comparison, ExperimentResult, Options, difference, main
 

@@ -8,8 +8,8 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
+from gossamer.peers.balancing.policies import PICKERS
 from gossamer.peers.model import TTL_LEAST, TTL_MOST, BadInput, check_name
-from gossamer.peers.selection import PICKERS
 
 from ._events import DAY, PlannedMesh, check_in_mesh, read_group
 from ._groups import PEER_LIMIT

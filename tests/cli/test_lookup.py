@@ -8,8 +8,8 @@ from command_line import gossamer
 from processes import RunningPeer, peers_in
 
 from gossamer.cli._lookup import choose
+from gossamer.peers.balancing.policies import Chooser
 from gossamer.peers.model import Filter, Instance, Lookup
-from gossamer.peers.selection import Chooser
 
 
 @pytest.fixture(scope="module")

@@ -12,6 +12,15 @@ from typing import Generic, Protocol, TypeVar
 from weakref import WeakSet
 
 from gossamer.gossip import show_value
+from gossamer.peers.balancing.policies import (
+    Policy,
+    PolicyName,
+    Pool,
+    Rules,
+    Target,
+    name_slip,
+    read_policy,
+)
 from gossamer.peers.model import (
     SERVICE_LENGTH,
     ZONE_LENGTH,
@@ -26,15 +35,6 @@ from gossamer.peers.model import (
     check_subject,
     check_text,
     full_name,
-)
-from gossamer.peers.selection import (
-    Policy,
-    PolicyName,
-    Pool,
-    Rules,
-    Target,
-    name_slip,
-    read_policy,
 )
 
 

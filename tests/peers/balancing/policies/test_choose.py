@@ -9,6 +9,7 @@ import pytest
 from balanced import instance, lookup
 from hypothesis import given, strategies as st
 
+from gossamer.peers.balancing.policies import Chooser, PolicyName, name_slip
 from gossamer.peers.model import (
     UNFILTERED,
     BadInput,
@@ -17,7 +18,6 @@ from gossamer.peers.model import (
     Lookup,
     NoInstanceError,
 )
-from gossamer.peers.selection import Chooser, PolicyName, name_slip
 
 
 def test_weights_are_shares() -> None:

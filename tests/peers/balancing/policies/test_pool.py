@@ -11,10 +11,10 @@ from balanced import instance, lookup
 from hypothesis import given, settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
+from gossamer.peers.balancing.policies import PICKERS, Pool, Rules, Target
+from gossamer.peers.balancing.policies._picker import Picker
+from gossamer.peers.balancing.policies._pool import Latencies
 from gossamer.peers.model import Filter, Instance, Lookup, NoInstanceError
-from gossamer.peers.selection import PICKERS, Pool, Rules, Target
-from gossamer.peers.selection._picker import Picker
-from gossamer.peers.selection._pool import Latencies
 
 
 def shares(pool: Pool, found: Lookup, now: float = 0.0, calls: int = 4000) -> dict[int, float]:

@@ -3,8 +3,8 @@
 from balanced import instance
 from hypothesis import given, strategies as st
 
-from gossamer.peers.selection import Target
-from gossamer.peers.selection._chooser import spread
+from gossamer.peers.balancing.policies import Target
+from gossamer.peers.balancing.policies._chooser import spread
 
 CAPACITIES = st.dictionaries(st.sampled_from("abcde"), st.integers(1, 50), min_size=1)
 

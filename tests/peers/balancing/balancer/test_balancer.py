@@ -17,7 +17,7 @@ from gossamer.asyncio import open_peer
 from gossamer.balance import Balancer, PolicyName
 from gossamer.peers import BadInput, Instance, NoInstanceError, PeerConfig, run_in_thread
 
-_ROOT = Path(__file__).resolve().parents[3]
+_ROOT = Path(__file__).resolve().parents[4]
 
 
 @pytest.mark.parametrize("policy", get_args(PolicyName))

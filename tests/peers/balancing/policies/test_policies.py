@@ -8,7 +8,7 @@ import pytest
 from balanced import instance
 from hypothesis import assume, given, settings, strategies as st
 
-from gossamer.peers.selection import PICKERS, Maglev, Ring, Target
+from gossamer.peers.balancing.policies import PICKERS, Maglev, Ring, Target
 
 WEIGHTS = st.lists(st.integers(1, 9), min_size=1, max_size=6)
 SEEDS = st.integers(0, 2**32)

@@ -9,7 +9,7 @@ from balanced import Shown, instance
 from gossamer.balance import Balancer, PolicyName
 from gossamer.peers import Instance
 
-_PAGE = (Path(__file__).resolve().parents[3] / "docs" / "balance.md").read_text()
+_PAGE = (Path(__file__).resolve().parents[4] / "docs" / "balance.md").read_text()
 
 
 async def test_the_examples_run() -> None:

@@ -85,7 +85,7 @@ class Picker(ABC):
     A change of the targets or their weights needs a new one.
     A policy prepares what it can when it is made, draws with the given `Random` and reads no
     clock, so that simulations run it too. Its docstring names its source, a property test in
-    tests/peers/selection/test_policies.py has its promise, and
+    tests/peers/balancing/policies/test_policies.py has its promise, and
     simulations/experiments/balancing.py repeats its known figure.
     """
 

@@ -1,0 +1,3 @@
+"""Balancers choose the instance for each call of a service, and learn from the results."""
+
+from ._balancer import Balancer as Balancer, Call as Call, Finder as Finder

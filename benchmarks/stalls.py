@@ -30,7 +30,7 @@ from typing import Any
 import trio
 
 from gossamer import PeerConfig, open_peer
-from gossamer.peers.process import collect_rarely
+from gossamer.peers.system.process import collect_rarely
 
 LIMIT = 0.1
 SERVICES, CROWD, KEYS = 3000, 2000, 6000

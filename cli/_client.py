@@ -20,7 +20,7 @@ from select import select
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 from urllib.parse import unquote
 
-from gossamer.peers.inputs import (
+from gossamer.peers.system.inputs import (
     BadText,
     Credentials,
     Events,

@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from gossamer.peers.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._client import PeerClient, read_peer
 from ._groups import Command

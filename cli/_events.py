@@ -6,7 +6,7 @@ import sys
 
 import click
 
-from gossamer.peers.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._client import PeerAt, PeerClient
 from ._completion import suggest_every_member, suggest_keys, suggest_services

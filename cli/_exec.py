@@ -164,8 +164,8 @@ def exec_command(
     """
     from gossamer.peers import GossamerError
     from gossamer.peers.health import read_plan
-    from gossamer.peers.process import check_system
     from gossamer.peers.settings import variable_for
+    from gossamer.peers.system.process import check_system
 
     try:
         check_system()

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from gossamer.peers.inputs import split_authority
+from gossamer.peers.system.inputs import split_authority
 
 from ._client import PeerAt
 from ._completion import suggest_files, suggest_services

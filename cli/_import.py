@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
-from gossamer.peers.inputs import Credentials, path_of
+from gossamer.peers.system.inputs import Credentials, path_of
 
 from ._client import PeerAt, PeerClient
 from ._failures import NegativeAnswer, NoPeer, harmless

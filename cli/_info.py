@@ -6,7 +6,7 @@ from shutil import get_terminal_size
 
 import click
 
-from gossamer.peers.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._client import PeerAt, PeerClient, with_release
 from ._failures import harmless

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
-from gossamer.peers.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._client import PeerAt, PeerClient
 from ._completion import (

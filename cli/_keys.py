@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from gossamer.peers.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._client import PeerAt, PeerClient
 from ._completion import suggest_files, suggest_key_ids

@@ -13,7 +13,7 @@ from unicodedata import normalize
 
 import click
 
-from gossamer.peers.inputs import ENCRYPTED, BadText, Json, parse_json, path_of
+from gossamer.peers.system.inputs import ENCRYPTED, BadText, Json, parse_json, path_of
 
 from ._client import PeerAt, PeerClient
 from ._completion import suggest_files, suggest_keys

@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from gossamer.peers.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._client import PeerAt, PeerClient
 from ._failures import NegativeAnswer

@@ -254,7 +254,7 @@ def end(error: BaseException) -> int:
             _say("This command ran out of memory; free some, or give the command less to do.")
             return 1
     if sys.platform == "win32":
-        from gossamer.peers.process import SYSTEMS
+        from gossamer.peers.system.process import SYSTEMS
 
         # Only commands that call a peer over HTTP work there, so this is the likely cause.
         _say(tidy(SYSTEMS))

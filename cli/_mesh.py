@@ -7,7 +7,7 @@ import time
 
 import click
 
-from gossamer.peers.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._client import PeerAt, PeerClient, with_release
 from ._completion import suggest_members

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
-from gossamer.peers.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._client import PeerClient
 from ._failures import UserError

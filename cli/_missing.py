@@ -13,7 +13,7 @@ from datetime import datetime
 
 from click import ClickException
 
-from gossamer.peers.inputs import Json, nearest, path_of
+from gossamer.peers.system.inputs import Json, nearest, path_of
 
 from ._client import PeerClient
 from ._failures import NegativeAnswer

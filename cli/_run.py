@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from gossamer.peers.inputs import rename_settings
+from gossamer.peers.system.inputs import rename_settings
 
 from ._client import DEFAULT_HTTP
 from ._completion import suggest_directories, suggest_files, suggest_words
@@ -235,7 +235,7 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
     gc.set_threshold(30_000)
 
     from gossamer.peers import GossamerError, take_descriptors
-    from gossamer.peers.process import check_system
+    from gossamer.peers.system.process import check_system
 
     try:
         check_system()

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from gossamer.peers.inputs import split_authority
+from gossamer.peers.system.inputs import split_authority
 
 from ._failures import NegativeAnswer, NoPeer, UserError
 from ._groups import Command

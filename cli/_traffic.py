@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from gossamer.peers.inputs import path_of
+from gossamer.peers.system.inputs import path_of
 
 from ._client import PeerAt, PeerClient
 from ._completion import suggest_services

@@ -18,7 +18,7 @@ from typing import Self
 
 import click
 
-from gossamer.peers.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._client import PeerAt, PeerClient
 from ._completion import suggest_services

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import click
 
-from gossamer.peers.inputs import Credentials
+from gossamer.peers.system.inputs import Credentials
 
 from ._client import read_credentials
 from ._failures import UserError

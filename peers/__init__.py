@@ -78,9 +78,12 @@ if TYPE_CHECKING:
         Watch as Watch,
         open_peer as open_peer,
     )
-    from .process import collect_rarely as collect_rarely, take_descriptors as take_descriptors
     from .settings import PeerConfig as PeerConfig, read_toml as read_toml
     from .state.registry import Registry as Registry, Subscription as Subscription
+    from .system.process import (
+        collect_rarely as collect_rarely,
+        take_descriptors as take_descriptors,
+    )
 else:
     # Imported on use: code that imports only the registry, as the simulator does, loads no I/O
     # modules, and short commands load no runtime.
@@ -101,7 +104,7 @@ else:
         ),
         "network": "Endpoint Network SocketNetwork",
         "peer": "EventWatch KeyValues KeyWatch Peer Watch open_peer",
-        "process": "collect_rarely take_descriptors",
+        "system.process": "collect_rarely take_descriptors",
         "state.registry": "Registry Subscription",
         "balancing.policies": "Policy PolicyName RoundRobin WeightedRandom",
         "settings": "PeerConfig read_toml",

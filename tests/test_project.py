@@ -347,9 +347,9 @@ def test_a_peer_imports_only_what_it_uses(front: str) -> None:
 def test_http_loads_no_second_event_loop() -> None:
     """The mounts of HTTP share rooms with fronts that run grpcio, which needs asyncio."""
     rooms = "native", "kv", "eureka", "prometheus", "dashboard", "xds"
-    code = "import sys, gossamer.peers.http\n"
+    code = "import sys, gossamer.peers.system.http\n"
     code += "".join(f"import gossamer.peers.fronts.{room}\n" for room in rooms)
-    code += "print(*sorted({'asyncio', 'gossamer.peers.grpc'} & set(sys.modules)))"
+    code += "print(*sorted({'asyncio', 'gossamer.peers.system.grpc'} & set(sys.modules)))"
     done = subprocess.run(
         [sys.executable, "-c", code], capture_output=True, text=True, cwd=ROOT, check=True
     )

@@ -11,7 +11,10 @@ from typing import Literal, TypedDict
 import trio
 
 from gossamer.gossip import Address
-from gossamer.peers.http import (
+from gossamer.peers.model import GossamerError, format_address
+from gossamer.peers.model.api import Catalog
+from gossamer.peers.peer import http_front
+from gossamer.peers.system.http import (
     Contract,
     HttpError,
     Remedies,
@@ -21,9 +24,6 @@ from gossamer.peers.http import (
     encode_json,
     json_response,
 )
-from gossamer.peers.model import GossamerError, format_address
-from gossamer.peers.model.api import Catalog
-from gossamer.peers.peer import http_front
 
 from ._mesh import DemoMesh, DemoPeer, root_of
 from ._story import SERVICES

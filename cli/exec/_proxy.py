@@ -20,9 +20,9 @@ from gossamer.cli._failures import CannotStart, CommandNotFound, UserError
 from gossamer.cli._output import note
 from gossamer.cli._xds import Address, ClientTls, configure_envoy, describe_node
 from gossamer.peers import HttpCheck, Peer, TcpCheck
-from gossamer.peers.inputs import Credentials
 from gossamer.peers.model import format_address, is_wildcard
 from gossamer.peers.settings import parse_bind
+from gossamer.peers.system.inputs import Credentials
 
 from ._companion import CommandSpec
 
@@ -113,7 +113,7 @@ def _check_access(peer: Peer, access: Credentials, namespace: str) -> None:
     if access.certificate is not None and (access.token is None or not config.http_token_file):
         return  # only a handshake shows its names
     from gossamer.peers.access import Gatekeeper
-    from gossamer.peers.http import HttpError, RemoteEnd, Request
+    from gossamer.peers.system.http import HttpError, RemoteEnd, Request
 
     headers = tuple(
         (name.lower().encode(), each.encode()) for name, each in access.headers().items()

@@ -22,8 +22,8 @@ from gossamer.cli._output import note
 from gossamer.cli.exec._companion import InstanceAddress, missing
 from gossamer.peers import KnownStatus
 from gossamer.peers.health import CheckTarget, follow, gravest, read_plan
-from gossamer.peers.inputs import Json, path_of
 from gossamer.peers.model import CheckState
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._companion import CommandSpec
 

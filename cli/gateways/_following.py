@@ -21,8 +21,8 @@ import trio
 
 from gossamer.cli._client import PeerAt, PeerClient, says_starting
 from gossamer.cli._failures import NegativeAnswer, NoPeer, UserError
-from gossamer.peers.inputs import Json, path_of
 from gossamer.peers.model import Lookup, LookupJson
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._pools import Pools, is_newcomer
 

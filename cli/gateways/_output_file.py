@@ -17,7 +17,7 @@ from pathlib import Path
 
 import trio
 
-from gossamer.peers.files import remove_leftovers, write_whole
+from gossamer.peers.system.files import remove_leftovers, write_whole
 
 # In seconds. A command that hangs must not block all later changes.
 _PATIENCE = 60.0

@@ -22,10 +22,10 @@ import trio
 
 from gossamer.peers.consul import DEFAULT_NAMESPACE, read_fields
 from gossamer.peers.fronts.consul import node_id, read_host_service
-from gossamer.peers.http import HttpError
-from gossamer.peers.inputs import Credentials, query_of
 from gossamer.peers.model import BadInput, KnownStatus, Registration
 from gossamer.peers.sources import Api, Refusal, Unanswered
+from gossamer.peers.system.http import HttpError
+from gossamer.peers.system.inputs import Credentials, query_of
 
 from ._entries import ForeignEntry, Key
 from ._registry import Away

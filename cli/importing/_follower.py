@@ -23,9 +23,9 @@ import trio
 
 from gossamer.cli._client import PeerClient
 from gossamer.cli._failures import NegativeAnswer, NoPeer, UserError
-from gossamer.peers.http import HttpError
-from gossamer.peers.inputs import Json, path_of
 from gossamer.peers.model import IMPORT, GossamerError, KnownStatus, Registration, split_name
+from gossamer.peers.system.http import HttpError
+from gossamer.peers.system.inputs import Json, path_of
 
 from . import LEASE, Away, Copies, ForeignEntry, Key, Listing, is_copy
 

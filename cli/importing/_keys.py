@@ -15,8 +15,8 @@ import trio
 
 from gossamer.cli._client import PeerClient
 from gossamer.cli._failures import NegativeAnswer, NoPeer, UserError
-from gossamer.peers.inputs import Json, path_of
 from gossamer.peers.model import KeyValue
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._follower import ImportEvent
 from ._registry import Away

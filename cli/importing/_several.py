@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 
 import trio
 
-from gossamer.peers.inputs import Credentials, split_authority
 from gossamer.peers.sources import Api, Unanswered
+from gossamer.peers.system.inputs import Credentials, split_authority
 
 from ._copies import Copies, KnownInstance, Step
 from ._entries import ForeignEntry, Listing

@@ -13,7 +13,7 @@ from gossamer.cli._groups import Command
 from gossamer.cli._lookup import note_doubt
 from gossamer.cli._options import several_peers
 from gossamer.cli._output import natural, note
-from gossamer.peers.inputs import Json, path_of, query_of
+from gossamer.peers.system.inputs import Json, path_of, query_of
 
 from ._mesh_file import Mesh, Peer, RoundTrip, Service, left_out, mesh_file
 

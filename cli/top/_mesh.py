@@ -12,7 +12,7 @@ from click import ClickException
 
 from gossamer.cli._client import PeerClient
 from gossamer.cli._output import natural
-from gossamer.peers.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, path_of
 
 # In seconds.
 PERIOD = 1.0

@@ -17,7 +17,7 @@ from gossamer.cli._failures import harmless
 from gossamer.cli._lookup import PLACE, address, remark, sort_failing_first
 from gossamer.cli._output import age, moment
 from gossamer.cli.top._mesh import MeshView
-from gossamer.peers.inputs import Json
+from gossamer.peers.system.inputs import Json
 
 LEFT, DEAD = "○", "✕"
 _HELP = (

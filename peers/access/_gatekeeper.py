@@ -14,7 +14,10 @@ from urllib.parse import unquote_to_bytes
 
 import trio
 
-from gossamer.peers.http import (
+from gossamer.peers.model import ConfigError, Registration
+from gossamer.peers.model.api import Catalog, KeyValueAccess, Operator
+from gossamer.peers.settings import PeerConfig
+from gossamer.peers.system.http import (
     EVERYTHING,
     Caller,
     HttpError,
@@ -23,9 +26,6 @@ from gossamer.peers.http import (
     Scopes,
     shorten,
 )
-from gossamer.peers.model import ConfigError, Registration
-from gossamer.peers.model.api import Catalog, KeyValueAccess, Operator
-from gossamer.peers.settings import PeerConfig
 
 from ._guard import GuardedCatalog, GuardedKeyValues, GuardedOperator
 from ._tokens import Watched, read_certificates, read_tokens

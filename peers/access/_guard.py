@@ -13,14 +13,6 @@ from functools import lru_cache, partial
 from typing import Any, Generic, Protocol, Self, TypeVar, Unpack
 
 from gossamer.peers.health import read_checks, stays_at
-from gossamer.peers.http import (
-    EVERYTHING,
-    Caller,
-    Scopes,
-    current_caller,
-    current_caller_anew,
-    require_reading,
-)
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     TRAFFIC_KEYS,
@@ -50,6 +42,14 @@ from gossamer.peers.model.api import (
     Operator,
     Runs,
     Subject,
+)
+from gossamer.peers.system.http import (
+    EVERYTHING,
+    Caller,
+    Scopes,
+    current_caller,
+    current_caller_anew,
+    require_reading,
 )
 
 _log = logging.getLogger("gossamer.http")

@@ -24,11 +24,11 @@ from typing import Generic, TypeVar
 import trio
 
 from gossamer.gossip import frozen
-from gossamer.peers.files import SecretFiles
-from gossamer.peers.http import Scopes
-from gossamer.peers.inputs import suggest
-from gossamer.peers.log import logger
 from gossamer.peers.model import BadInput, ConfigError, check_text, check_visible
+from gossamer.peers.system.files import SecretFiles
+from gossamer.peers.system.http import Scopes
+from gossamer.peers.system.inputs import suggest
+from gossamer.peers.system.log import logger
 
 # In seconds.
 _LOOK_AGAIN = 5.0

@@ -15,7 +15,6 @@ from json import loads
 from time import monotonic, time
 from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, Self, TypeVar, Unpack, cast
 
-from gossamer.peers.inputs import Credentials, Events, Json, clean_token
 from gossamer.peers.model import (
     KV_KEY_BYTES,
     UNNAMED,
@@ -52,6 +51,7 @@ from gossamer.peers.model import (
     one_name,
 )
 from gossamer.peers.model.api import Condition
+from gossamer.peers.system.inputs import Credentials, Events, Json, clean_token
 
 from . import _key_questions as key_questions, _questions as questions
 from ._attachment import AttachedWatch, Attachment, seconds, stopped

@@ -11,7 +11,6 @@ import json
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from gossamer.peers.inputs import Server, query_of, read_server, split_addresses
 from gossamer.peers.model import (
     BadInput,
     Changed,
@@ -23,6 +22,7 @@ from gossamer.peers.model import (
     Unavailable,
     is_starting,
 )
+from gossamer.peers.system.inputs import Server, query_of, read_server, split_addresses
 
 from ._questions import Question, Reply, Result
 

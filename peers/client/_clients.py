@@ -11,7 +11,6 @@ from weakref import WeakSet
 
 import httpx
 
-from gossamer.peers.inputs import Credentials, Json, Server, clean_token
 from gossamer.peers.model import (
     BadInput,
     EventFields,
@@ -23,6 +22,7 @@ from gossamer.peers.model import (
     spelled_out,
 )
 from gossamer.peers.model.api import Changing, KeyValueAccess, Operator, Reading
+from gossamer.peers.system.inputs import Credentials, Json, Server, clean_token
 
 from . import _key_questions as key_questions, _questions as questions
 from ._attempts import Failure, Peers, failure_of, reply_of, request_of

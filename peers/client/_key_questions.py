@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from gossamer.peers.inputs import Json, path_of
 from gossamer.peers.model import (
     DEFAULT_TYPE,
     TEXT_TYPE,
@@ -18,6 +17,7 @@ from gossamer.peers.model import (
     check_value,
     is_starting,
 )
+from gossamer.peers.system.inputs import Json, path_of
 
 from ._questions import Question, Reply, if_match, securing
 

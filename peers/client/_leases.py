@@ -19,7 +19,6 @@ from functools import partial
 from time import monotonic
 from typing import Any
 
-from gossamer.peers.inputs import Json
 from gossamer.peers.model import (
     UNNAMED,
     BadInput,
@@ -36,6 +35,7 @@ from gossamer.peers.model import (
     Unavailable,
     split_name,
 )
+from gossamer.peers.system.inputs import Json
 
 from . import _questions as questions
 from ._attempts import refusal

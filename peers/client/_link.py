@@ -22,8 +22,8 @@ from random import random
 from time import monotonic
 from typing import Any, Generic
 
-from gossamer.peers.inputs import Json, Server
 from gossamer.peers.model import GossamerError, Instance, KeyValue, Reason, Unavailable
+from gossamer.peers.system.inputs import Json, Server
 
 from ._attempts import MADE, AccessDenied, NoAnswer, Peers, Unreachable, read_reply, refusal
 from ._questions import Question, Reply, Result

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, NamedTuple, TypeVar, Unpack
 
 from gossamer.gossip import Address, Reason
-from gossamer.peers.inputs import Json, path_of
 from gossamer.peers.model import (
     BadInput,
     CheckRun,
@@ -37,6 +36,7 @@ from gossamer.peers.model import (
     spelled_out,
 )
 from gossamer.peers.model.api import DeregisterFields, StatusFields
+from gossamer.peers.system.inputs import Json, path_of
 
 Result = TypeVar("Result")
 Result_co = TypeVar("Result_co", covariant=True)

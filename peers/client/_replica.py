@@ -18,7 +18,6 @@ from itertools import count, islice
 from typing import Any, Protocol
 from weakref import WeakSet
 
-from gossamer.peers.inputs import Json
 from gossamer.peers.model import (
     GossamerError,
     Instance,
@@ -30,6 +29,7 @@ from gossamer.peers.model import (
     read_reasons,
     split_name,
 )
+from gossamer.peers.system.inputs import Json
 
 from ._attempts import refusal
 

@@ -8,8 +8,8 @@ from typing import Any, Generic, NamedTuple, Self, TypeVar
 
 import httpx
 
-from gossamer.peers.inputs import Events, Json, Server
 from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
+from gossamer.peers.system.inputs import Events, Json, Server
 
 from ._attempts import Failure, Peers, failure_of, reply_of, request_of
 from ._key_questions import value_of

@@ -25,7 +25,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from gossamer.gossip import is_loopback
-from gossamer.peers.log import logger
 from gossamer.peers.model import (
     Check,
     CheckStatus,
@@ -40,6 +39,7 @@ from gossamer.peers.model import (
     split_name,
 )
 from gossamer.peers.settings import PeerConfig, parse_bind
+from gossamer.peers.system.log import logger
 
 from .masters import Master, Process, is_exiting, uwsgi
 from .serving import Attached

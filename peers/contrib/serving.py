@@ -27,7 +27,6 @@ from inspect import Parameter, iscoroutinefunction, signature
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
-from gossamer.peers.log import logger
 from gossamer.peers.model import (
     Changed,
     ConfigError,
@@ -40,6 +39,7 @@ from gossamer.peers.model import (
     split_name,
 )
 from gossamer.peers.settings import PeerConfig
+from gossamer.peers.system.log import logger
 
 from .forwarding import accept_former_id, forward_drain, forward_to_owner, own_drain
 from .masters import find_master, preloading, uwsgi

@@ -13,11 +13,11 @@ from weakref import WeakSet
 
 import trio
 
-from gossamer.peers.log import log_thread
 from gossamer.peers.model import Unavailable
 from gossamer.peers.network import Network
 from gossamer.peers.peer import Peer, open_peer, require_threads
 from gossamer.peers.settings import PeerConfig, check_config
+from gossamer.peers.system.log import log_thread
 
 from ._bridge import Bridge
 

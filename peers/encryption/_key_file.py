@@ -33,8 +33,8 @@ from gossamer.gossip import (
     decode,
     encode,
 )
-from gossamer.peers.files import SecretFiles, remove_leftovers, write_whole
 from gossamer.peers.model import BadInput, ConfigError
+from gossamer.peers.system.files import SecretFiles, remove_leftovers, write_whole
 
 from ._key_decisions import Decisions, parse_decisions
 

@@ -29,9 +29,9 @@ from gossamer.gossip import (
     SettingError as ProtocolError,
     key_label,
 )
-from gossamer.peers.log import logger
 from gossamer.peers.model import BadInput, Conflict, GossamerError, KeysInUse, KeysJson
 from gossamer.peers.state.registry import KEYS_RECORD, RecordRefused
+from gossamer.peers.system.log import logger
 
 from ._key_decisions import PLAIN_NAMED, Decisions, KeyDecision, Named, Verb
 from ._key_records import KeyRecord, KeysOfOthers, decode_key_record

@@ -9,7 +9,6 @@ from typing import NamedTuple, Protocol
 import trio
 
 from gossamer.gossip import Kind, Metric, Statistic, family, measured
-from gossamer.peers.log import logger
 from gossamer.peers.model import (
     CHECK_COUNT,
     UNNAMED,
@@ -33,7 +32,8 @@ from gossamer.peers.model import (
     shorten,
     split_name,
 )
-from gossamer.peers.process import Supervisor
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import Supervisor
 
 from ._course import Chart, CheckCourse, CheckResult, gravest
 from ._definition import read_checks, write_checks

@@ -12,7 +12,6 @@ from typing import Any, NamedTuple
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from gossamer.gossip import show_value
-from gossamer.peers.inputs import nearest
 from gossamer.peers.model import (
     CHECK_COUNT,
     CHECK_NAME_LENGTH,
@@ -30,6 +29,7 @@ from gossamer.peers.model import (
     parse_address,
     read_duration,
 )
+from gossamer.peers.system.inputs import nearest
 
 from ._check import Place
 from ._function import FunctionCheck, is_generator

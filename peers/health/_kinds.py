@@ -13,7 +13,6 @@ from pathlib import Path
 import trio
 
 from gossamer.gossip import show_value
-from gossamer.peers.files import read_file
 from gossamer.peers.model import (
     ID_LENGTH,
     SERVICE_LENGTH,
@@ -24,6 +23,7 @@ from gossamer.peers.model import (
     check_whole,
     numeric,
 )
+from gossamer.peers.system.files import read_file
 
 from ._check import CheckFailed, CheckWarning, Place, show
 

@@ -8,7 +8,7 @@ import h11
 import trio
 
 from gossamer.peers.model import BadInput
-from gossamer.peers.requests import HttpExchange
+from gossamer.peers.system.http_client import HttpExchange
 
 from ._check import CheckFailed
 

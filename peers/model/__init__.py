@@ -5,7 +5,7 @@ from gossamer.gossip import (
     format_address as format_address,
     is_loopback as is_loopback,
 )
-from gossamer.peers.inputs import (
+from gossamer.peers.system.inputs import (
     BadText as BadText,
     decode_text as decode_text,
     parse_json as parse_json,

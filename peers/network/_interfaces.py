@@ -12,7 +12,7 @@ import trio
 from ifaddr import get_adapters
 
 from gossamer.peers.model import HostAddress, numeric
-from gossamer.peers.process import close_when_forked
+from gossamer.peers.system.process import close_when_forked
 
 # <linux/rtnetlink.h>: links, and addresses and routes of both families. Python names none of them.
 _GROUPS = 0x1 | 0x10 | 0x40 | 0x100 | 0x400

@@ -19,7 +19,12 @@ import trio
 
 from gossamer.gossip import Address, Kind, Metric, Statistic, family
 from gossamer.peers.model import HostAddress, numeric
-from gossamer.peers.process import PatientListener, check_system, close_when_forked, open_socket
+from gossamer.peers.system.process import (
+    PatientListener,
+    check_system,
+    close_when_forked,
+    open_socket,
+)
 
 from ._interfaces import host_addresses, watch_addresses
 from ._services import find_services

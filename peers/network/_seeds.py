@@ -12,11 +12,11 @@ from pathlib import Path
 import trio
 
 from gossamer.gossip import Absence, Address, BoundedMap, Resolved
-from gossamer.peers.files import read_file
-from gossamer.peers.log import logger
 from gossamer.peers.model import BadInput, BadText, decode_text, numeric
-from gossamer.peers.process import none_left
 from gossamer.peers.settings import SEED_LIMIT, Seed, SeedKind, parse_seed
+from gossamer.peers.system.files import read_file
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import none_left
 
 from ._network import Network
 

@@ -7,7 +7,6 @@ from typing import Any, Unpack, cast, overload
 import trio
 
 from gossamer.gossip import Gossip, Status
-from gossamer.peers.log import logger
 from gossamer.peers.model import (
     BadInput,
     CheckFields,
@@ -32,6 +31,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import Changing, DeregisterFields, Operator, OverrideFields
 from gossamer.peers.state.registry import Registry, bare
+from gossamer.peers.system.log import logger
 
 from ._late_checks import LateChecks
 from ._life import Life

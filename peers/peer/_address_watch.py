@@ -27,10 +27,10 @@ from gossamer.gossip import (
     SeenElsewhere,
     is_loopback,
 )
-from gossamer.peers.log import logger
 from gossamer.peers.model import ConfigError, format_address
 from gossamer.peers.network import Network, OwnAddress, OwnAddresses, SeedAddresses, refuse_loopback
 from gossamer.peers.state.registry import Registry
+from gossamer.peers.system.log import logger
 
 # In seconds. Routes and the like change shortly after an address.
 _SETTLE = 0.1

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, NamedTuple
 import trio
 
 from gossamer.gossip import ConditionChanged, EarlierMesh, Follower, Gossip, Observer, Poison
-from gossamer.peers.log import describe_event, logger
 from gossamer.peers.model import ConfigError, RegistryConfig
 from gossamer.peers.network import (
     Endpoint,
@@ -30,10 +29,11 @@ from gossamer.peers.network import (
     find_addresses,
     refuse_loopback,
 )
-from gossamer.peers.process import Supervisor
 from gossamer.peers.settings import PeerConfig, parse_bind, ports_to_try
 from gossamer.peers.state.history import EventLog, Historian, MeshCourse
 from gossamer.peers.state.registry import KEY_NOTICE, KEY_VALUES, KEYS_RECORD, Ignored, Registry
+from gossamer.peers.system.log import describe_event, logger
+from gossamer.peers.system.process import Supervisor
 
 from ._address_watch import AddressWatch
 from ._driver import Brake

@@ -32,7 +32,7 @@ from gossamer.gossip import (
     site_of,
 )
 from gossamer.peers.network import Endpoint, converse
-from gossamer.peers.process import spare_descriptors
+from gossamer.peers.system.process import spare_descriptors
 
 from ._lags import Pulse
 from ._report import DRIVER

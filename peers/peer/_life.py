@@ -27,10 +27,10 @@ from gossamer.gossip import (
     Status,
     measured,
 )
-from gossamer.peers.log import logger
 from gossamer.peers.model import Conflict, Unavailable, forked, format_address
 from gossamer.peers.network import Endpoint, SeedAddresses, endpoint_metrics
-from gossamer.peers.process import Supervisor
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import Supervisor
 
 from ._address_watch import AddressWatch
 from ._driver import Brake, Driver

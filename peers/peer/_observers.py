@@ -18,9 +18,7 @@ from gossamer.gossip import (
     Poison,
     SetAside,
 )
-from gossamer.peers.log import log_event, logger
 from gossamer.peers.model import BadInput, GossamerError
-from gossamer.peers.process import Supervisor
 from gossamer.peers.state.registry import (
     INSTANCES,
     VALUES,
@@ -32,6 +30,8 @@ from gossamer.peers.state.registry import (
     Withdrawn,
     family_of,
 )
+from gossamer.peers.system.log import log_event, logger
+from gossamer.peers.system.process import Supervisor
 
 if TYPE_CHECKING:
     from gossamer.peers.storage import DataDirectory

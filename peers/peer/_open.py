@@ -13,12 +13,12 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from gossamer.peers.log import keep_log, logger
 from gossamer.peers.model import GossamerError, RegistryConfig, WrongLoop, format_address
 from gossamer.peers.model.api import Source
 from gossamer.peers.network import Network, SocketNetwork
-from gossamer.peers.process import describe_fault
 from gossamer.peers.settings import PeerConfig, check_config
+from gossamer.peers.system.log import keep_log, logger
+from gossamer.peers.system.process import describe_fault
 
 from ._build import Parts, build_peer
 from ._driver import Brake

@@ -18,14 +18,14 @@ from collections.abc import Awaitable, Callable, Sequence
 import trio
 
 from gossamer.gossip import Gossip, is_loopback
-from gossamer.peers.log import logger
 from gossamer.peers.model import (
     Conflict,
     Unavailable,
     leads_elsewhere,
 )
-from gossamer.peers.process import none_left
 from gossamer.peers.state.registry import Deadlines, Registry
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import none_left
 
 from ._life import Life
 

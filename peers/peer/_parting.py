@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.gossip import Event, Gossip, Observer, Parting, PartingOrdered, Trouble
-from gossamer.peers.log import logger
 from gossamer.peers.model import (
     BadInput,
     Conflict,
@@ -19,6 +18,7 @@ from gossamer.peers.model import (
     missing_member,
 )
 from gossamer.peers.state.registry import bare
+from gossamer.peers.system.log import logger
 
 from ._life import Life
 

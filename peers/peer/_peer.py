@@ -20,10 +20,10 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import Condition, Front, Source
 from gossamer.peers.network import SeedAddresses
-from gossamer.peers.process import when_forked
 from gossamer.peers.settings import PeerConfig, SeedKind, parse_seed
 from gossamer.peers.state.history import EventLog, MeshCourse
 from gossamer.peers.state.registry import Registry
+from gossamer.peers.system.process import when_forked
 
 from ._actions import Actions
 from ._key_values import KeyValues

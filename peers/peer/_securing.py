@@ -8,7 +8,6 @@ from functools import partial
 import trio
 
 from gossamer.gossip import Gossip
-from gossamer.peers.log import logger
 from gossamer.peers.model import (
     BadInput,
     Conflict,
@@ -20,6 +19,7 @@ from gossamer.peers.model import (
     check_grace,
 )
 from gossamer.peers.state.registry import Registry, check_stamp
+from gossamer.peers.system.log import logger
 
 from ._late_checks import LateChecks
 from ._life import Life

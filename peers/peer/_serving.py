@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.gossip import Address, Metric
-from gossamer.peers.log import logger
 from gossamer.peers.model import (
     ConfigError,
     GossamerError,
@@ -25,13 +24,14 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import Catalog, Front, Source
 from gossamer.peers.network import SocketNetwork
-from gossamer.peers.process import RAISE, open_listeners
 from gossamer.peers.settings import PeerConfig
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import RAISE, open_listeners
 
 from ._peer import Fronts, Peer
 
 if TYPE_CHECKING:
-    from gossamer.peers.http import HttpFront, Mount
+    from gossamer.peers.system.http import HttpFront, Mount
 
 
 def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
@@ -43,7 +43,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
     from gossamer.peers.fronts.native import FollowMount, NativeMount
     from gossamer.peers.fronts.prometheus import PrometheusMount
     from gossamer.peers.fronts.xds import XdsMount
-    from gossamer.peers.http import HttpFront
+    from gossamer.peers.system.http import HttpFront
 
     access = Gatekeeper(peer.config)
     mounts: list[Mount] = [
@@ -71,7 +71,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
 def _consul(peer: Peer) -> Front:
     from gossamer.peers.access import Gatekeeper
     from gossamer.peers.fronts.consul import ConsulMount
-    from gossamer.peers.http import HttpFront
+    from gossamer.peers.system.http import HttpFront
 
     access = Gatekeeper(peer.config, token_parameter="token")
     mount = ConsulMount(
@@ -169,7 +169,7 @@ class LateHttp:
 
     def metrics(self) -> Iterator[Metric]:
         """As `HttpFront.metrics`."""
-        from gossamer.peers.http import HttpFront
+        from gossamer.peers.system.http import HttpFront
 
         return (self._front or HttpFront(())).metrics()
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from gossamer.peers.log import logger
 from gossamer.peers.model import TRAFFIC_KEYS, BadInput, Traffic
+from gossamer.peers.system.log import logger
 
 if TYPE_CHECKING:
     from gossamer.peers.state.kv import KeyValueStore

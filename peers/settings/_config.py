@@ -15,7 +15,6 @@ from gossamer.gossip import (
     late_dataclass,
     show_value,
 )
-from gossamer.peers.inputs import at_home, split_addresses
 from gossamer.peers.model import (
     ZONE_LENGTH,
     BadInput,
@@ -33,6 +32,7 @@ from gossamer.peers.model import (
     parse_advertise,
     read_duration,
 )
+from gossamer.peers.system.inputs import at_home, split_addresses
 
 from ._fields import (
     GOSSIP_PORT,

@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from gossamer.gossip import NAME_LIMIT, Address, show_value
-from gossamer.peers.inputs import at_home
 from gossamer.peers.model import (
     BadInput,
     ConfigError,
@@ -29,6 +28,7 @@ from gossamer.peers.model import (
     numeric,
     parse_address,
 )
+from gossamer.peers.system.inputs import at_home
 
 GOSSIP_PORT = 7940
 

@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 import trio
 
-from gossamer.peers.log import logger
 from gossamer.peers.model import (
     FailingComponent,
     GossamerError,
@@ -26,7 +25,8 @@ from gossamer.peers.model import (
     one_name,
 )
 from gossamer.peers.model.api import Catalog, Kind, Metric, Statistic
-from gossamer.peers.process import describe_fault, ends_peer, name_some
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import describe_fault, ends_peer, name_some
 
 
 def source_metrics(

@@ -13,10 +13,10 @@ from urllib.parse import urlencode
 import h11
 import trio
 
-from gossamer.peers.log import logger
 from gossamer.peers.model import FailingComponent, format_address
 from gossamer.peers.model.api import Catalog, Metric
-from gossamer.peers.requests import HttpExchange
+from gossamer.peers.system.http_client import HttpExchange
+from gossamer.peers.system.log import logger
 
 from ._reconciler import Reconciler
 

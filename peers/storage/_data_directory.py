@@ -28,9 +28,9 @@ from pathlib import Path
 from typing import Self
 
 from gossamer.gossip import EPOCH_LIMIT, EPOCH_REACH, Parted, describe_time
-from gossamer.peers.files import read_file, remove_leftovers, write_whole
 from gossamer.peers.model import ConfigError, format_mesh_id
-from gossamer.peers.process import when_forked
+from gossamer.peers.system.files import read_file, remove_leftovers, write_whole
+from gossamer.peers.system.process import when_forked
 
 _log = logging.getLogger("gossamer")
 

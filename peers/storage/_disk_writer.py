@@ -31,9 +31,9 @@ from gossamer.gossip import (
     PartingOrdered,
     Reason,
 )
-from gossamer.peers.log import logger
 from gossamer.peers.model import Unavailable
-from gossamer.peers.process import Supervisor, when_forked
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import Supervisor, when_forked
 
 from ._data_directory import DataDirectory
 from ._extra_parts import (

@@ -22,7 +22,6 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from gossamer.gossip import Operation
-from gossamer.peers.log import logger
 from gossamer.peers.model import shorten
 from gossamer.peers.state.registry import (
     INSTANCES,
@@ -34,6 +33,7 @@ from gossamer.peers.state.registry import (
     is_of_later_version,
     last_renewed_at,
 )
+from gossamer.peers.system.log import logger
 
 from ._extra_parts import CHECKS, REPEATS, UNPLACED
 from ._file import (

@@ -21,8 +21,8 @@ from typing import NamedTuple, Self, TypeVar
 import trio
 
 from gossamer.gossip import Address, Follower, Gossip, PreviousLife
-from gossamer.peers.log import logger
 from gossamer.peers.model import ConfigError
+from gossamer.peers.system.log import logger
 
 from ._data_directory import DataDirectory, kept_mesh, kept_sign
 from ._extra_parts import DEPARTED, UNPLACED, key_records, mesh_of, unplaced_age

@@ -17,7 +17,7 @@ from web_servers import free_port
 
 from gossamer.cli.importing import Away
 from gossamer.cli.importing._nacos import NacosServers
-from gossamer.peers.inputs import Credentials
+from gossamer.peers.system.inputs import Credentials
 
 pytestmark = pytest.mark.processes
 

@@ -17,7 +17,7 @@ from gossamer.cli._log import LogSettings, configure_logging
 from gossamer.cli._streams import Unhurried
 from gossamer.gossip import Member, MemberFailed, MemberJoined, Status
 from gossamer.peers import ConfigError
-from gossamer.peers.log import keep_log, log_event
+from gossamer.peers.system.log import keep_log, log_event
 
 
 def member(name: str) -> Member:

@@ -16,7 +16,7 @@ from command_line import gossamer, stranger
 from gossamer.cli import _lookup, _mesh, main
 from gossamer.cli._failures import harmless
 from gossamer.cli._main import COMMANDS
-from gossamer.peers.inputs import split_authority
+from gossamer.peers.system.inputs import split_authority
 
 # These print no document: they draw, run a program, write a format of their own, or have commands.
 WITHOUT_JSON = {

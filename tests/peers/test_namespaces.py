@@ -9,8 +9,8 @@ from whole_peers import open_town
 
 from gossamer.peers import BadInput, NotFound, Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
-from gossamer.peers.http import Caller, HttpError, Scopes, begin_request
 from gossamer.peers.model.api import within
+from gossamer.peers.system.http import Caller, HttpError, Scopes, begin_request
 
 ORDERS = "/v1/services/orders"
 TOKENS = """

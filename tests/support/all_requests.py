@@ -19,8 +19,8 @@ from guarded_peer import ADDRESS, NAMESPACES, Answer, GuardedPeer, secret
 
 from gossamer.peers.fronts.xds._clients import KINDS
 from gossamer.peers.fronts.xds._resources import CLUSTER
-from gossamer.peers.http import HttpError, Route
 from gossamer.peers.model import TRAFFIC_KEYS
+from gossamer.peers.system.http import HttpError, Route
 
 T = TypeVar("T")
 

@@ -10,7 +10,7 @@ from http_wire import Lab, Reply, Wire, serve_lab
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.consul import ConsulMount
-from gossamer.peers.http import HttpFront
+from gossamer.peers.system.http import HttpFront
 
 
 class Client:

@@ -11,7 +11,7 @@ from http_wire import Reply, Wire, serve_lab
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.eureka import EurekaMount
-from gossamer.peers.http import HttpFront
+from gossamer.peers.system.http import HttpFront
 
 CENTER = {
     "@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo",

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, contextmanager
 import grpc
 import trio
 
-from gossamer.peers.grpc import GrpcHost
+from gossamer.peers.system.grpc import GrpcHost
 
 
 def plain(message: bytes) -> bytes:

@@ -18,11 +18,11 @@ from keys import key, ring
 from whole_peers import open_town
 
 from gossamer.peers import Peer, write_key_file
-from gossamer.peers.grpc import GrpcCall, GrpcHost, GrpcStream
 from gossamer.peers.health._course import CheckResult
-from gossamer.peers.http import HttpError, HttpServer, RemoteEnd
 from gossamer.peers.model import TRAFFIC_KEYS, full_name
 from gossamer.peers.peer._serving import FRONTS
+from gossamer.peers.system.grpc import GrpcCall, GrpcHost, GrpcStream
+from gossamer.peers.system.http import HttpError, HttpServer, RemoteEnd
 
 NAMESPACES = ("", "red", "blue")
 OWNER = "everything"

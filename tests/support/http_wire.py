@@ -13,7 +13,8 @@ import trio.testing
 from gossamer.peers import Peer
 from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.native import NativeLimits, NativeMount
-from gossamer.peers.http import (
+from gossamer.peers.model.api import Catalog
+from gossamer.peers.system.http import (
     HttpError,
     HttpFront,
     HttpLimits,
@@ -26,7 +27,6 @@ from gossamer.peers.http import (
     Site,
     json_response,
 )
-from gossamer.peers.model.api import Catalog
 
 # The error for an unknown service also has these fields of a lookup.
 _LOOKUP = {"service", "degraded", "reasons", "instances"}

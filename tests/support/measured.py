@@ -9,7 +9,7 @@ from whole_peers import open_town
 from gossamer.gossip import Metric
 from gossamer.peers.encryption import write_key_file
 from gossamer.peers.fronts.prometheus import PrometheusMount
-from gossamer.peers.http import HttpFront
+from gossamer.peers.system.http import HttpFront
 
 
 async def all_metrics(folder: Path) -> list[Metric]:

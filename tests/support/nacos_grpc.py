@@ -11,8 +11,8 @@ from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.nacos import NacosFront
 from gossamer.peers.fronts.nacos._grpc_payload import read_payload
-from gossamer.peers.grpc import GrpcCall, GrpcStream
-from gossamer.peers.http import HttpError, RemoteEnd
+from gossamer.peers.system.grpc import GrpcCall, GrpcStream
+from gossamer.peers.system.http import HttpError, RemoteEnd
 
 
 class Said(NamedTuple):

@@ -2,7 +2,7 @@
 
 import trio
 
-from gossamer.peers.http import HttpLimits, Pending, Request, Response, Route, Send, Streamed
+from gossamer.peers.system.http import HttpLimits, Pending, Request, Response, Route, Send, Streamed
 
 LIMITS = HttpLimits(head_bytes=2_000, body_bytes=1_000, connections=3, waiting=2, ahead_bytes=500)
 

@@ -17,8 +17,8 @@ from google.protobuf.json_format import MessageToDict, ParseDict
 from gossamer.peers import Peer
 from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.xds._discovery import Discovery
-from gossamer.peers.grpc import GrpcCall, GrpcStream
-from gossamer.peers.http import HttpError, RemoteEnd
+from gossamer.peers.system.grpc import GrpcCall, GrpcStream
+from gossamer.peers.system.http import HttpError, RemoteEnd
 
 TYPE = "type.googleapis.com/envoy.config."
 LISTENER, ROUTE = TYPE + "listener.v3.Listener", TYPE + "route.v3.RouteConfiguration"

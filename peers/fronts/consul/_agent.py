@@ -12,16 +12,6 @@ from contextlib import suppress
 from typing import Protocol
 from zlib import crc32
 
-from gossamer.peers.http import (
-    HttpError,
-    Pending,
-    Request,
-    Response,
-    current_caller,
-    encode_json,
-    json_response,
-    shorten,
-)
 from gossamer.peers.model import (
     CheckState,
     CheckStatus,
@@ -33,6 +23,16 @@ from gossamer.peers.model import (
     split_name,
 )
 from gossamer.peers.model.api import BoundedMap, Catalog, Reading, register_lasting
+from gossamer.peers.system.http import (
+    HttpError,
+    Pending,
+    Request,
+    Response,
+    current_caller,
+    encode_json,
+    json_response,
+    shorten,
+)
 
 from ._ids import OWN_MOST, Ids, may_change
 from ._mapping import (

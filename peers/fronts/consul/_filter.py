@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any, NoReturn
 
-from gossamer.peers.http import HttpError, shorten
+from gossamer.peers.system.http import HttpError, shorten
 
 Predicate = Callable[[Any], bool]
 

@@ -14,9 +14,9 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from typing import NoReturn
 
-from gossamer.peers.http import HttpError, current_caller, encode_json, shorten
 from gossamer.peers.model import ALL_NAMESPACES, Instance, NotFound, one_name, split_name
 from gossamer.peers.model.api import BoundedMap, Kind, Metric, Reading, Statistic
+from gossamer.peers.system.http import HttpError, current_caller, encode_json, shorten
 
 from ._mapping import SentService, check_id, check_of, is_from_client, service_id
 from ._nodes import Nodes

@@ -7,7 +7,9 @@ from functools import partial
 import trio
 
 from gossamer.peers.consul import flags_of, value_type
-from gossamer.peers.http import (
+from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, KeyValue
+from gossamer.peers.model.api import Catalog, KeyValueAccess
+from gossamer.peers.system.http import (
     Answer,
     Headers,
     HttpError,
@@ -19,8 +21,6 @@ from gossamer.peers.http import (
     encode_json,
     json_response,
 )
-from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, KeyValue
-from gossamer.peers.model.api import Catalog, KeyValueAccess
 
 from ._reads import check_joined, show_index
 from ._requests import Steps, read_flag, read_query, read_wait

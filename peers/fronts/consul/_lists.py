@@ -16,9 +16,9 @@ from typing import Any, NamedTuple
 
 import trio
 
-from gossamer.peers.http import HttpError, SharedAnswers, encode_json
 from gossamer.peers.model import ALL_NAMESPACES, Instance, Unavailable, full_name, split_name
 from gossamer.peers.model.api import Reading
+from gossamer.peers.system.http import HttpError, SharedAnswers, encode_json
 
 from ._filter import CHECK, ENTRY, IN_CATALOG, NODE, SERVICE, Predicate, read_filter
 from ._ids import Ids

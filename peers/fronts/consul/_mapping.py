@@ -29,7 +29,6 @@ from gossamer.peers.consul import (
     read_fields,
     split_tags,
 )
-from gossamer.peers.http import HttpError, shorten
 from gossamer.peers.model import (
     CHECK_NAME_LENGTH,
     BadInput,
@@ -44,6 +43,7 @@ from gossamer.peers.model import (
     read_duration,
     split_name,
 )
+from gossamer.peers.system.http import HttpError, shorten
 
 Document = Mapping[str, Any]
 

@@ -12,7 +12,19 @@ from dataclasses import replace
 from functools import partial
 
 from gossamer.peers.consul import DEFAULT_NAMESPACE
-from gossamer.peers.http import (
+from gossamer.peers.model import (
+    KV_VALUE_BYTES,
+    BadInput,
+    Conflict,
+    GossamerError,
+    NotFound,
+    TooLarge,
+    Unavailable,
+    format_address,
+    full_name,
+)
+from gossamer.peers.model.api import Catalog, KeyValueAccess, Metric, Reading
+from gossamer.peers.system.http import (
     Answer,
     Handler,
     Headers,
@@ -28,18 +40,6 @@ from gossamer.peers.http import (
     reading_named,
     translating,
 )
-from gossamer.peers.model import (
-    KV_VALUE_BYTES,
-    BadInput,
-    Conflict,
-    GossamerError,
-    NotFound,
-    TooLarge,
-    Unavailable,
-    format_address,
-    full_name,
-)
-from gossamer.peers.model.api import Catalog, KeyValueAccess, Metric, Reading
 
 from ._agent import Agent, Maintenance
 from ._ids import Ids

@@ -4,8 +4,8 @@ from functools import partial
 
 import trio
 
-from gossamer.peers.http import Answer, Headers, HttpError, Pending, Query, Request, Response
 from gossamer.peers.model.api import Reading
+from gossamer.peers.system.http import Answer, Headers, HttpError, Pending, Query, Request, Response
 
 from ._lists import Listed, Lists, Question
 from ._requests import read_flag, read_query, read_wait

@@ -8,7 +8,8 @@ from urllib.parse import parse_qsl
 import trio
 
 from gossamer.peers.consul import Fields, namespaces_in, read_fields
-from gossamer.peers.http import (
+from gossamer.peers.model import read_duration
+from gossamer.peers.system.http import (
     Answer,
     Handler,
     HttpError,
@@ -18,7 +19,6 @@ from gossamer.peers.http import (
     Response,
     shorten,
 )
-from gossamer.peers.model import read_duration
 
 from ._mapping import DATACENTER
 

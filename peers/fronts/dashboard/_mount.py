@@ -8,7 +8,8 @@ from functools import cache
 from hashlib import sha256
 from pathlib import PurePosixPath
 
-from gossamer.peers.http import (
+from gossamer.peers.model.api import Catalog
+from gossamer.peers.system.http import (
     Contract,
     Headers,
     HttpError,
@@ -19,7 +20,6 @@ from gossamer.peers.http import (
     json_response,
     on_condition,
 )
-from gossamer.peers.model.api import Catalog
 
 _TYPES = {
     ".css": b"text/css; charset=utf-8",

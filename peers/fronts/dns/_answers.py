@@ -24,9 +24,9 @@ import dns.rcode
 import trio
 from dns.rdatatype import AAAA, ANY, NS, PTR, SOA, SRV, TXT, A
 
-from gossamer.peers.http import SharedAnswers
 from gossamer.peers.model import ALL_NAMESPACES, DnsConfig, Instance, Lookup, split_name
 from gossamer.peers.model.api import Address, BoundedMap, Catalog
+from gossamer.peers.system.http import SharedAnswers
 
 from ._messages import HEAD, DnsQuery, encode_name
 from ._names import (

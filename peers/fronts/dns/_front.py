@@ -10,7 +10,7 @@ import trio
 
 from gossamer.peers.model import DnsConfig
 from gossamer.peers.model.api import Kind, Metric, Statistic, family
-from gossamer.peers.process import open_listeners
+from gossamer.peers.system.process import open_listeners
 
 from ._answers import DnsAnswers
 from ._replies import ReadyAnswers

@@ -12,7 +12,7 @@ import dns.rcode
 import trio
 
 from gossamer.peers.model.api import Address, BoundedMap
-from gossamer.peers.process import open_socket
+from gossamer.peers.system.process import open_socket
 
 from ._answers import DnsAnswers, Later
 from ._messages import HEAD, MOST_BY_TCP, DnsQuery, DnsRefusal, MessageStream, read_query, refuse

@@ -17,7 +17,12 @@ import trio
 
 from gossamer.peers.model import is_wildcard
 from gossamer.peers.model.api import BoundedMap
-from gossamer.peers.process import PatientListener, close_when_forked, gives_back, spare_descriptors
+from gossamer.peers.system.process import (
+    PatientListener,
+    close_when_forked,
+    gives_back,
+    spare_descriptors,
+)
 
 from ._messages import QUERY_BYTES, MessageStream
 from ._responder import DnsResponder, Sources, Waiting

@@ -19,8 +19,8 @@ from xml.sax.saxutils import escape
 
 from defusedxml.ElementTree import DefusedXMLParser
 
-from gossamer.peers.http import HttpError, Request
 from gossamer.peers.model import Instance
+from gossamer.peers.system.http import HttpError, Request
 
 from ._instances import COMPACT, Document, show_instance
 

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from gossamer.peers.http import HttpError, Request, Response
 from gossamer.peers.model.api import Catalog
+from gossamer.peers.system.http import HttpError, Request, Response
 
 from ._applications import Applications
 from ._forms import read_form

@@ -12,7 +12,6 @@ from functools import lru_cache
 from math import ceil
 from typing import Any, NamedTuple
 
-from gossamer.peers.http import HttpError, shorten
 from gossamer.peers.model import (
     FOREIGN_BYTES,
     TTL_MOST,
@@ -24,6 +23,7 @@ from gossamer.peers.model import (
     check_ip,
     clean_address,
 )
+from gossamer.peers.system.http import HttpError, shorten
 
 Document = Mapping[str, Any]
 

@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.peers.http import (
+from gossamer.peers.model import NotFound, Registration
+from gossamer.peers.model.api import BoundedMap, Catalog, within
+from gossamer.peers.system.http import (
     Answer,
     Handler,
     HttpError,
@@ -22,8 +24,6 @@ from gossamer.peers.http import (
     Route,
     json_response,
 )
-from gossamer.peers.model import NotFound, Registration
-from gossamer.peers.model.api import BoundedMap, Catalog, within
 
 from ._instances import vip_addresses
 from ._refusals import log_refusal, refusing

@@ -13,7 +13,9 @@ from typing import Literal, NamedTuple
 
 import trio
 
-from gossamer.peers.http import (
+from gossamer.peers.model import Instance, NotFound
+from gossamer.peers.model.api import Catalog
+from gossamer.peers.system.http import (
     Answer,
     HttpError,
     Pending,
@@ -22,8 +24,6 @@ from gossamer.peers.http import (
     SharedAnswers,
     shorten,
 )
-from gossamer.peers.model import Instance, NotFound
-from gossamer.peers.model.api import Catalog
 
 from ._applications import Applications, Change, Shown, Subject, write_hashcode
 from ._forms import FORMS, Form, Frame, read_form, takes_gzip

@@ -4,7 +4,6 @@ import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from gossamer.peers.http import HttpError, current_caller
 from gossamer.peers.model import (
     BadInput,
     Conflict,
@@ -13,6 +12,7 @@ from gossamer.peers.model import (
     TooLarge,
     Unavailable,
 )
+from gossamer.peers.system.http import HttpError, current_caller
 
 _log = logging.getLogger("gossamer.http")
 

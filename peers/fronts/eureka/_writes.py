@@ -3,7 +3,6 @@
 from contextlib import suppress
 from dataclasses import replace
 
-from gossamer.peers.http import HttpError, Request, Response, current_caller, shorten
 from gossamer.peers.model import (
     IMPORT,
     Conflict,
@@ -14,6 +13,7 @@ from gossamer.peers.model import (
     Unavailable,
 )
 from gossamer.peers.model.api import Catalog
+from gossamer.peers.system.http import HttpError, Request, Response, current_caller, shorten
 
 from ._applications import Applications
 from ._forms import read_body, read_query

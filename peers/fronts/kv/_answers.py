@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 import trio
 
-from gossamer.peers.http import SharedAnswers, encode_json
 from gossamer.peers.model import KeyValue
 from gossamer.peers.model.api import KeyValueAccess
+from gossamer.peers.system.http import SharedAnswers, encode_json
 
 # Bytes that are encoded in one slice, which takes 1 to 3 ms.
 SLICE_BYTES = 128 * 1024

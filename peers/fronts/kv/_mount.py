@@ -8,7 +8,28 @@ from typing import Annotated, TypedDict
 
 import trio
 
-from gossamer.peers.http import (
+from gossamer.peers.model import (
+    KEYS_ON_DISK,
+    KV_BATCH,
+    KV_KEY_BYTES,
+    KV_VALUE_BYTES,
+    TEXT_TYPE,
+    TRAFFIC_KEYS,
+    BadInput,
+    Changed,
+    Conflict,
+    GossamerError,
+    KeyValue,
+    KeyValueJson,
+    NotFound,
+    Reason,
+    TooLarge,
+    Unavailable,
+    one_name,
+    read_duration,
+)
+from gossamer.peers.model.api import Catalog, KeyValueAccess
+from gossamer.peers.system.http import (
     SECURING,
     Answer,
     Contract,
@@ -34,27 +55,6 @@ from gossamer.peers.http import (
     required_tag,
     translating,
 )
-from gossamer.peers.model import (
-    KEYS_ON_DISK,
-    KV_BATCH,
-    KV_KEY_BYTES,
-    KV_VALUE_BYTES,
-    TEXT_TYPE,
-    TRAFFIC_KEYS,
-    BadInput,
-    Changed,
-    Conflict,
-    GossamerError,
-    KeyValue,
-    KeyValueJson,
-    NotFound,
-    Reason,
-    TooLarge,
-    Unavailable,
-    one_name,
-    read_duration,
-)
-from gossamer.peers.model.api import Catalog, KeyValueAccess
 
 from ._answers import Listed, ListQuestion, Lists, encode_event
 

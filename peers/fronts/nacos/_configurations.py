@@ -10,15 +10,15 @@ from typing import NamedTuple, TypeVar
 
 import trio
 
-from gossamer.peers.http import (
+from gossamer.peers.model import BadInput, NotFound, show_moment
+from gossamer.peers.nacos import check_length, setting_key
+from gossamer.peers.system.http import (
     HttpError,
     Pending,
     Request,
     Response,
     encode_json,
 )
-from gossamer.peers.model import BadInput, NotFound, show_moment
-from gossamer.peers.nacos import check_length, setting_key
 
 from ._pacing import Pacer
 from ._requests import Fields, agreed_namespace, need, read_namespace, read_number

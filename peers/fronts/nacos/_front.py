@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import trio
 
-from gossamer.peers.grpc import GrpcHost, GrpcLimits
-from gossamer.peers.http import AccessControl, HttpFront
 from gossamer.peers.model import ConfigError, format_address
 from gossamer.peers.model.api import Address, Catalog, KeyValueAccess, Metric
-from gossamer.peers.process import Supervisor, open_listeners
+from gossamer.peers.system.grpc import GrpcHost, GrpcLimits
+from gossamer.peers.system.http import AccessControl, HttpFront
+from gossamer.peers.system.process import Supervisor, open_listeners
 
 from ._grpc_clients import Clients
 from ._grpc_payload import MESSAGE_BYTES

@@ -17,9 +17,9 @@ from typing import NamedTuple
 
 import trio
 
-from gossamer.peers.grpc import GrpcCall, GrpcStream
-from gossamer.peers.http import EVERYTHING, HttpError, Scopes
 from gossamer.peers.model import BadInput, GossamerError
+from gossamer.peers.system.grpc import GrpcCall, GrpcStream
+from gossamer.peers.system.http import EVERYTHING, HttpError, Scopes
 
 from ._grpc_payload import SMALL_BYTES, Malformed, Oversized, Payload, read_payload, write_payload
 from ._naming import Naming

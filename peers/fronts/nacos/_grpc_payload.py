@@ -15,7 +15,7 @@ from contextlib import suppress
 from itertools import count
 from typing import Any, NamedTuple
 
-from gossamer.peers.http import encode_json
+from gossamer.peers.system.http import encode_json
 
 MESSAGE_BYTES = 4 * 1024 * 1024
 """The largest message: JSON may need six bytes for each byte of a configuration."""

@@ -4,11 +4,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
-from gossamer.peers.grpc import GrpcCall
-from gossamer.peers.http import HttpError, current_caller, shorten
 from gossamer.peers.model import BadInput, GossamerError, TooLarge
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.nacos import DEFAULT_GROUP, refused, setting_key
+from gossamer.peers.system.grpc import GrpcCall
+from gossamer.peers.system.http import HttpError, current_caller, shorten
 
 from ._configurations import check_kept
 from ._grpc_clients import Client, Clients, Followed, Right, Unregistered, connection_id

@@ -4,7 +4,6 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from gossamer.peers.http import HttpError, Request
 from gossamer.peers.model import BadInput, NotFound
 from gossamer.peers.nacos import (
     DEFAULT_GROUP,
@@ -14,6 +13,7 @@ from gossamer.peers.nacos import (
     check_length,
     full_name,
 )
+from gossamer.peers.system.http import HttpError, Request
 
 from ._naming import Naming
 from ._push import Pushes

@@ -8,7 +8,9 @@ from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
 
-from gossamer.peers.http import (
+from gossamer.peers.model import BadInput, Registration
+from gossamer.peers.model.api import Catalog
+from gossamer.peers.system.http import (
     AccessControl,
     Caller,
     HttpError,
@@ -18,8 +20,6 @@ from gossamer.peers.http import (
     current_caller,
     json_response,
 )
-from gossamer.peers.model import BadInput, Registration
-from gossamer.peers.model.api import Catalog
 
 from ._requests import Fields, read_fields
 

@@ -6,7 +6,10 @@ from typing import Any
 
 import trio
 
-from gossamer.peers.http import (
+from gossamer.peers.model import KV_VALUE_BYTES, Unavailable, format_address
+from gossamer.peers.model.api import Catalog
+from gossamer.peers.nacos import PUBLIC, SETTINGS
+from gossamer.peers.system.http import (
     Answer,
     Handler,
     HttpError,
@@ -18,9 +21,6 @@ from gossamer.peers.http import (
     json_response,
     reading,
 )
-from gossamer.peers.model import KV_VALUE_BYTES, Unavailable, format_address
-from gossamer.peers.model.api import Catalog
-from gossamer.peers.nacos import PUBLIC, SETTINGS
 
 from ._configurations import ConfigurationRequests
 from ._instances import InstanceRequests

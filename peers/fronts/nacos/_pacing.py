@@ -5,7 +5,7 @@ from time import perf_counter
 
 import trio
 
-from gossamer.peers.http import Turns, encode_json
+from gossamer.peers.system.http import Turns, encode_json
 
 # In seconds.
 _SLICE = 0.005

@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 import trio
 
-from gossamer.peers.http import Caller, HttpError, begin_request, current_caller, encode_json
 from gossamer.peers.nacos import full_name
+from gossamer.peers.system.http import Caller, HttpError, begin_request, current_caller, encode_json
 
 from ._login import NacosAccess
 from ._naming import Naming, Service

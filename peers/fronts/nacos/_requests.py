@@ -4,19 +4,6 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from urllib.parse import unquote_to_bytes
 
-from gossamer.peers.http import (
-    Answer,
-    Handler,
-    HttpError,
-    NamespaceNames,
-    Pending,
-    Request,
-    Response,
-    current_caller,
-    json_response,
-    shorten,
-    translating,
-)
 from gossamer.peers.model import (
     BadInput,
     Conflict,
@@ -33,6 +20,19 @@ from gossamer.peers.nacos import (
     check_word,
     refused,
     split_name,
+)
+from gossamer.peers.system.http import (
+    Answer,
+    Handler,
+    HttpError,
+    NamespaceNames,
+    Pending,
+    Request,
+    Response,
+    current_caller,
+    json_response,
+    shorten,
+    translating,
 )
 
 from ._naming import Service

@@ -13,9 +13,9 @@ from weakref import WeakValueDictionary
 
 import trio
 
-from gossamer.peers.http import Send, SharedAnswers, encode_json, next_event
 from gossamer.peers.model import Filter, Instance, InstanceJson, Lookup, Reason, left_out
 from gossamer.peers.model.api import Catalog
+from gossamer.peers.system.http import Send, SharedAnswers, encode_json, next_event
 
 Question = tuple[str, Filter, bool]
 """Service, filter, and whether to include instances that are not `UP`."""

@@ -9,7 +9,17 @@ from typing import Annotated, Any, Literal, NotRequired, Required, TypedDict
 
 import trio
 
-from gossamer.peers.http import (
+from gossamer.peers.model import (
+    GossamerError,
+    Instance,
+    InstanceJson,
+    KnownStatus,
+    NotFound,
+    full_name,
+    one_namespace,
+)
+from gossamer.peers.model.api import Catalog
+from gossamer.peers.system.http import (
     SECURING,
     Answer,
     Contract,
@@ -24,16 +34,6 @@ from gossamer.peers.http import (
     read_securing,
     shorten,
 )
-from gossamer.peers.model import (
-    GossamerError,
-    Instance,
-    InstanceJson,
-    KnownStatus,
-    NotFound,
-    full_name,
-    one_namespace,
-)
-from gossamer.peers.model.api import Catalog
 
 from ._registrations import RegistrationJson, read_registration
 from ._shared import NAMESPACE, as_http, error_document

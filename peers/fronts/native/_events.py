@@ -7,7 +7,16 @@ from typing import Annotated, TypedDict
 
 import trio
 
-from gossamer.peers.http import (
+from gossamer.peers.model import (
+    ALL_NAMESPACES,
+    EventFields,
+    EventJson,
+    EventKind,
+    HistoryEvent,
+    SampleJson,
+)
+from gossamer.peers.model.api import Catalog, HistoryWatch, within
+from gossamer.peers.system.http import (
     Answer,
     Contract,
     HttpError,
@@ -25,15 +34,6 @@ from gossamer.peers.http import (
     reading,
     reading_any,
 )
-from gossamer.peers.model import (
-    ALL_NAMESPACES,
-    EventFields,
-    EventJson,
-    EventKind,
-    HistoryEvent,
-    SampleJson,
-)
-from gossamer.peers.model.api import Catalog, HistoryWatch, within
 
 from ._shared import OF_LISTS, NativeLimits, read_wait, wait_parameter
 

@@ -35,21 +35,6 @@ from typing import Annotated, Any, Protocol, TypedDict
 
 import trio
 
-from gossamer.peers.http import (
-    Contract,
-    HttpError,
-    Remedies,
-    Request,
-    Response,
-    Route,
-    Scopes,
-    Send,
-    Streamed,
-    current_caller,
-    current_caller_anew,
-    encode_json,
-    json_response,
-)
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     KEYS_ON_DISK,
@@ -67,6 +52,21 @@ from gossamer.peers.model import (
     split_name,
 )
 from gossamer.peers.model.api import Catalog, KeyValueAccess
+from gossamer.peers.system.http import (
+    Contract,
+    HttpError,
+    Remedies,
+    Request,
+    Response,
+    Route,
+    Scopes,
+    Send,
+    Streamed,
+    current_caller,
+    current_caller_anew,
+    encode_json,
+    json_response,
+)
 
 from ._shared import as_http, error_document
 

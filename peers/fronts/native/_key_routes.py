@@ -10,7 +10,9 @@ import logging
 from collections.abc import Mapping
 from typing import Any, Required, TypedDict
 
-from gossamer.peers.http import (
+from gossamer.peers.model import BadInput, KeyName, KeysJson
+from gossamer.peers.model.api import Operator
+from gossamer.peers.system.http import (
     Contract,
     HttpError,
     Request,
@@ -20,8 +22,6 @@ from gossamer.peers.http import (
     is_local,
     json_response,
 )
-from gossamer.peers.model import BadInput, KeyName, KeysJson
-from gossamer.peers.model.api import Operator
 
 _log = logging.getLogger("gossamer.http")
 

@@ -8,7 +8,9 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any
 
-from gossamer.peers.http import (
+from gossamer.peers.model import METADATA_VALUE_LENGTH, RECORD_BYTES, GossamerError
+from gossamer.peers.model.api import Catalog, Operator
+from gossamer.peers.system.http import (
     Contract,
     HttpError,
     Remedies,
@@ -21,8 +23,6 @@ from gossamer.peers.http import (
     reading_any,
     translating,
 )
-from gossamer.peers.model import METADATA_VALUE_LENGTH, RECORD_BYTES, GossamerError
-from gossamer.peers.model.api import Catalog, Operator
 
 from ._batch import Batch
 from ._events import EventRoutes

@@ -3,18 +3,6 @@
 from functools import partial
 from typing import Annotated, Literal, NotRequired, TypedDict
 
-from gossamer.peers.http import (
-    Contract,
-    HttpError,
-    Parameter,
-    Pending,
-    Request,
-    Response,
-    Route,
-    encode_json,
-    json_response,
-    read_flag,
-)
 from gossamer.peers.model import (
     REASON_LENGTH,
     BadInput,
@@ -26,6 +14,18 @@ from gossamer.peers.model import (
     show_reasons,
 )
 from gossamer.peers.model.api import Catalog, Operator
+from gossamer.peers.system.http import (
+    Contract,
+    HttpError,
+    Parameter,
+    Pending,
+    Request,
+    Response,
+    Route,
+    encode_json,
+    json_response,
+    read_flag,
+)
 
 
 class DroppedJson(TypedDict):

@@ -7,20 +7,6 @@ back a document that they received, with some values changed.
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal, Required, TypedDict, cast
 
-from gossamer.peers.http import (
-    SECURING,
-    Answer,
-    Contract,
-    HttpError,
-    Parameter,
-    Request,
-    Response,
-    Route,
-    is_excluded,
-    json_response,
-    read_securing,
-    required_tag,
-)
 from gossamer.peers.model import (
     GRACE_MOST,
     OWN_SOURCES,
@@ -38,6 +24,20 @@ from gossamer.peers.model import (
     split_name,
 )
 from gossamer.peers.model.api import Catalog, StatusFields
+from gossamer.peers.system.http import (
+    SECURING,
+    Answer,
+    Contract,
+    HttpError,
+    Parameter,
+    Request,
+    Response,
+    Route,
+    is_excluded,
+    json_response,
+    read_securing,
+    required_tag,
+)
 
 # The fields whose values the client chooses.
 _NAMES = {"id", "stamp", "namespace"}

@@ -5,7 +5,6 @@ from dataclasses import dataclass, replace
 from functools import wraps
 from typing import Annotated
 
-from gossamer.peers.http import Answer, HttpError, NamespaceNames, Parameter, Request, Route
 from gossamer.peers.model import (
     BadInput,
     Changed,
@@ -18,6 +17,7 @@ from gossamer.peers.model import (
     full_name,
     read_duration,
 )
+from gossamer.peers.system.http import Answer, HttpError, NamespaceNames, Parameter, Request, Route
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

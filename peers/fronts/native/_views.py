@@ -9,7 +9,25 @@ from typing import Annotated
 
 import trio
 
-from gossamer.peers.http import (
+from gossamer.peers.model import (
+    BadInput,
+    DoubtJson,
+    Filter,
+    FilterFields,
+    InfoJson,
+    Instance,
+    Lookup,
+    LookupJson,
+    MemberInfo,
+    MemberJson,
+    Reason,
+    SummaryJson,
+    full_name,
+    missing,
+    show_reasons,
+)
+from gossamer.peers.model.api import Catalog, Operator
+from gossamer.peers.system.http import (
     Answer,
     Contract,
     Headers,
@@ -31,24 +49,6 @@ from gossamer.peers.http import (
     reading_named,
     shorten,
 )
-from gossamer.peers.model import (
-    BadInput,
-    DoubtJson,
-    Filter,
-    FilterFields,
-    InfoJson,
-    Instance,
-    Lookup,
-    LookupJson,
-    MemberInfo,
-    MemberJson,
-    Reason,
-    SummaryJson,
-    full_name,
-    missing,
-    show_reasons,
-)
-from gossamer.peers.model.api import Catalog, Operator
 
 from ._answers import AnswerCache, EncodedLookup, Pace, send_events, wait_for_change
 from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter

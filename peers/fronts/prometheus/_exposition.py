@@ -18,8 +18,8 @@ from prometheus_client.metrics_core import (
 )
 from prometheus_client.process_collector import ProcessCollector
 
-from gossamer.peers.http import Response
 from gossamer.peers.model.api import Distribution, Kind, Metric
+from gossamer.peers.system.http import Response
 
 # Samples that are written in one slice, which takes under 2 ms.
 SLICE = 50

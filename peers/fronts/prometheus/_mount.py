@@ -13,7 +13,18 @@ from typing import TypedDict
 
 import trio
 
-from gossamer.peers.http import (
+from gossamer.peers.model import (
+    ALL_NAMESPACES,
+    BadInput,
+    Filter,
+    FilterFields,
+    Instance,
+    full_name,
+    one_namespace,
+    split_name,
+)
+from gossamer.peers.model.api import Catalog, Metric
+from gossamer.peers.system.http import (
     Contract,
     HttpError,
     NamespaceNames,
@@ -30,17 +41,6 @@ from gossamer.peers.http import (
     reading,
     reading_any,
 )
-from gossamer.peers.model import (
-    ALL_NAMESPACES,
-    BadInput,
-    Filter,
-    FilterFields,
-    Instance,
-    full_name,
-    one_namespace,
-    split_name,
-)
-from gossamer.peers.model.api import Catalog, Metric
 
 # Instances that are encoded in one slice, which takes 2 ms.
 SLICE = 200

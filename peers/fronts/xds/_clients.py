@@ -24,9 +24,9 @@ from envoy.service.discovery.v3.discovery_pb2 import (
     DiscoveryResponse,
 )
 
-from gossamer.peers.grpc import GrpcStream
-from gossamer.peers.http import EVERYTHING, HttpError, shorten
 from gossamer.peers.model import ALL_NAMESPACES, one_namespace, split_name
+from gossamer.peers.system.grpc import GrpcStream
+from gossamer.peers.system.http import EVERYTHING, HttpError, shorten
 
 from ._doubts import Doubts
 from ._requests import (

@@ -6,10 +6,10 @@ from collections import Counter
 import trio
 from google.protobuf.message import DecodeError
 
-from gossamer.peers.grpc import GrpcStream
-from gossamer.peers.http import HttpError, shorten
 from gossamer.peers.model import ALL_NAMESPACES, TRAFFIC_KEYS, BadInput, one_name, split_name
 from gossamer.peers.model.api import Catalog, KeyValueAccess
+from gossamer.peers.system.grpc import GrpcStream
+from gossamer.peers.system.http import HttpError, shorten
 
 from ._clients import DeltaXdsClient, Followers, XdsClient
 from ._doubts import Doubts

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.peers.http import AccessControl
 from gossamer.peers.model import ConfigError
 from gossamer.peers.model.api import (
     Address,
@@ -18,11 +17,12 @@ from gossamer.peers.model.api import (
     Statistic,
     measured,
 )
+from gossamer.peers.system.http import AccessControl
 
 from ._conflicts import left_out_metric
 
 if TYPE_CHECKING:
-    from gossamer.peers.grpc import GrpcStream
+    from gossamer.peers.system.grpc import GrpcStream
 
     from ._discovery import Discovery
 
@@ -52,7 +52,7 @@ class XdsFront:
 
     def __init__(self, access: AccessControl, keys: KeyValueAccess) -> None:
         # With it comes asyncio, and each peer with HTTP imports this file.
-        from gossamer.peers.grpc import GrpcHost
+        from gossamer.peers.system.grpc import GrpcHost
 
         self._keys = keys
         streams = {

@@ -13,7 +13,9 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.peers.http import (
+from gossamer.peers.model import TRAFFIC_KEYS, BadInput, Unavailable, check_namespace, split_name
+from gossamer.peers.model.api import Catalog, KeyValueAccess, Metric
+from gossamer.peers.system.http import (
     Answer,
     HttpError,
     NamespaceNames,
@@ -27,8 +29,6 @@ from gossamer.peers.http import (
     json_response,
     reading_any,
 )
-from gossamer.peers.model import TRAFFIC_KEYS, BadInput, Unavailable, check_namespace, split_name
-from gossamer.peers.model.api import Catalog, KeyValueAccess, Metric
 
 from ._conflicts import left_out_metric
 from ._requests import (

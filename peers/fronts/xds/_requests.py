@@ -8,8 +8,8 @@ A request beyond a limit is refused as a whole. docs/xds.md lists the limits.
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from gossamer.peers.http import Caller, HttpError
 from gossamer.peers.model import one_name
+from gossamer.peers.system.http import Caller, HttpError
 
 from ._pace import Pace
 

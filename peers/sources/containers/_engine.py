@@ -14,8 +14,6 @@ from urllib.parse import quote, urlsplit
 
 import trio
 
-from gossamer.peers.inputs import at_home
-from gossamer.peers.log import logger
 from gossamer.peers.model import BadInput, ConfigError, Registration, parse_address
 from gossamer.peers.sources import (
     Api,
@@ -26,6 +24,8 @@ from gossamer.peers.sources import (
     RemoteSource,
     Unanswered,
 )
+from gossamer.peers.system.inputs import at_home
+from gossamer.peers.system.log import logger
 
 from ._variables import Unclaimed, network_of, offers_of, share_ports
 

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import trio
 
-from gossamer.peers.files import read_file
-from gossamer.peers.log import logger
 from gossamer.peers.model import ConfigError, FailingComponent, Registration, one_name
 from gossamer.peers.model.api import Catalog, Metric
-from gossamer.peers.process import describe_fault, ends_peer, name_some
 from gossamer.peers.sources import Offer, Reconciler
+from gossamer.peers.system.files import read_file
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import describe_fault, ends_peer, name_some
 
 from ._reading import SIZE_MOST, parse_services, read_services
 

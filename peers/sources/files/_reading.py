@@ -14,9 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from gossamer.peers.files import read_file
 from gossamer.peers.health import read_checks
-from gossamer.peers.inputs import suggest
 from gossamer.peers.model import (
     ID_LENGTH,
     SERVICE_LENGTH,
@@ -45,6 +43,8 @@ from gossamer.peers.model import (
     parse_toml,
     shorten,
 )
+from gossamer.peers.system.files import read_file
+from gossamer.peers.system.inputs import suggest
 
 from ._consul import read_definitions
 

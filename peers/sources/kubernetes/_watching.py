@@ -12,8 +12,8 @@ from urllib.parse import urlencode
 
 import trio
 
-from gossamer.peers.log import logger
 from gossamer.peers.sources import Api, ApiStream, Reconciler, Refusal, RemoteSource, Unanswered
+from gossamer.peers.system.log import logger
 
 from ._cluster import Cluster
 from ._services import LABEL, Slice, assemble_all, find_unlabelled, merge, read_slice

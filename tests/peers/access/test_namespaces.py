@@ -20,7 +20,9 @@ from gossamer.peers.fronts.eureka import EurekaMount
 from gossamer.peers.fronts.kv import KeyValueMount
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.fronts.prometheus import PrometheusMount
-from gossamer.peers.http import (
+from gossamer.peers.model import FailingComponent
+from gossamer.peers.model.api import PEER, within
+from gossamer.peers.system.http import (
     Caller,
     HttpError,
     HttpFront,
@@ -29,8 +31,6 @@ from gossamer.peers.http import (
     Scopes,
     begin_request,
 )
-from gossamer.peers.model import FailingComponent
-from gossamer.peers.model.api import PEER, within
 
 SCOPES = {
     "default": ["read"],

@@ -18,7 +18,7 @@ from gossamer.peers.fronts.eureka import EurekaMount
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.health import read_checks, stays_at
 from gossamer.peers.health._course import CheckResult
-from gossamer.peers.http import HttpFront, Mount
+from gossamer.peers.system.http import HttpFront, Mount
 
 ORDERS, READER, OPS = "orders-secret-0123456789", "reader-secret-0123456789", "ops-0123456789abcdef"
 BOTH = "both-0123456789abcdef"

@@ -11,7 +11,7 @@ from trio.testing import MockClock
 from gossamer.peers import ConfigError, PeerConfig
 from gossamer.peers.access import Gatekeeper
 from gossamer.peers.access._tokens import read_tokens
-from gossamer.peers.http import HERE, HttpError, Request
+from gossamer.peers.system.http import HERE, HttpError, Request
 
 SECRET = "0123456789abcdef"
 GOOD = f'[a]\ntoken = "{SECRET}"\nscopes = ["read"]\n'

@@ -24,10 +24,10 @@ from gossamer.peers.fronts.nacos._grpc_payload import (
     read_envelope,
     write_payload,
 )
-from gossamer.peers.http import HttpError
-from gossamer.peers.http._parsing import parse_json, parse_query, parse_target
-from gossamer.peers.http._plain import read_plain
 from gossamer.peers.model import KV_VALUE_BYTES
+from gossamer.peers.system.http import HttpError
+from gossamer.peers.system.http._parsing import parse_json, parse_query, parse_target
+from gossamer.peers.system.http._plain import read_plain
 
 CASES = int(os.environ.get("GOSSAMER_FUZZ_CASES", "100")) // 4
 SEED = os.environ.get("SEED", "1")

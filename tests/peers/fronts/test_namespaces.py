@@ -14,7 +14,7 @@ from gossamer.peers import Peer
 from gossamer.peers.fronts.eureka import EurekaMount
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.fronts.prometheus import PrometheusMount
-from gossamer.peers.http import HttpFront
+from gossamer.peers.system.http import HttpFront
 
 
 @pytest.fixture

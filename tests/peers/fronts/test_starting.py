@@ -15,7 +15,7 @@ from whole_peers import PORT, Town, open_town
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.fronts.xds import XdsMount
-from gossamer.peers.http import HttpFront
+from gossamer.peers.system.http import HttpFront
 
 SETTING = {"dataId": "a", "group": "g"}
 HOST = {"serviceName": "orders", "ip": "10.1.0.1", "port": 80}

@@ -10,9 +10,9 @@ from cores import gossip
 from trio.testing import MockClock
 
 from gossamer.gossip import Gossip
-from gossamer.peers.process import Supervisor
 from gossamer.peers.state.registry import instance_key
 from gossamer.peers.storage import DataDirectory, Definitions, DiskWriter, EarlierLife, Worker
+from gossamer.peers.system.process import Supervisor
 
 
 class Life:

@@ -14,9 +14,9 @@ from trio.testing import MockClock
 from whole_peers import open_town, schedule_by_seed, until
 
 from gossamer.peers import Peer, Unavailable
-from gossamer.peers.files import write_whole
 from gossamer.peers.model import Registration
 from gossamer.peers.storage import RegistryFile, WriteBatch, open_file
+from gossamer.peers.system.files import write_whole
 
 
 class Disk:

@@ -13,8 +13,8 @@ from whole_peers import Town, open_town, until
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.kv import KeyValueMount
-from gossamer.peers.http import HttpFront
 from gossamer.peers.storage import open_file
+from gossamer.peers.system.http import HttpFront
 
 
 class Kind(NamedTuple):

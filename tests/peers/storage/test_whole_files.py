@@ -14,16 +14,16 @@ from keys import key, ring
 
 from gossamer.peers import ConfigError, PeerConfig, write_key_file
 from gossamer.peers.encryption import KeyFile
-from gossamer.peers.files import read_file, remove_leftovers, write_whole
 from gossamer.peers.settings import read_toml
 from gossamer.peers.storage import DataDirectory
+from gossamer.peers.system.files import read_file, remove_leftovers, write_whole
 
 # A process that stops while the new content is in the temporary file, before that replaces the old
 # file.
 _STOPS_WHILE_IT_WRITES = """
 import os, sys
 from pathlib import Path
-from gossamer.peers.files import write_whole
+from gossamer.peers.system.files import write_whole
 
 def wait(descriptor):
     print("writes", flush=True)

@@ -5,7 +5,7 @@ from http_wire import Wire, serve_lab
 from whole_peers import open_town
 
 from gossamer.peers.fronts.dashboard import DashboardMount
-from gossamer.peers.http import HttpFront
+from gossamer.peers.system.http import HttpFront
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from whole_peers import Town
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.eureka import BesideEureka, EurekaMount
-from gossamer.peers.http import HttpFront
+from gossamer.peers.system.http import HttpFront
 
 
 @pytest.mark.parametrize(

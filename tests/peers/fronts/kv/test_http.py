@@ -15,8 +15,8 @@ from whole_peers import open_town
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
-from gossamer.peers.http import HttpFront
 from gossamer.peers.model import KV_VALUE_BYTES, Reason
+from gossamer.peers.system.http import HttpFront
 
 TOKENS = """
 [app]

@@ -10,8 +10,8 @@ from trio.testing import Sequencer, wait_all_tasks_blocked
 
 from gossamer.peers import Instance, Lookup
 from gossamer.peers.fronts.native._answers import SLICE, AnswerCache, EncodedLookup, Question
-from gossamer.peers.http import encode_json
 from gossamer.peers.model import Filter, InstanceJson, Reason
+from gossamer.peers.system.http import encode_json
 
 
 class Counted(Instance):

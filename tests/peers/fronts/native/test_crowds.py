@@ -9,7 +9,7 @@ from trio.testing import MockClock
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount
-from gossamer.peers.http import HttpFront, HttpLimits
+from gossamer.peers.system.http import HttpFront, HttpLimits
 
 ONE = "/v1/services/orders/instances/one"
 LIMITS = HttpLimits(connections=100, waiting=50)

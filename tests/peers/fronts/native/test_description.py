@@ -18,7 +18,7 @@ from gossamer.peers import Peer
 from gossamer.peers.fronts.kv import KeyValueMount
 from gossamer.peers.fronts.native import NativeLimits, NativeMount
 from gossamer.peers.fronts.prometheus import PrometheusMount
-from gossamer.peers.http import HttpError, HttpFront, Mount, Query, Request, Route
+from gossamer.peers.system.http import HttpError, HttpFront, Mount, Query, Request, Route
 
 # A registration may be the document of an instance; these fields of it are ignored.
 IGNORED = {"verified", "source", "registered_at", "updated_at", "output", "stamp"}

@@ -13,8 +13,8 @@ from whole_peers import Town, alive, open_town, until
 from gossamer.gossip import PLAIN
 from gossamer.peers import Conflict, Peer, read_key_file, write_key_file
 from gossamer.peers.fronts.native._key_routes import _read
-from gossamer.peers.http import HttpError, Request
 from gossamer.peers.model import KeysInUse
+from gossamer.peers.system.http import HttpError, Request
 
 ONE, TWO = key(1), key(2)
 

@@ -12,9 +12,9 @@ from whole_peers import Town, alive, status, until
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount
-from gossamer.peers.http import MountedRoutes
 from gossamer.peers.model import FailingComponent
 from gossamer.peers.model.api import Condition
+from gossamer.peers.system.http import MountedRoutes
 
 ORDERS = "/v1/services/orders"
 ANSWERS = ("/health/ready", "/v1/services", "/v1/members")

@@ -7,7 +7,7 @@ from whole_peers import Town, open_town
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.fronts.prometheus import PrometheusMount
-from gossamer.peers.http import HttpFront
+from gossamer.peers.system.http import HttpFront
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from whole_peers import Town
 
 from gossamer.peers import Peer, Registration
 from gossamer.peers.fronts.prometheus import PrometheusMount
-from gossamer.peers.http import HttpFront
+from gossamer.peers.system.http import HttpFront
 
 SD = "/v1/sd/prometheus"
 

@@ -15,7 +15,7 @@ from whole_peers import Town, until
 from gossamer.gossip import Distribution
 from gossamer.peers import Peer
 from gossamer.peers.fronts.prometheus import PrometheusMount, _mount
-from gossamer.peers.http import HttpFront, Response
+from gossamer.peers.system.http import HttpFront, Response
 
 # As Prometheus sends it.
 ACCEPT = (

@@ -15,7 +15,7 @@ from xds_streams import ENDPOINTS, ROUTE, discovering
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.fronts.xds import XdsMount
-from gossamer.peers.http import HttpFront
+from gossamer.peers.system.http import HttpFront
 
 pytestmark = pytest.mark.extras
 

@@ -356,7 +356,7 @@ def _read_value(file: BinaryIO) -> bytes:
 
 def _read_export(file: BinaryIO) -> list[Json]:
     """Return the keys of an export of `gossamer` or `consul`, each with its value as `data`."""
-    from gossamer.peers.consul import value_type
+    from gossamer.peers.fronts.consul.codec import value_type
 
     try:
         document = parse_json(file.read())

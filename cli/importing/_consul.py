@@ -20,8 +20,8 @@ from urllib.parse import quote
 
 import trio
 
-from gossamer.peers.consul import DEFAULT_NAMESPACE, read_fields
-from gossamer.peers.fronts.consul import node_id, read_host_service
+from gossamer.peers.fronts.consul.codec import DEFAULT_NAMESPACE, read_fields
+from gossamer.peers.fronts.consul.server import node_id, read_host_service
 from gossamer.peers.model import BadInput, KnownStatus, Registration
 from gossamer.peers.sources import Api, Refusal, Unanswered
 from gossamer.peers.system.http import HttpError

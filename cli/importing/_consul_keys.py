@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from base64 import b64decode
 
-from gossamer.peers.consul import value_type
+from gossamer.peers.fronts.consul.codec import value_type
 
 from ._consul import ConsulAgents
 from ._keys import ForeignValue, KeyCopies

@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 
 import trio
 
+from gossamer.peers.fronts.nacos.codec import full_name, read_instance, registry_name, split_name
 from gossamer.peers.model import IMPORT, BadInput, KnownStatus, Registration
-from gossamer.peers.nacos import full_name, read_instance, registry_name, split_name
 from gossamer.peers.sources import Api, ApiStream, Refusal, Unanswered
 from gossamer.peers.system.inputs import Credentials, Json, query_of
 

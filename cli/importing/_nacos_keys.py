@@ -6,7 +6,7 @@ from hashlib import md5
 from urllib.parse import unquote
 
 from gossamer.cli._failures import UserError
-from gossamer.peers.nacos import content_type_of, setting_key
+from gossamer.peers.fronts.nacos.codec import content_type_of, setting_key
 from gossamer.peers.sources import ApiStream, Refusal
 from gossamer.peers.system.inputs import Json, query_of
 

@@ -70,7 +70,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
 
 def _consul(peer: Peer) -> Front:
     from gossamer.peers.access import Gatekeeper
-    from gossamer.peers.fronts.consul import ConsulMount
+    from gossamer.peers.fronts.consul.server import ConsulMount
     from gossamer.peers.system.http import HttpFront
 
     access = Gatekeeper(peer.config, token_parameter="token")
@@ -86,7 +86,7 @@ def _consul(peer: Peer) -> Front:
 
 def _nacos(peer: Peer) -> Front:
     from gossamer.peers.access import Gatekeeper
-    from gossamer.peers.fronts.nacos import NacosFront
+    from gossamer.peers.fronts.nacos.server import NacosFront
 
     access = Gatekeeper(peer.config)
     return NacosFront(

@@ -9,7 +9,7 @@ from http_wire import Lab, Reply, Wire, serve_lab
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
-from gossamer.peers.fronts.consul import ConsulMount
+from gossamer.peers.fronts.consul.server import ConsulMount
 from gossamer.peers.system.http import HttpFront
 
 

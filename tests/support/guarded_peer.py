@@ -306,6 +306,6 @@ def _without_sockets(monkeypatch: pytest.MonkeyPatch, guarded: GuardedPeer, fron
 
     monkeypatch.setattr(HttpServer, "listen", listen)
     monkeypatch.setattr(GrpcHost, "serve", serve)
-    monkeypatch.setattr("gossamer.peers.fronts.nacos._front._find_ports", find_ports)
+    monkeypatch.setattr("gossamer.peers.fronts.nacos.server._front._find_ports", find_ports)
     monkeypatch.setattr("gossamer.peers.health._course._run", passes)
     monkeypatch.setattr(trio.to_thread, "run_sync", run_here)  # the virtual clock would not wait

@@ -10,7 +10,7 @@ from http_wire import Lab, Reply, Wire, serve_lab
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
-from gossamer.peers.fronts.nacos import NacosFront
+from gossamer.peers.fronts.nacos.server import NacosFront
 
 
 class Client:

@@ -1,4 +1,1 @@
-"""Consul's HTTP API: a mount of a server of its own."""
-
-from ._mapping import node_id as node_id, read_host_service as read_host_service
-from ._mount import ConsulMount as ConsulMount
+"""Consul: `codec` has its formats, and `server` answers its clients."""

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from gossamer.peers.consul import (
+from gossamer.peers.fronts.consul.codec import (
     DEFAULT_NAMESPACE,
     Fields,
     as_list,

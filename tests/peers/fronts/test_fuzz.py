@@ -17,8 +17,8 @@ import pytest
 from capped import memory_capped, time_capped
 from mutations import bytes_changed
 
-from gossamer.peers.fronts.consul._filter import ENTRY, read_filter
-from gossamer.peers.fronts.nacos._grpc_payload import (
+from gossamer.peers.fronts.consul.server._filter import ENTRY, read_filter
+from gossamer.peers.fronts.nacos.server._grpc_payload import (
     MESSAGE_BYTES,
     Malformed,
     read_envelope,

@@ -12,9 +12,9 @@ from whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.access import Gatekeeper
-from gossamer.peers.fronts.consul._ids import Ids
-from gossamer.peers.fronts.consul._lists import Lists, Question
-from gossamer.peers.fronts.consul._nodes import Nodes
+from gossamer.peers.fronts.consul.server._ids import Ids
+from gossamer.peers.fronts.consul.server._lists import Lists, Question
+from gossamer.peers.fronts.consul.server._nodes import Nodes
 from gossamer.peers.model import Registration
 
 SCOPES = {

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gossamer.peers.fronts.consul._filter import ENTRY, read_filter
+from gossamer.peers.fronts.consul.server._filter import ENTRY, read_filter
 from gossamer.peers.system.http import HttpError
 
 SERVICE = {"Service": "web", "Tags": ["a", "B"], "Meta": {"x": "y", "k-k": "1"}, "Port": 8080}

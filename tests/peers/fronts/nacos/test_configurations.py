@@ -10,7 +10,7 @@ from trio.testing import MockClock
 from whole_peers import Town, until
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.nacos import Settings
+from gossamer.peers.fronts.nacos.server import Settings
 
 ONE = {"dataId": "a.yaml", "group": "shop"}
 KEY = "nacos/public/shop/a.yaml"

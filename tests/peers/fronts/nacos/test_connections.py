@@ -5,7 +5,7 @@ from trio.testing import MockClock
 from whole_peers import Town, all_see, until
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.nacos import Naming, Service
+from gossamer.peers.fronts.nacos.server import Naming, Service
 
 WEB = Service("", "DEFAULT_GROUP", "web")
 ONE = {"ip": "10.0.0.9", "port": 80}

@@ -12,7 +12,7 @@ from trio.testing import MockClock
 from whole_peers import until
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.fronts.nacos._grpc_payload import Malformed, read_payload, write_payload
+from gossamer.peers.fronts.nacos.server._grpc_payload import Malformed, read_payload, write_payload
 
 ABILITIES = {"agent": True, "mcp": True}
 

@@ -13,8 +13,8 @@ from trio.testing import MockClock
 from whole_peers import until
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.fronts.nacos import _pacing
-from gossamer.peers.fronts.nacos._grpc_payload import Oversized, read_payload
+from gossamer.peers.fronts.nacos.server import _pacing
+from gossamer.peers.fronts.nacos.server._grpc_payload import Oversized, read_payload
 from gossamer.peers.model import KV_VALUE_BYTES
 
 

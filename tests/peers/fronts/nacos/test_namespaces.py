@@ -8,7 +8,7 @@ from trio.testing import MockClock
 from whole_peers import until
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.nacos import Naming, Service
+from gossamer.peers.fronts.nacos.server import Naming, Service
 
 ONE = {"ip": "10.0.0.9", "port": 80}
 

@@ -1,8 +1,8 @@
 """The protect thresholds of services: keys such as `nacos-protect/public/DEFAULT_GROUP/orders`."""
 
+from gossamer.peers.fronts.nacos.codec import PUBLIC
 from gossamer.peers.model import SERVICE_LENGTH, BadInput, check_name
 from gossamer.peers.model.api import KeyValueAccess
-from gossamer.peers.nacos import PUBLIC
 
 from ._naming import Service
 

@@ -4,6 +4,14 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from urllib.parse import unquote_to_bytes
 
+from gossamer.peers.fronts.nacos.codec import (
+    DEFAULT_GROUP,
+    PUBLIC,
+    check_length,
+    check_word,
+    refused,
+    split_name,
+)
 from gossamer.peers.model import (
     BadInput,
     Conflict,
@@ -12,14 +20,6 @@ from gossamer.peers.model import (
     TooLarge,
     Unavailable,
     one_namespace,
-)
-from gossamer.peers.nacos import (
-    DEFAULT_GROUP,
-    PUBLIC,
-    check_length,
-    check_word,
-    refused,
-    split_name,
 )
 from gossamer.peers.system.http import (
     Answer,

@@ -10,6 +10,18 @@ from typing import Any, NamedTuple
 
 import trio
 
+from gossamer.peers.fronts.nacos.codec import (
+    DEFAULT_GROUP,
+    PUBLIC,
+    full_name,
+    holder_of,
+    is_persistent,
+    read_instance,
+    registry_name,
+    show_host,
+    silence_of,
+    split_name,
+)
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     IMPORT,
@@ -23,18 +35,6 @@ from gossamer.peers.model import (
     split_name as split_namespace,
 )
 from gossamer.peers.model.api import BoundedMap, Catalog, register_lasting
-from gossamer.peers.nacos import (
-    DEFAULT_GROUP,
-    PUBLIC,
-    full_name,
-    holder_of,
-    is_persistent,
-    read_instance,
-    registry_name,
-    show_host,
-    silence_of,
-    split_name,
-)
 
 from ._lives import Lives
 from ._subscribers import Subscribers

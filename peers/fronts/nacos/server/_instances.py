@@ -4,8 +4,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from gossamer.peers.model import BadInput, NotFound
-from gossamer.peers.nacos import (
+from gossamer.peers.fronts.nacos.codec import (
     DEFAULT_GROUP,
     JSON_LENGTH,
     PUBLIC,
@@ -13,6 +12,7 @@ from gossamer.peers.nacos import (
     check_length,
     full_name,
 )
+from gossamer.peers.model import BadInput, NotFound
 from gossamer.peers.system.http import HttpError, Request
 
 from ._naming import Naming

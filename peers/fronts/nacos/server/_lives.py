@@ -15,9 +15,9 @@ from secrets import token_hex
 
 import trio
 
+from gossamer.peers.fronts.nacos.codec import holder_of
 from gossamer.peers.model import GossamerError, NotFound, Registration
 from gossamer.peers.model.api import Catalog
-from gossamer.peers.nacos import holder_of
 
 # In seconds.
 _RENEW_AFTER = 12.0

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl
 
 import trio
 
-from gossamer.peers.consul import Fields, namespaces_in, read_fields
+from gossamer.peers.fronts.consul.codec import Fields, namespaces_in, read_fields
 from gossamer.peers.model import read_duration
 from gossamer.peers.system.http import (
     Answer,

@@ -6,7 +6,7 @@ from functools import partial
 
 import trio
 
-from gossamer.peers.consul import flags_of, value_type
+from gossamer.peers.fronts.consul.codec import flags_of, value_type
 from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, KeyValue
 from gossamer.peers.model.api import Catalog, KeyValueAccess
 from gossamer.peers.system.http import (

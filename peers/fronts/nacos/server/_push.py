@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 import trio
 
-from gossamer.peers.nacos import full_name
+from gossamer.peers.fronts.nacos.codec import full_name
 from gossamer.peers.system.http import Caller, HttpError, begin_request, current_caller, encode_json
 
 from ._login import NacosAccess

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
-from gossamer.peers.consul import DEFAULT_NAMESPACE
+from gossamer.peers.fronts.consul.codec import DEFAULT_NAMESPACE
 from gossamer.peers.model import (
     KV_VALUE_BYTES,
     BadInput,

@@ -19,7 +19,7 @@ from hashlib import sha256
 from typing import Any, NamedTuple
 from uuid import UUID
 
-from gossamer.peers.consul import (
+from gossamer.peers.fronts.consul.codec import (
     FOREIGN_MARK,
     Fields,
     as_list,

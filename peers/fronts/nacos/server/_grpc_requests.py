@@ -4,9 +4,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
+from gossamer.peers.fronts.nacos.codec import DEFAULT_GROUP, refused, setting_key
 from gossamer.peers.model import BadInput, GossamerError, TooLarge
 from gossamer.peers.model.api import Catalog
-from gossamer.peers.nacos import DEFAULT_GROUP, refused, setting_key
 from gossamer.peers.system.grpc import GrpcCall
 from gossamer.peers.system.http import HttpError, current_caller, shorten
 

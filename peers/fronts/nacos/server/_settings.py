@@ -4,9 +4,16 @@ from collections.abc import Callable, Iterator
 from hashlib import md5
 from typing import NamedTuple
 
+from gossamer.peers.fronts.nacos.codec import (
+    PUBLIC,
+    SETTINGS,
+    content_type_of,
+    setting_key,
+    split_key,
+    type_of,
+)
 from gossamer.peers.model import BadInput, KeyValue
 from gossamer.peers.model.api import BoundedMap, KeyValueAccess
-from gossamer.peers.nacos import PUBLIC, SETTINGS, content_type_of, setting_key, split_key, type_of
 
 from ._subscribers import Subscribers
 

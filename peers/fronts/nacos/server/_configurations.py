@@ -10,8 +10,8 @@ from typing import NamedTuple, TypeVar
 
 import trio
 
+from gossamer.peers.fronts.nacos.codec import check_length, setting_key
 from gossamer.peers.model import BadInput, NotFound, show_moment
-from gossamer.peers.nacos import check_length, setting_key
 from gossamer.peers.system.http import (
     HttpError,
     Pending,

@@ -6,9 +6,9 @@ from typing import Any
 
 import trio
 
+from gossamer.peers.fronts.nacos.codec import PUBLIC, SETTINGS
 from gossamer.peers.model import KV_VALUE_BYTES, Unavailable, format_address
 from gossamer.peers.model.api import Catalog
-from gossamer.peers.nacos import PUBLIC, SETTINGS
 from gossamer.peers.system.http import (
     Answer,
     Handler,

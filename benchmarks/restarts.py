@@ -24,8 +24,8 @@ from pathlib import Path
 
 from gossamer.gossip import Gossip, GossipConfig
 from gossamer.peers.model import Registration, RegistryConfig
+from gossamer.peers.runtime.storage import DataDirectory, PartChange, WriteBatch, open_file
 from gossamer.peers.state.registry import Registry
-from gossamer.peers.storage import DataDirectory, PartChange, WriteBatch, open_file
 
 _OWNERS = 10
 _SERVICES = 100

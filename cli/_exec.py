@@ -20,7 +20,7 @@ from ._streams import never_wait
 
 if TYPE_CHECKING:
     from gossamer.peers import PeerConfig
-    from gossamer.peers.health import CheckFields
+    from gossamer.peers.runtime.health import CheckFields
 
     from .exec._proxy import ProxySpec
 
@@ -163,8 +163,8 @@ def exec_command(
     The exit code is the one of COMMAND, or 128 plus the number of the signal that killed it.
     """
     from gossamer.peers import GossamerError
-    from gossamer.peers.health import read_plan
-    from gossamer.peers.settings import variable_for
+    from gossamer.peers.runtime.health import read_plan
+    from gossamer.peers.runtime.settings import variable_for
     from gossamer.peers.system.process import check_system
 
     try:
@@ -222,7 +222,7 @@ def _read_check(
 ) -> CheckFields:
     """Return the check as arguments of `peer.register`; empty without one."""
     from gossamer.peers import Check, CommandCheck, HttpCheck, TcpCheck
-    from gossamer.peers.health import read_checks
+    from gossamer.peers.runtime.health import read_checks
 
     plans = read_checks(defined)
     checks: list[Check] = [each.check for each in plans]

@@ -434,7 +434,7 @@ def register_file(
 ) -> None:
     """Register the services of a file, and print their ids; with a mistake in it, register none."""
     from gossamer.peers import ConfigError
-    from gossamer.peers.sources.files import read_services
+    from gossamer.peers.runtime.sources.files import read_services
 
     context = click.get_current_context()
     for parameter in context.command.params:

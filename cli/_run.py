@@ -258,7 +258,7 @@ _variables: dict[str, Any] = {}
 def user_error(error: BaseException) -> UserError:
     """Return an error about a peer in the user's words: with flags, and with variables in use."""
     from gossamer.peers import ConfigError
-    from gossamer.peers.settings import name_variables
+    from gossamer.peers.runtime.settings import name_variables
 
     if isinstance(error, ConfigError):
         error = name_variables(error, _variables)
@@ -285,7 +285,7 @@ def read_settings(
     """
     from gossamer.peers import ConfigError, PeerConfig
     from gossamer.peers.model import check_each
-    from gossamer.peers.settings import read_settings_file, read_variables
+    from gossamer.peers.runtime.settings import read_settings_file, read_variables
 
     flags = {name: value for name, value in given.items() if value not in (None, ())}
     variables = read_variables(without=flags)

@@ -14,24 +14,6 @@ if TYPE_CHECKING:
         run_in_thread as run_in_thread,
         start_peer as start_peer,
     )
-    from .encryption import (
-        KeyActions as KeyActions,
-        ValueKeys as ValueKeys,
-        make_key as make_key,
-        read_key_file as read_key_file,
-        write_key_file as write_key_file,
-    )
-    from .health import (
-        Check as Check,
-        CheckFailed as CheckFailed,
-        CheckWarning as CheckWarning,
-        CommandCheck as CommandCheck,
-        GrpcCheck as GrpcCheck,
-        HttpCheck as HttpCheck,
-        ProcessCheck as ProcessCheck,
-        TcpCheck as TcpCheck,
-        UdpCheck as UdpCheck,
-    )
     from .model import (
         METADATA_VALUE_LENGTH as METADATA_VALUE_LENGTH,
         RECORD_BYTES as RECORD_BYTES,
@@ -69,8 +51,30 @@ if TYPE_CHECKING:
         format_address as format_address,
         parse_address as parse_address,
     )
-    from .network import Endpoint as Endpoint, Network as Network, SocketNetwork as SocketNetwork
-    from .peer import (
+    from .runtime.encryption import (
+        KeyActions as KeyActions,
+        ValueKeys as ValueKeys,
+        make_key as make_key,
+        read_key_file as read_key_file,
+        write_key_file as write_key_file,
+    )
+    from .runtime.health import (
+        Check as Check,
+        CheckFailed as CheckFailed,
+        CheckWarning as CheckWarning,
+        CommandCheck as CommandCheck,
+        GrpcCheck as GrpcCheck,
+        HttpCheck as HttpCheck,
+        ProcessCheck as ProcessCheck,
+        TcpCheck as TcpCheck,
+        UdpCheck as UdpCheck,
+    )
+    from .runtime.network import (
+        Endpoint as Endpoint,
+        Network as Network,
+        SocketNetwork as SocketNetwork,
+    )
+    from .runtime.peer import (
         EventWatch as EventWatch,
         KeyValues as KeyValues,
         KeyWatch as KeyWatch,
@@ -78,7 +82,7 @@ if TYPE_CHECKING:
         Watch as Watch,
         open_peer as open_peer,
     )
-    from .settings import PeerConfig as PeerConfig, read_toml as read_toml
+    from .runtime.settings import PeerConfig as PeerConfig, read_toml as read_toml
     from .state.registry import Registry as Registry, Subscription as Subscription
     from .system.process import (
         collect_rarely as collect_rarely,
@@ -89,8 +93,8 @@ else:
     # modules, and short commands load no runtime.
     _HOMES = {
         "embedding": "ThreadedPeer run_in_thread start_peer",
-        "encryption": "KeyActions ValueKeys make_key read_key_file write_key_file",
-        "health": (
+        "runtime.encryption": "KeyActions ValueKeys make_key read_key_file write_key_file",
+        "runtime.health": (
             "Check CheckFailed CheckWarning CommandCheck GrpcCheck HttpCheck ProcessCheck "
             "TcpCheck UdpCheck"
         ),
@@ -102,12 +106,12 @@ else:
             "ServiceSummary TooLarge Traffic Unavailable WaitTimeout WrongLoop format_address "
             "parse_address"
         ),
-        "network": "Endpoint Network SocketNetwork",
-        "peer": "EventWatch KeyValues KeyWatch Peer Watch open_peer",
+        "runtime.network": "Endpoint Network SocketNetwork",
+        "runtime.peer": "EventWatch KeyValues KeyWatch Peer Watch open_peer",
         "system.process": "collect_rarely take_descriptors",
         "state.registry": "Registry Subscription",
         "balancing.policies": "Policy PolicyName RoundRobin WeightedRandom",
-        "settings": "PeerConfig read_toml",
+        "runtime.settings": "PeerConfig read_toml",
     }
     _LAZY = {name: home for home, names in _HOMES.items() for name in names.split()}
 

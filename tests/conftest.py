@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from gossamer.peers.settings import PeerConfig, variable_for
+from gossamer.peers.runtime.settings import PeerConfig, variable_for
 
 # Images with Python often set this variable. Each of the hundreds of processes that tests start
 # would then compile all modules again, which doubles its start time.

@@ -13,7 +13,7 @@ import trio
 from gossamer.gossip import Address
 from gossamer.peers.model import GossamerError, format_address
 from gossamer.peers.model.api import Catalog
-from gossamer.peers.peer import http_front
+from gossamer.peers.runtime.peer import http_front
 from gossamer.peers.system.http import (
     Contract,
     HttpError,

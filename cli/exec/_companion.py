@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from types import FrameType
 
     from gossamer.peers import PeerConfig
-    from gossamer.peers.health import CheckFields
+    from gossamer.peers.runtime.health import CheckFields
 
     from ._proxy import ProxySpec
 

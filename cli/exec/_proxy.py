@@ -21,7 +21,7 @@ from gossamer.cli._output import note
 from gossamer.cli._xds import Address, ClientTls, configure_envoy, describe_node
 from gossamer.peers import HttpCheck, Peer, TcpCheck
 from gossamer.peers.model import format_address, is_wildcard
-from gossamer.peers.settings import parse_bind
+from gossamer.peers.runtime.settings import parse_bind
 from gossamer.peers.system.inputs import Credentials
 
 from ._companion import CommandSpec
@@ -112,7 +112,7 @@ def _check_access(peer: Peer, access: Credentials, namespace: str) -> None:
         return
     if access.certificate is not None and (access.token is None or not config.http_token_file):
         return  # only a handshake shows its names
-    from gossamer.peers.access import Gatekeeper
+    from gossamer.peers.runtime.access import Gatekeeper
     from gossamer.peers.system.http import HttpError, RemoteEnd, Request
 
     headers = tuple(

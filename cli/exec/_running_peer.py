@@ -21,8 +21,8 @@ from gossamer.cli._lookup import choose
 from gossamer.cli._output import note
 from gossamer.cli.exec._companion import InstanceAddress, missing
 from gossamer.peers import KnownStatus
-from gossamer.peers.health import CheckTarget, follow, gravest, read_plan
 from gossamer.peers.model import CheckState
+from gossamer.peers.runtime.health import CheckTarget, follow, gravest, read_plan
 from gossamer.peers.system.inputs import Json, path_of
 
 from ._companion import CommandSpec

@@ -23,7 +23,7 @@ import trio
 from gossamer.peers.fronts.consul.codec import DEFAULT_NAMESPACE, read_fields
 from gossamer.peers.fronts.consul.server import node_id, read_host_service
 from gossamer.peers.model import BadInput, KnownStatus, Registration
-from gossamer.peers.sources import Api, Refusal, Unanswered
+from gossamer.peers.runtime.sources import Api, Refusal, Unanswered
 from gossamer.peers.system.http import HttpError
 from gossamer.peers.system.inputs import Credentials, query_of
 

@@ -14,7 +14,7 @@ import trio
 
 from gossamer.peers.fronts.nacos.codec import full_name, read_instance, registry_name, split_name
 from gossamer.peers.model import IMPORT, BadInput, KnownStatus, Registration
-from gossamer.peers.sources import Api, ApiStream, Refusal, Unanswered
+from gossamer.peers.runtime.sources import Api, ApiStream, Refusal, Unanswered
 from gossamer.peers.system.inputs import Credentials, Json, query_of
 
 from ._entries import ForeignEntry, Key

@@ -7,7 +7,7 @@ from urllib.parse import unquote
 
 from gossamer.cli._failures import UserError
 from gossamer.peers.fronts.nacos.codec import content_type_of, setting_key
-from gossamer.peers.sources import ApiStream, Refusal
+from gossamer.peers.runtime.sources import ApiStream, Refusal
 from gossamer.peers.system.inputs import Json, query_of
 
 from ._keys import ForeignValue, KeyCopies

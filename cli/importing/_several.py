@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import trio
 
-from gossamer.peers.sources import Api, Unanswered
+from gossamer.peers.runtime.sources import Api, Unanswered
 from gossamer.peers.system.inputs import Credentials, split_authority
 
 from ._copies import Copies, KnownInstance, Step

@@ -7,7 +7,7 @@ from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Unpack
 
 from gossamer.peers.model import ServiceFields, check_grace
-from gossamer.peers.settings import PeerConfig
+from gossamer.peers.runtime.settings import PeerConfig
 
 from .forwarding import own_drain
 from .serving import Attached, Listing

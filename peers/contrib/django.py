@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
 from gossamer.peers.model import ServiceFields
-from gossamer.peers.settings import PeerConfig
+from gossamer.peers.runtime.settings import PeerConfig
 
 from .serving import Attached, ServedApplication, when_serving
 

@@ -4,7 +4,7 @@ import os
 from typing import TYPE_CHECKING, Unpack
 
 from gossamer.peers.model import ServiceFields
-from gossamer.peers.settings import PeerConfig
+from gossamer.peers.runtime.settings import PeerConfig
 
 from .calls import needs_extra
 from .serving import Attached, ServedApplication, when_serving

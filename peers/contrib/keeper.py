@@ -42,7 +42,7 @@ from contextlib import closing, suppress
 from typing import Any
 
 from gossamer.peers.model import GossamerError, Instance, NotFound, Unavailable, format_address
-from gossamer.peers.settings import PeerConfig
+from gossamer.peers.runtime.settings import PeerConfig
 
 from .link import CheckResult, Hello, is_own_user, receive, send
 from .masters import Master, Process
@@ -346,7 +346,7 @@ class Keeper:
             status, output = self._verdict = min(self._results, key=_gravity, default=self._verdict)
         if status == "passing":
             return output
-        from gossamer.peers.health import CheckFailed, CheckWarning
+        from gossamer.peers.runtime.health import CheckFailed, CheckWarning
 
         raise CheckWarning(output) if status == "warning" else CheckFailed(output)
 

@@ -38,7 +38,7 @@ from gossamer.peers.model import (
     parse_advertise,
     split_name,
 )
-from gossamer.peers.settings import PeerConfig, parse_bind
+from gossamer.peers.runtime.settings import PeerConfig, parse_bind
 from gossamer.peers.system.log import logger
 
 from .masters import Master, Process, is_exiting, uwsgi
@@ -135,7 +135,7 @@ class KeeperLink:
         has_ttl = any("ttl" in each for each in plain.get("checks") or ())
         # A function needs none of this, which loads trio; under gevent that fails.
         if self._check is not None and not inspect.isroutine(self._check):
-            from gossamer.peers.health import TtlCheck, as_check
+            from gossamer.peers.runtime.health import TtlCheck, as_check
 
             has_ttl |= isinstance(as_check(self._check), TtlCheck)  # raises `BadInput`
         place = [plain.get(name) for name in ("namespace", "id", "address", "port")]

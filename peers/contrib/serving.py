@@ -38,7 +38,7 @@ from gossamer.peers.model import (
     check_grace,
     split_name,
 )
-from gossamer.peers.settings import PeerConfig
+from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.log import logger
 
 from .forwarding import accept_former_id, forward_drain, forward_to_owner, own_drain
@@ -118,7 +118,7 @@ class Listing:
         accept_former_id(peer, self._service, lambda: self._instance)
         fields = self._fields.copy()
         if (check := fields.get("check")) is not None:
-            from gossamer.peers.health import as_check
+            from gossamer.peers.runtime.health import as_check
 
             fields["check"] = as_check(check)  # an asynchronous one stays on this thread's loop
         name = f"gossamer follows the address of {self._service}"

@@ -17,9 +17,9 @@ from gossamer.peers.model import (
     Unavailable,
     spelled_out,
 )
-from gossamer.peers.network import Network
-from gossamer.peers.peer import Peer, refuse_trio
-from gossamer.peers.settings import PeerConfig
+from gossamer.peers.runtime.network import Network
+from gossamer.peers.runtime.peer import Peer, refuse_trio
+from gossamer.peers.runtime.settings import PeerConfig
 
 from ._bridge import Bridge
 from ._methods import Blocks

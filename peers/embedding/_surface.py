@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack, overload
 from gossamer.gossip import Address, Metric, Reason
 from gossamer.peers.balancing.balancer import Finder
 from gossamer.peers.balancing.policies import Policy, PolicyName
-from gossamer.peers.encryption import KeyActions
 from gossamer.peers.model import (
     FilterFields,
     Instance,
@@ -24,8 +23,9 @@ from gossamer.peers.model import (
     spelled_out,
 )
 from gossamer.peers.model.api import KEY_VALUES, MESH_KEYS, PEER, WATCH
-from gossamer.peers.peer import Following, KeyValues, Peer
-from gossamer.peers.settings import PeerConfig
+from gossamer.peers.runtime.encryption import KeyActions
+from gossamer.peers.runtime.peer import Following, KeyValues, Peer
+from gossamer.peers.runtime.settings import PeerConfig
 
 from ._methods import Calls, Remote, Shows, Waits
 
@@ -153,7 +153,7 @@ class PeerMethods(Remote[Peer], Finder):
     @spelled_out(Registration, Plan)
     def register(self, service: str, **fields: Unpack[ServiceFields]) -> Instance:
         if (check := fields.get("check")) is not None:
-            from gossamer.peers.health import as_check
+            from gossamer.peers.runtime.health import as_check
 
             # An asynchronous check runs on the caller's loop, if it has one.
             fields["check"] = as_check(check)

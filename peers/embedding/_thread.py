@@ -14,9 +14,9 @@ from weakref import WeakSet
 import trio
 
 from gossamer.peers.model import Unavailable
-from gossamer.peers.network import Network
-from gossamer.peers.peer import Peer, open_peer, require_threads
-from gossamer.peers.settings import PeerConfig, check_config
+from gossamer.peers.runtime.network import Network
+from gossamer.peers.runtime.peer import Peer, open_peer, require_threads
+from gossamer.peers.runtime.settings import PeerConfig, check_config
 from gossamer.peers.system.log import log_thread
 
 from ._bridge import Bridge

@@ -10,8 +10,8 @@ import trio
 
 from gossamer.peers.embedding import WaitTimeout
 from gossamer.peers.model import BadInput, format_address
-from gossamer.peers.peer import Brake, Peer, open_peer
-from gossamer.peers.settings import PeerConfig
+from gossamer.peers.runtime.peer import Brake, Peer, open_peer
+from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.simulations import MemoryHost, MemoryNetwork, host_address
 
 # Each one is a complete peer; for larger meshes there is `gossamer simulate`.

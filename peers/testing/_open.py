@@ -19,7 +19,7 @@ from trio.testing import MockClock
 from gossamer.peers.embedding import PeerThread, await_start, end
 from gossamer.peers.embedding.on_asyncio import hold
 from gossamer.peers.model import BadInput, WrongLoop
-from gossamer.peers.peer import refuse_trio, runs_trio
+from gossamer.peers.runtime.peer import refuse_trio, runs_trio
 from gossamer.simulations import open_memory_network
 
 from ._mesh import PEERS_LIMIT, MemoryMesh

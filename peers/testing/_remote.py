@@ -16,7 +16,7 @@ from gossamer.peers.embedding import (
 )
 from gossamer.peers.embedding.on_asyncio import AsyncioPeer
 from gossamer.peers.model.api import Operation, Operations, Runs
-from gossamer.peers.peer import Peer
+from gossamer.peers.runtime.peer import Peer
 
 from ._mesh import MemoryMesh
 

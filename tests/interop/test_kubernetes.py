@@ -12,7 +12,7 @@ from hanging_proxy import hanging_proxy
 from processes import eventually
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
-from gossamer.peers.sources.kubernetes import Cluster
+from gossamer.peers.runtime.sources.kubernetes import Cluster
 
 pytestmark = [
     pytest.mark.processes,
@@ -174,7 +174,7 @@ def test_changes_arrive_in_spite_of_a_proxy_that_hangs_and_a_restart(
 ) -> None:
     """The next watch continues after the last change of the silent or broken one."""
     # Shorter times, for a quick test.
-    sources = "gossamer.peers.sources"
+    sources = "gossamer.peers.runtime.sources"
     for name, seconds in (
         ("kubernetes._watching._WATCH_FOR", 3),
         ("kubernetes._watching._LATE", 2),

@@ -17,8 +17,13 @@ from gossamer.gossip import (
 from gossamer.gossip.messages import Ping, encode_body, encode_delta
 from gossamer.gossip.sealing import ChecksumSeal
 from gossamer.peers import BadInput, Conflict
-from gossamer.peers.encryption._key_decisions import PLAIN_NAMED, Decisions, KeyDecision, Verb
-from gossamer.peers.encryption._key_records import KeyRecord
+from gossamer.peers.runtime.encryption._key_decisions import (
+    PLAIN_NAMED,
+    Decisions,
+    KeyDecision,
+    Verb,
+)
+from gossamer.peers.runtime.encryption._key_records import KeyRecord
 from gossamer.peers.state.registry import KEYS_RECORD
 from gossamer.simulations import Kind, Mesh, Packet, SimulatedPeer
 

@@ -23,7 +23,7 @@ from small_world import KINDS, SmallWorld
 
 from gossamer.gossip.membership import OwnLife
 from gossamer.gossip.membership._suspicions import Suspicions
-from gossamer.peers.storage import PartChange, RegistryFile, StoredState, WriteBatch
+from gossamer.peers.runtime.storage import PartChange, RegistryFile, StoredState, WriteBatch
 
 _DOCS = Path(__file__).parents[2] / "docs"
 _PLANS = [

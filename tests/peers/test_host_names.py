@@ -10,8 +10,8 @@ from trio.testing import MockClock
 from whole_peers import Town, open_town, until
 
 from gossamer.peers import Peer
-from gossamer.peers.health import CheckTarget
-from gossamer.peers.peer._own_instances import choose_ip
+from gossamer.peers.runtime.health import CheckTarget
+from gossamer.peers.runtime.peer._own_instances import choose_ip
 
 MINUTE = 60.0
 
@@ -52,7 +52,7 @@ async def test_the_host_may_know_names_that_its_recursor_has_not(
     async def fail(name: str, _: object) -> list[str]:
         raise socket.gaierror(codes[name], "no address")
 
-    monkeypatch.setattr("gossamer.peers.peer._build.find_addresses", fail)
+    monkeypatch.setattr("gossamer.peers.runtime.peer._build.find_addresses", fail)
     peer = await town.start(1, dns_recursor=("10.0.0.53",))
     for name in codes:
         town.network.name(name, "10.7.0.5")

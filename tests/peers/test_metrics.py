@@ -13,7 +13,7 @@ from whole_peers import Town, open_town, status, until
 
 from gossamer.gossip import Distribution, Kind, Metric, by_key
 from gossamer.peers import Peer
-from gossamer.peers.encryption import write_key_file
+from gossamer.peers.runtime.encryption import write_key_file
 from gossamer.simulations import Mesh
 
 # The counters in `info` before metrics had types; scripts read them by these names.

@@ -8,8 +8,8 @@ from trio.testing import MockClock
 from whole_peers import open_town
 
 from gossamer.peers import BadInput, NotFound, Peer, PeerConfig
-from gossamer.peers.access import Gatekeeper
 from gossamer.peers.model.api import within
+from gossamer.peers.runtime.access import Gatekeeper
 from gossamer.peers.system.http import Caller, HttpError, Scopes, begin_request
 
 ORDERS = "/v1/services/orders"

@@ -11,9 +11,9 @@ from keys import key, ring
 from whole_peers import PORT, Town, alive, all_see, ids, open_town, status, until
 
 from gossamer.peers import BadInput, Conflict, NotFound, Peer
-from gossamer.peers.encryption import write_key_file
 from gossamer.peers.model import ConfigError
-from gossamer.peers.storage import DataDirectory
+from gossamer.peers.runtime.encryption import write_key_file
+from gossamer.peers.runtime.storage import DataDirectory
 
 PRODUCTION, STAGING = (1, 2, 3), (4, 5)
 

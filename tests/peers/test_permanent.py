@@ -16,8 +16,8 @@ from trio.testing import MockClock, memory_stream_pair
 from whole_peers import PORT, Town, alive, open_town, schedule_by_seed
 
 from gossamer.peers import BadInput, Peer
-from gossamer.peers.health import CheckFailed, HttpCheck, TcpCheck
 from gossamer.peers.model import Registration
+from gossamer.peers.runtime.health import CheckFailed, HttpCheck, TcpCheck
 
 HOUR = 3600.0
 DB = {"port": 5432, "address": "10.7.0.5", "id": "one", "permanent": True}
@@ -44,7 +44,7 @@ def servers(monkeypatch: pytest.MonkeyPatch) -> Servers:
     schedule_by_seed(monkeypatch, 1)
     servers = Servers()
     for module in ("_kinds", "_http", "_grpc"):
-        monkeypatch.setattr(f"gossamer.peers.health.{module}.connect", servers.connect)
+        monkeypatch.setattr(f"gossamer.peers.runtime.health.{module}.connect", servers.connect)
     return servers
 
 
@@ -216,7 +216,7 @@ async def test_a_peer_that_was_cut_off_neither_ends_it_nor_takes_it_down(
     async def fail(*_: object) -> str:
         raise CheckFailed("no route")
 
-    monkeypatch.setattr("gossamer.peers.health._portable._Confined.run", fail)
+    monkeypatch.setattr("gossamer.peers.runtime.health._portable._Confined.run", fail)
     one, two, three = await town.start_many(3)
     one.register("db", **DB, checks=[{"tcp": True, "deregister_after": 5}])
     await until(lambda: status(three) == "UP", 2)

@@ -13,7 +13,7 @@ from whole_peers import ids, open_town, status, until
 
 from gossamer.gossip import Event, Follower, PartChanged, Runner
 from gossamer.peers import Peer
-from gossamer.peers.encryption import write_key_file
+from gossamer.peers.runtime.encryption import write_key_file
 
 
 class Watched:
@@ -54,7 +54,7 @@ def followers(monkeypatch: pytest.MonkeyPatch) -> list[Watched]:
         found[:] = map(Watched, followers)
         return Runner(gossip, tuple(found), **settings)
 
-    monkeypatch.setattr("gossamer.peers.peer._driver.Runner", run)
+    monkeypatch.setattr("gossamer.peers.runtime.peer._driver.Runner", run)
     return found
 
 

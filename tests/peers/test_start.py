@@ -14,8 +14,8 @@ from gossamer.gossip import Address, Gossip
 from gossamer.peers import ConfigError, Conflict, PeerConfig, format_address, open_peer
 from gossamer.peers.model import NameRival
 from gossamer.peers.model.api import Catalog, Kind, Metric, Statistic
-from gossamer.peers.peer import FRONTS
-from gossamer.peers.storage import DataDirectory
+from gossamer.peers.runtime.peer import FRONTS
+from gossamer.peers.runtime.storage import DataDirectory
 
 
 @pytest.fixture(autouse=True)

@@ -8,8 +8,8 @@ import trio
 from http_wire import Lab, Reply, Wire, serve_lab
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.consul.server import ConsulMount
+from gossamer.peers.runtime.access import Gatekeeper
 from gossamer.peers.system.http import HttpFront
 
 

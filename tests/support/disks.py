@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from gossamer.gossip import EarlierMesh, Gossip, Observer, Parted
-from gossamer.peers.peer._observers import epoch_file, mesh_file
-from gossamer.peers.storage import (
+from gossamer.peers.runtime.peer._observers import epoch_file, mesh_file
+from gossamer.peers.runtime.storage import (
     DataDirectory,
     DiskWriter,
     EarlierLife,

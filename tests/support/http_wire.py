@@ -11,9 +11,9 @@ import trio
 import trio.testing
 
 from gossamer.peers import Peer
-from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.native import NativeLimits, NativeMount
 from gossamer.peers.model.api import Catalog
+from gossamer.peers.runtime.access import Gatekeeper
 from gossamer.peers.system.http import (
     HttpError,
     HttpFront,

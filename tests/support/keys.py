@@ -9,8 +9,8 @@ from typing import TypeVar
 from gossamer.gossip import Key, KeyRing, Observer
 from gossamer.gossip.sealing.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.peers import GossamerError
-from gossamer.peers.encryption import Keys
-from gossamer.peers.encryption._key_decisions import Decisions
+from gossamer.peers.runtime.encryption import Keys
+from gossamer.peers.runtime.encryption._key_decisions import Decisions
 from gossamer.peers.state.registry import KEYS_RECORD, Registry
 from gossamer.simulations import Mesh, SimulatedPeer
 

@@ -7,8 +7,8 @@ from keys import key, ring
 from whole_peers import open_town
 
 from gossamer.gossip import Metric
-from gossamer.peers.encryption import write_key_file
 from gossamer.peers.fronts.prometheus import PrometheusMount
+from gossamer.peers.runtime.encryption import write_key_file
 from gossamer.peers.system.http import HttpFront
 
 

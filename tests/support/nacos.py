@@ -9,8 +9,8 @@ import trio
 from http_wire import Lab, Reply, Wire, serve_lab
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.nacos.server import NacosFront
+from gossamer.peers.runtime.access import Gatekeeper
 
 
 class Client:

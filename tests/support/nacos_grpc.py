@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 import trio
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.nacos.server import NacosFront
 from gossamer.peers.fronts.nacos.server._grpc_payload import read_payload
+from gossamer.peers.runtime.access import Gatekeeper
 from gossamer.peers.system.grpc import GrpcCall, GrpcStream
 from gossamer.peers.system.http import HttpError, RemoteEnd
 

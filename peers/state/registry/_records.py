@@ -64,15 +64,15 @@ from ._tail import TailTooLarge, read_tail, write_tail
 # and here only counted.
 #
 # To add a family, choose a prefix that is not in use (the prefixes for encryption keys are in
-# peers/encryption); a record key is the prefix alone, or the prefix, a line feed and more.
+# peers/runtime/encryption); a record key is the prefix alone, or the prefix, a line feed and more.
 # Freeze the first items of the value, and keep further ones as a tail, with `split_tail`.
-# List the family in `families` in peers/peer/_build.py.
+# List the family in `families` in peers/runtime/peer/_build.py.
 # Publish its records while the peer runs, not while it is built: a record of a family that a test
 # does not expect changes the peer's roots.
 
 INSTANCES = "i"
 KEYS_RECORD = "k"
-"""The key of the only record of its family; `peers/encryption` reads it."""
+"""The key of the only record of its family; `peers/runtime/encryption` reads it."""
 INTERVENTIONS = "o"
 REPORTS = "r"
 ACCEPTANCES = "l"

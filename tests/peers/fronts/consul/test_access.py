@@ -8,7 +8,7 @@ from trio.testing import MockClock
 from whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.access import Gatekeeper
+from gossamer.peers.runtime.access import Gatekeeper
 
 TOKENS = """
 [writer]

@@ -11,11 +11,11 @@ from trio.testing import MockClock
 from whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.consul.server._ids import Ids
 from gossamer.peers.fronts.consul.server._lists import Lists, Question
 from gossamer.peers.fronts.consul.server._nodes import Nodes
 from gossamer.peers.model import Registration
+from gossamer.peers.runtime.access import Gatekeeper
 
 SCOPES = {
     "a": ["register:orders"],

@@ -9,7 +9,7 @@ from trio.testing import MockClock
 from whole_peers import Town, until
 
 from gossamer.peers import PeerConfig
-from gossamer.peers.access import Gatekeeper
+from gossamer.peers.runtime.access import Gatekeeper
 
 
 async def test_the_end_of_a_maintenance_wins(town: Town, autojump_clock: MockClock) -> None:

@@ -13,9 +13,9 @@ from trio.testing import MockClock
 from whole_peers import open_town
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.access import Gatekeeper
 from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
 from gossamer.peers.model import KV_VALUE_BYTES, Reason
+from gossamer.peers.runtime.access import Gatekeeper
 from gossamer.peers.system.http import HttpFront
 
 TOKENS = """

@@ -11,7 +11,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.access import Gatekeeper
+from gossamer.peers.runtime.access import Gatekeeper
 
 EVENTS = "/v1/events"
 

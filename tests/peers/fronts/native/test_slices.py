@@ -107,7 +107,7 @@ async def test_small_files_of_services_are_not_read_in_one_step(
         parsed.append(path)
         return ()
 
-    monkeypatch.setattr("gossamer.peers.sources.files._directory._parse", parse)
+    monkeypatch.setattr("gossamer.peers.runtime.sources.files._directory._parse", parse)
     for number in range(5):
         (tmp_path / f"{number}.toml").touch()
     async with sampling(lambda: len(parsed)) as seen:

@@ -17,7 +17,7 @@ from xds_streams import CLUSTER, ENDPOINTS, LISTENER, ROUTE, XdsStream, discover
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.xds import _pace, _requests
-from gossamer.peers.peer._serving import http_front
+from gossamer.peers.runtime.peer._serving import http_front
 
 pytestmark = pytest.mark.extras
 

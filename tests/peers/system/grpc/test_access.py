@@ -14,7 +14,7 @@ from certificates import Identity, identity
 from grpc_clients import ask, connected, converse, in_thread, serving
 
 from gossamer.peers import PeerConfig
-from gossamer.peers.access import Gatekeeper
+from gossamer.peers.runtime.access import Gatekeeper
 from gossamer.peers.system.grpc import GrpcCall, GrpcHost, GrpcLimits, GrpcStream
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]

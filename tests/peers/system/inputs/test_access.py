@@ -7,7 +7,7 @@ from certificates import certificate_for
 
 from gossamer import ValueKeys
 from gossamer.gossip import KeyRing
-from gossamer.peers.encryption import make_key, write_key_file
+from gossamer.peers.runtime.encryption import make_key, write_key_file
 from gossamer.peers.system.inputs import Credentials
 
 

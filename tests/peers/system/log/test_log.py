@@ -40,8 +40,8 @@ from gossamer.gossip import (
     encode,
 )
 from gossamer.peers import Peer
-from gossamer.peers.encryption import write_key_file
-from gossamer.peers.peer import WithdrawalLog
+from gossamer.peers.runtime.encryption import write_key_file
+from gossamer.peers.runtime.peer import WithdrawalLog
 from gossamer.peers.state.registry import Withdrawn
 from gossamer.peers.system.log import LOGGERS, keep_log, log_event, logger
 

@@ -9,8 +9,8 @@ from whole_peers import until
 
 from gossamer.gossip import Absence
 from gossamer.peers import ConfigError, PeerConfig, SocketNetwork, open_peer
-from gossamer.peers.network import SeedAddresses
-from gossamer.peers.settings import parse_seed
+from gossamer.peers.runtime.network import SeedAddresses
+from gossamer.peers.runtime.settings import parse_seed
 from gossamer.peers.system.process import gives_back
 
 LIMIT = 20.0

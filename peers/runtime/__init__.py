@@ -1,0 +1,1 @@
+"""A running peer: its settings, disk, sockets, keys, tokens, health checks and sources."""

@@ -1,0 +1,210 @@
+"""The seeds that an operator gave. The peer keeps them, and looks up their addresses periodically.
+
+The peer looks up all names side by side, so that a name that hangs does not delay the others.
+The core handles seeds that are down: it tries all addresses without end.
+"""
+
+import socket
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from gossamer.gossip import Absence, Address, BoundedMap, Resolved
+from gossamer.peers.model import BadInput, BadText, decode_text, numeric
+from gossamer.peers.runtime.settings import SEED_LIMIT, Seed, SeedKind, parse_seed
+from gossamer.peers.system.files import read_file
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import none_left
+
+from ._network import Network
+
+_LOOKUP_TIME = 5.0
+_PERIOD = 30.0
+# An orchestrator publishes the names of peers a few seconds after it starts them.
+_PERIOD_ALONE = 2.0
+# The number of seed files whose content is kept; a peer has at most `SEED_LIMIT` of its own.
+FILES = 4 * SEED_LIMIT
+# In bytes.
+_FILE_LIMIT = 64 * 1024
+
+_EMPTY = Resolved((), "names no seed")
+_NOTHING = Resolved((), "does not resolve")
+_NO_DESCRIPTOR = Resolved(
+    (), "cannot be looked up, because no file descriptor is left", Absence.UNKNOWN
+)
+_NO_SERVER = Resolved((), "does not resolve, because no name server answers", Absence.UNKNOWN)
+
+
+class SeedAddresses:
+    """The seeds, each with its present addresses."""
+
+    def __init__(self, network: Network, bound: str) -> None:
+        self._network = network
+        # A socket bound to one family cannot send to the other.
+        self._six = ":" in bound
+        self._four = ":" not in bound or bound == "::"
+        self._found: dict[Seed, Resolved] = {}
+        # The last readable content of each seed file, and its present fault.
+        # They are bounded, since each failed join may name another file.
+        self._lines = BoundedMap[str, tuple[Seed, ...]](FILES)
+        self._complaints = BoundedMap[str, str](FILES)
+
+    @property
+    def resolved(self) -> dict[str, Resolved]:
+        """The addresses of each seed, by the text that the operator gave."""
+        return {seed.text: found for seed, found in self._found.items()}
+
+    @property
+    def given(self) -> list[str]:
+        """The seeds as an operator gave them."""
+        return [seed.text for seed in self._found]
+
+    @property
+    def addresses(self) -> list[Address]:
+        """All addresses, in the order of the seeds, each once."""
+        return list(dict.fromkeys(at for found in self._found.values() for at in found.addresses))
+
+    @property
+    def unresolved(self) -> list[str]:
+        """The seeds without a known address."""
+        return [seed.text for seed, found in self._found.items() if not found.addresses]
+
+    def check_room(self, seeds: Sequence[Seed]) -> None:
+        """Raise `BadInput` if these would be too many."""
+        if len(self._found.keys() | set(seeds)) > SEED_LIMIT:
+            raise BadInput(
+                "join", f"a peer keeps at most {SEED_LIMIT} seeds; two or three are enough"
+            )
+
+    def keep(self, found: Mapping[Seed, Resolved], *, alone: bool = True) -> None:
+        """Keep seeds with the addresses that were found.
+
+        If none was found, a peer keeps the earlier addresses, unless it is alone: then it must know
+        whether there is another peer at all.
+        """
+        for seed, now in found.items():
+            before = self._found.get(seed, _NOTHING)
+            certain = now.absence is Absence.NOBODY
+            replaces = now.addresses or not before.addresses or (alone and certain)
+            self._found[seed] = now if replaces else before
+
+    async def look_up(self, seeds: Iterable[Seed]) -> dict[Seed, Resolved]:
+        """Return the present addresses of each seed."""
+        found = dict.fromkeys(seeds, _NO_SERVER)
+
+        async def look_up_one(seed: Seed) -> None:
+            found[seed] = await self._look_up(seed)
+
+        async with trio.open_nursery() as nursery:
+            for seed in found:
+                nursery.start_soon(look_up_one, seed)
+        return found
+
+    async def serve(self, alone: Callable[[], bool], changed: Callable[[], None]) -> None:
+        """Look everything up periodically; call `changed` if the result differs."""
+        while True:
+            await trio.sleep(_PERIOD_ALONE if alone() else _PERIOD)
+            before, unresolved = self.resolved, self.unresolved
+            fixed = (SeedKind.ADDRESS,)
+            seeds = [
+                seed for seed in self._found if seed.kind not in fixed or not numeric(seed.target)
+            ]
+            self.keep(await self.look_up(seeds), alone=alone())
+            for text in unresolved:
+                if text not in self.unresolved:
+                    logger.info("seed %s now resolves", text)
+            if self.resolved != before:
+                changed()
+
+    async def _look_up(self, seed: Seed) -> Resolved:
+        match seed.kind:
+            case SeedKind.ADDRESS:
+                return await self._in_time(partial(self._resolve, seed.target, seed.port))
+            case SeedKind.SERVICE:
+                return await self._in_time(partial(self._resolve_service, seed.target))
+            case SeedKind.FILE:
+                return await self._read(seed)
+
+    async def _in_time(self, find: Callable[[], Awaitable[list[Address]]]) -> Resolved:
+        """Return the addresses of a name that this peer can send to."""
+        addresses: list[Address] = []
+        try:
+            with trio.move_on_after(_LOOKUP_TIME) as limit:
+                addresses = await find()
+        except OSError as error:
+            if none_left():  # the system then often reports an unknown name
+                return _NO_DESCRIPTOR
+            return _NO_SERVER if error.errno == socket.EAI_AGAIN else _NOTHING
+        if limit.cancelled_caught:
+            return _NO_SERVER
+        usable = [each for each in addresses if (self._six if ":" in each[0] else self._four)]
+        if usable or not addresses:
+            return Resolved(tuple(dict.fromkeys(usable))) if usable else _NOTHING
+        family = "IPv4" if self._six else "IPv6"
+        why = f"has {family} addresses alone, to which this peer cannot send"
+        return Resolved((), why, Absence.ELSEWHERE)
+
+    async def _resolve(self, host: str, port: int) -> list[Address]:
+        literal = numeric(host)
+        if literal is not None:
+            return [(literal, port)]
+        return await self._network.resolve(host, port)
+
+    async def _resolve_service(self, name: str) -> list[Address]:
+        found = await self._network.services(name)
+        addresses: list[Address] = []
+        for host, port in found:
+            try:
+                addresses += await self._resolve(host, port)
+            except OSError:
+                if len(found) == 1:
+                    raise
+        return addresses
+
+    async def _read(self, seed: Seed) -> Resolved:
+        """Look up the seeds in a file; a file that cannot be read changes nothing."""
+        complaint = ""
+        try:
+            self._lines.keep(seed.target, _read_lines(Path(seed.target)))
+        except OSError as error:
+            complaint = f"cannot be read ({error.strerror})"
+        except (BadInput, BadText) as error:
+            complaint = f"is not a list of seeds: {error}"
+        if complaint and complaint != self._complaints.get(seed.target):
+            logger.warning("seed %s %s; this peer reads it again and again", seed.text, complaint)
+        self._complaints.keep(seed.target, complaint)
+        lines = await self.look_up(self._lines.get(seed.target, ()))
+        found = [
+            each._replace(why=f"names {line.text}, which {each.why}")
+            for line, each in lines.items()
+        ]
+        addresses = dict.fromkeys(at for each in found for at in each.addresses)
+        if addresses:
+            return Resolved(tuple(addresses))
+        # A sign that there may be a peer counts more than a sign that there is none.
+        first = max(found, key=lambda each: list(Absence).index(each.absence), default=_EMPTY)
+        return Resolved((), complaint or first.why, first.absence)
+
+
+def _read_lines(path: Path) -> tuple[Seed, ...]:
+    """Return the seeds in a file, one in a line; `#` begins a comment."""
+    text = decode_text(read_file(path, _FILE_LIMIT))
+    lines = [line.partition("#")[0].strip() for line in text.splitlines()]
+    seeds = tuple(
+        dict.fromkeys(_read_line(line, number) for number, line in enumerate(lines, 1) if line)
+    )
+    if len(seeds) > SEED_LIMIT:
+        raise BadInput("join", f"it has over {SEED_LIMIT} seeds")
+    if any(seed.kind is SeedKind.FILE for seed in seeds):
+        raise BadInput("join", "it names another file")
+    return seeds
+
+
+def _read_line(line: str, number: int) -> Seed:
+    try:
+        return parse_seed(line)
+    except BadInput:
+        # Do not quote the line: a join may name any file, and more people may read the log.
+        raise BadInput("join", f"line {number} is neither HOST:PORT nor srv:NAME") from None

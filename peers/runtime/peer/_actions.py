@@ -1,0 +1,278 @@
+"""What users and fronts change through a peer."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Unpack, cast, overload
+
+import trio
+
+from gossamer.gossip import Gossip, Status
+from gossamer.peers.model import (
+    BadInput,
+    CheckFields,
+    CheckRun,
+    CheckStatus,
+    Conflict,
+    Instance,
+    KnownStatus,
+    NotFound,
+    PartedMember,
+    Plan,
+    Registration,
+    ServiceFields,
+    check_arguments,
+    clean_output,
+    full_name,
+    has_dns_name,
+    missing_member,
+    shorten,
+    spelled_out,
+    without_check,
+)
+from gossamer.peers.model.api import Changing, DeregisterFields, Operator, OverrideFields
+from gossamer.peers.state.registry import Registry, bare
+from gossamer.peers.system.log import logger
+
+from ._late_checks import LateChecks
+from ._life import Life
+from ._parting import part
+from ._securing import Drains, wait_for_holders
+
+# Which members an operator may have the mesh forget, and why others not.
+
+
+def forget(gossip: Gossip, name: str | None, now: float, *, dead: bool, never_heard: bool) -> int:
+    """Forget one member, or all that are dead, or were never heard; return how many.
+
+    Raises `BadInput`, `NotFound` or `Conflict`, with nothing changed.
+    """
+    if (name is None) != (dead or never_heard):
+        raise BadInput("name", "give either the name of a member, or dead or never_heard")
+    if name is not None:
+        _forget_one(gossip, name, now)
+        return 1
+    chosen = [
+        member.name
+        for member in gossip.members.values()
+        if (dead and member.status is Status.DEAD) or (never_heard and member.status.living)
+    ]
+    return sum(gossip.remove(each, now) for each in chosen)
+
+
+def _forget_one(gossip: Gossip, name: str, now: float) -> None:
+    if name == gossip.name:
+        raise Conflict(f"{name} is this peer itself: let it leave instead", field="name")
+    member = gossip.members.get(name)
+    if member is None:
+        wanted = bare(name)
+        meant = next((each for each in gossip.members if bare(each) == wanted), None)
+        raise missing_member(name, meant)
+    if gossip.remove(name, now):
+        return
+    if member.status is Status.SUSPECT:
+        remedy = "is suspected, and may be alive: wait until it is alive or dead"
+    else:
+        remedy = "is alive: let it leave, or stop it and wait until it is dead"
+    raise Conflict(f"{name} {remedy}", field="name")
+
+
+def _read_plans(fields: ServiceFields) -> tuple[Plan, ...]:
+    if fields.keys().isdisjoint(CheckFields.__annotations__):
+        return ()
+    from gossamer.peers.runtime.health import read_plan
+
+    plan = read_plan(fields)
+    return () if plan is None else (plan,)
+
+
+class Actions(Changing, Operator):
+    """Calls that take effect at once, or raise `GossamerError` with nothing changed."""
+
+    def __init__(self, gossip: Gossip, registry: Registry, life: Life, checks: LateChecks) -> None:
+        self._gossip = gossip
+        self._registry = registry
+        self._life = life
+        self._checks = checks
+        self._drains = Drains(gossip, registry, life, checks)
+
+    @spelled_out(Registration, Plan)
+    def register(self, service: str, **fields: Unpack[ServiceFields]) -> Instance:
+        """Register an instance, or replace it.
+
+        The same registration again renews the lease, and changes nothing.
+        With `check` or `checks` the instance stays `STARTING` until they have passed, and is `DOWN`
+        while one fails. A later registration without checks ends them.
+        With `permanent=True` it outlives this peer, and may only have checks that can move along.
+        Raises `BadInput`, `TooLarge`, `Changed` or `Unavailable`, with nothing changed.
+        """
+        return self.register_or_replace(service, **fields)[0]
+
+    @overload
+    def register_or_replace(self, wanted: Registration) -> tuple[Instance, bool]: ...
+    @overload
+    def register_or_replace(
+        self, service: str, **fields: Unpack[ServiceFields]
+    ) -> tuple[Instance, bool]: ...
+    # No overload can say that the first argument has two names.
+    def register_or_replace(  # type: ignore[misc]
+        self, service: Any = None, *, wanted: Registration | None = None, **fields: Any
+    ) -> tuple[Instance, bool]:
+        """As `register`; return also whether the instance is new.
+
+        It takes what `register` takes, or one `Registration`, such as `instance.change(weight=5)`.
+        """
+        given = service if wanted is None else wanted
+        if not isinstance(given, Registration):
+            check_arguments(fields, ServiceFields.__annotations__, needed=("port",))
+            given_fields = cast(ServiceFields, fields)
+            made = Registration(service=given, **without_check(given_fields))
+            return self._register(made, _read_plans(given_fields))
+        if fields:
+            raise TypeError(f"a Registration has all fields: put {', '.join(fields)} into it")
+        return self._register(given, ())
+
+    def _register(self, wanted: Registration, plans: tuple[Plan, ...]) -> tuple[Instance, bool]:
+        has_checks = bool(plans) or wanted.checks is not None
+        checks = self._checks.start() if has_checks else self._checks.started
+        defined = () if checks is None else checks.read(wanted, plans)
+        plans += defined
+        if plans or wanted.checked:
+            wanted = replace(wanted, checked=[each.name for each in plans])
+        portable = ""
+        if checks is not None and plans and wanted.permanent is True:
+            portable = checks.make_portable(wanted, plans)
+        with self._life.acting() as now:
+            instance, is_new = self._registry.register(wanted, now, portable)
+        if is_new and not has_dns_name(instance.service):
+            logger.warning(
+                "DNS has no name for service %s: a part between dots has 63 bytes at most",
+                instance.service,
+                extra={"peer": self._gossip.name, "about": instance.service},
+            )
+        # Only the owner of a permanent instance runs its checks.
+        if checks is not None and not (instance.permanent and instance.owner != self._gossip.name):
+            if plans:
+                checks.begin(instance, plans)
+            elif not wanted.is_change:
+                checks.end(instance.service, instance.id)
+            checks.keep(instance, wanted, defined)
+        return instance, is_new
+
+    def check_runs(self, service: str, id: str) -> tuple[CheckRun, ...]:
+        instance = self._registry.get(service, id)
+        checks = self._checks.started
+        found = () if checks is None else checks.runs(service, id)
+        if not found and instance.checks:
+            raise NotFound(
+                f"peer {instance.owner} runs the checks of instance {shorten(id)!r}: ask it",
+                field="id",
+            )
+        return found
+
+    def report_check(
+        self, service: str, id: str, check: str, status: CheckStatus, *, output: str | None = None
+    ) -> None:
+        if status not in ("passing", "warning", "critical"):
+            raise BadInput("status", "status of a check must be passing, warning or critical")
+        self._checks.start().hear(service, id, check, status, clean_output(output))
+
+    @spelled_out()
+    def deregister(self, service: str, id: str, **fields: Unpack[DeregisterFields]) -> Instance:
+        check_arguments(fields, DeregisterFields.__annotations__)
+        service = full_name(service, fields.get("namespace"))
+        owner, stamp, drain = fields.get("owner"), fields.get("stamp"), fields.get("drain")
+        if drain is not None:
+            return self._drains.begin(service, id, drain, owner=owner, stamp=stamp)
+        with self._life.acting() as now:
+            ended = self._registry.deregister(service, id, now, owner=owner, stamp=stamp)
+        if self._checks.started is not None:
+            self._checks.started.end_if_gone(service, id)
+        return ended
+
+    async def drain(self, *, grace: float = 10.0) -> None:
+        """End all instances that this program has registered, without failing anybody's call.
+
+        Permanent ones stay.
+        They are `OUT_OF_SERVICE` at once, and end when all living peers know that, or after `grace`
+        seconds. Serve requests until this returns; then nobody who asks a peer calls any more.
+        Cancelling it ends the instances at once. Raises `BadInput`, with nothing changed.
+        """
+        await self._drains.drain(grace)
+
+    def heartbeat(self, service: str, id: str, *, namespace: str | None = None) -> None:
+        service = full_name(service, namespace)
+        with self._life.acting() as now:
+            self._registry.heartbeat(service, id, now)
+
+    def report(
+        self,
+        service: str,
+        id: str,
+        status: KnownStatus,
+        *,
+        output: str | None = None,
+        namespace: str | None = None,
+    ) -> Instance:
+        service = full_name(service, namespace)
+        with self._life.acting() as now:
+            return self._registry.report(service, id, status, output=output, now=now)
+
+    @spelled_out()
+    def set_status(
+        self, service: str, id: str, status: KnownStatus, **fields: Unpack[OverrideFields]
+    ) -> Instance:
+        check_arguments(fields, OverrideFields.__annotations__)
+        service = full_name(service, fields.get("namespace"))
+        with self._life.acting() as now:
+            return self._registry.set_status(
+                service,
+                id,
+                status,
+                reason=fields.get("reason"),
+                expires=fields.get("expires"),
+                by=fields.get("by"),
+                now=now,
+            )
+
+    def clear_status(self, service: str, id: str, *, namespace: str | None = None) -> Instance:
+        service = full_name(service, namespace)
+        with self._life.acting() as now:
+            return self._registry.clear_status(service, id, now=now)
+
+    def begin_maintenance(self, reason: str | None = None, *, by: str | None = None) -> None:
+        with self._life.acting() as now:
+            self._registry.maintain(True, reason=reason, by=by, now=now)
+
+    def end_maintenance(self) -> None:
+        with self._life.acting() as now:
+            self._registry.maintain(False, now=now)
+
+    async def set_maintenance(
+        self, enabled: bool, reason: str | None = None, *, by: str | None = None
+    ) -> None:
+        with self._life.acting() as now:
+            subjects = self._registry.maintain_gradually(enabled, reason=reason, by=by, now=now)
+        with trio.CancelScope(shield=True):
+            await self._life.act_in_slices(self._registry.refresh, subjects)
+
+    def accept_loss(self, service: str | None = None) -> int:
+        with self._life.acting() as now:
+            return self._registry.accept_loss(service, now)
+
+    def forget(
+        self, name: str | None = None, *, dead: bool = False, never_heard: bool = False
+    ) -> int:
+        with self._life.acting() as now:
+            return forget(self._gossip, name, now, dead=dead, never_heard=never_heard)
+
+    async def part(self, members: Sequence[str]) -> tuple[PartedMember, ...]:
+        return await part(self._gossip, self._life, members)
+
+    async def replicated(self, instance: Instance, peers: int = 2) -> tuple[str, ...]:
+        """Return the names of that many other peers, once they hold an instance of this peer's.
+
+        A registration that others hold outlives this peer's machine. The call waits while there
+        are fewer peers.
+        Raises `Conflict` for an instance of another owner, `Unavailable` when this peer stops.
+        """
+        return await wait_for_holders(self._gossip, self._life, instance, peers)

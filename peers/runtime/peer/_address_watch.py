@@ -1,0 +1,257 @@
+"""Keeps the address that a peer advertises correct while the peer runs.
+
+The peer reads the addresses of its host when the system reports a change, and when other peers
+cannot reach it.
+If its address is gone, or no other peer reaches it there, it chooses and advertises another one.
+An IP address that the operator configured stays, and the log names the problem.
+
+Peers of one host may advertise loopback addresses, and can then reach only each other.
+So a peer that may choose, and has no other members yet, follows the first peer that it meets on its
+host.
+"""
+
+from collections.abc import Callable, Sequence
+from math import inf
+
+import trio
+
+from gossamer.gossip import (
+    Address,
+    BoundedMap,
+    Event,
+    Gossip,
+    IsolationChanged,
+    LoopbackMet,
+    ReachChanged,
+    Refuted,
+    SeenElsewhere,
+    is_loopback,
+)
+from gossamer.peers.model import ConfigError, format_address
+from gossamer.peers.runtime.network import (
+    Network,
+    OwnAddress,
+    OwnAddresses,
+    SeedAddresses,
+    refuse_loopback,
+)
+from gossamer.peers.state.registry import Registry
+from gossamer.peers.system.log import logger
+
+# In seconds. Routes and the like change shortly after an address.
+_SETTLE = 0.1
+# In seconds, while no other peer can reach this one, on a system that does not report changes.
+_LOOK_AGAIN = 5.0
+# The members whose routes decide which address to advertise.
+_MEMBERS = 3
+# In seconds. A peer that may choose its address follows another one in less time.
+_PATIENCE = 3.0
+_MET_LIMIT = 64
+
+
+class AddressWatch:
+    """Chooses the address that this peer advertises: a follower of the core, and a task."""
+
+    deadline = inf
+
+    def __init__(
+        self,
+        gossip: Gossip,
+        registry: Registry,
+        network: Network,
+        seeds: SeedAddresses,
+        own: OwnAddress,
+        found: OwnAddresses,
+    ) -> None:
+        self._gossip = gossip
+        self._registry = registry
+        self._network = network
+        self._seeds = seeds
+        self._own = own
+        self._found = found
+        self._hosts = own.hosts()
+        # An address that the operator gave may belong to a router in front of this host.
+        self._was_here = found.address[0] in self._hosts
+        self._unreached = False
+        # Addresses at which no other peer reached this one, since its host's addresses changed.
+        self._tried: set[str] = set()
+        # Whether this peer advertises loopback because another one of its host does.
+        self._adapted = False
+        self._met: LoopbackMet | None = None
+        self._met_at = BoundedMap[str, float](_MET_LIMIT)
+        self._has_reports = False
+        self._woken = trio.Event()
+
+    # As a follower of the core
+
+    def tick(self, now: float) -> None:
+        """Nothing is ever due."""
+
+    def handle_all(self, events: Sequence[Event], now: float) -> None:
+        """Look again after events that can mean a change of address."""
+        for event in events:
+            match event:
+                case LoopbackMet():
+                    self._met = event
+                case ReachChanged(reason):
+                    self._unreached = reason is not None
+                case IsolationChanged() | Refuted() | SeenElsewhere():
+                    pass
+                case _:
+                    continue
+            self._wake()
+
+    def check(self, seeds: Sequence[Address]) -> None:
+        """Raise `ConfigError` if the peers at these seeds could never reach this one."""
+        if (not self._own.is_free and self._found.sure) or self._has_company:
+            refuse_loopback(self._gossip.address, seeds)
+
+    # As a task
+
+    async def serve(self, moved: Callable[[], None]) -> None:
+        """Keep the address correct until cancelled; call `moved` after each change."""
+        is_expected = self._own.is_free or self._found.sure
+        is_near = all(is_loopback(each[0]) for each in self._seeds.addresses)
+        if self._is_loopback and not (is_expected and is_near):
+            logger.warning("%s", self._own.describe_wait(), extra={"peer": self._gossip.name})
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._listen)
+            while True:
+                waits = inf if self._has_reports or self._is_good else _LOOK_AGAIN
+                with trio.move_on_after(waits):
+                    await self._woken.wait()
+                    await trio.sleep(_SETTLE)
+                self._woken = trio.Event()
+                if await self._look():
+                    moved()
+
+    async def _listen(self) -> None:
+        self._has_reports = True
+        await self._network.watch(self._wake)
+        self._has_reports = False
+
+    # A method, because `serve` replaces the event.
+    def _wake(self) -> None:
+        self._woken.set()
+
+    async def _look(self) -> bool:
+        """Compare this peer's address with its host's; return whether it advertises a new one."""
+        before, self._hosts = self._hosts, self._own.hosts()
+        changed = before != self._hosts
+        if changed:
+            self._tried.clear()
+        met, self._met = self._met, None
+        if met is not None and is_loopback(met.told[0]) != self._is_loopback:
+            moved = await self._meet(met)
+            if moved or self._own.is_free:
+                return moved
+        if self._adapted:
+            return False
+        address, fixed = self._gossip.address, self._own.setting
+        if fixed and not self._is_here:
+            present = await self._own.choose(self._others)
+            self._gossip.lose_address(present.address, trio.current_time())
+            return True
+        if fixed == "bind" or ((fixed or self._own.is_free) and self._is_good and not changed):
+            return False
+        if fixed or (self._own.is_free and self._is_good):
+            return self._move(await self._own.pair(address, self._others))
+        if self._unreached:
+            self._tried.add(address[0])
+        found = await self._find()
+        # A peer whose host has lost its network keeps its address, which often returns.
+        worse = found is None or (is_loopback(found.address[0]) and not self._is_loopback)
+        if found is None or worse or found.address[0] in self._tried:
+            return False
+        return self._move(found)
+
+    async def _find(self) -> OwnAddresses | None:
+        """Return the address to advertise; None if the operator's setting has none now."""
+        try:
+            return await self._own.find(self._others, seen=self._gossip.seen_at)
+        except ConfigError:
+            return None
+
+    async def _meet(self, met: LoopbackMet) -> bool:
+        """Follow a peer of this host to loopback or away from it; otherwise log the problem.
+
+        Return whether this peer moved.
+        """
+        near = is_loopback(met.address[0]) or met.address[0] in self._hosts
+        if self._own.is_free and not self._has_company and (near or self._is_loopback):
+            found = await self._find()
+            if is_loopback(met.told[0]):
+                found = self._own.find_loopback(met.told[0])
+            if found is not None and self._move(found):
+                self._adapted = self._is_loopback
+                return True
+        now, host = trio.current_time(), met.address[0]
+        if host not in self._met_at:
+            self._met_at.keep(host, now)
+        elif now - self._met_at[host] >= _PATIENCE:
+            self._warn(met)
+        return False
+
+    def _warn(self, met: LoopbackMet) -> None:
+        where, told = format_address(met.address), format_address(met.told)
+        if self._is_loopback:
+            problem = (
+                f"the peer at {where} cannot reach this peer at"
+                f" {format_address(self._gossip.address)}, which is loopback: give this peer"
+            )
+        else:
+            problem = f"the peer at {where} advertises {told}, which is loopback: give that peer"
+        logger.warning(
+            "%s an address of its host with the setting bind or the setting advertise",
+            problem,
+            extra={"peer": self._gossip.name, "about": met.address[0]},
+        )
+
+    def _move(self, found: OwnAddresses) -> bool:
+        """Advertise the addresses found; return whether they are new."""
+        address, advertised = self._gossip.address, (self._found.address, self._found.second)
+        self._found = found
+        if (found.address, found.second) == advertised:
+            return False
+        now = trio.current_time()
+        self._gossip.move(found.address, now, second=found.second)
+        if found.address == address:
+            return True
+        self._was_here, self._unreached = True, False
+        self._registry.move(found.address[0], now)
+        logger.info(
+            "this peer is now at %s, and no longer at %s",
+            format_address(found.address),
+            format_address(address),
+            extra={"peer": self._gossip.name},
+        )
+        return True
+
+    # Present state
+
+    @property
+    def _others(self) -> list[Address]:
+        """The addresses of the seeds and of some members."""
+        living = [row.address for row in self._gossip.members.values() if row.status.living]
+        return [*self._seeds.addresses, *living[:_MEMBERS]]
+
+    @property
+    def _is_here(self) -> bool:
+        """Whether this host has the address, or never had it."""
+        return not self._was_here or self._gossip.address[0] in self._hosts
+
+    @property
+    def _is_good(self) -> bool:
+        return self._is_here and self._found.sure and not self._unreached
+
+    @property
+    def _is_loopback(self) -> bool:
+        return is_loopback(self._gossip.address[0])
+
+    @property
+    def _has_company(self) -> bool:
+        """Whether a living member advertises the same kind of address, loopback or not."""
+        return any(
+            row.status.living and is_loopback(row.address[0]) == self._is_loopback
+            for row in self._gossip.members.values()
+        )

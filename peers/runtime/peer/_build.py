@@ -1,0 +1,418 @@
+"""Builds the parts of a peer from its configuration, and connects them.
+
+Everything that can prevent a start happens here, before any task of the peer runs: a damaged key
+file, a locked data directory, a port that is taken.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import socket
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+import trio
+
+from gossamer.gossip import ConditionChanged, EarlierMesh, Follower, Gossip, Observer, Poison
+from gossamer.peers.model import ConfigError, RegistryConfig
+from gossamer.peers.runtime.network import (
+    Endpoint,
+    Network,
+    OwnAddress,
+    OwnAddresses,
+    SeedAddresses,
+    SocketNetwork,
+    find_addresses,
+    refuse_loopback,
+)
+from gossamer.peers.runtime.settings import PeerConfig, parse_bind, ports_to_try
+from gossamer.peers.state.history import EventLog, Historian, MeshCourse
+from gossamer.peers.state.registry import KEY_NOTICE, KEY_VALUES, KEYS_RECORD, Ignored, Registry
+from gossamer.peers.system.log import describe_event, logger
+from gossamer.peers.system.process import Supervisor
+
+from ._address_watch import AddressWatch
+from ._driver import Brake
+from ._late_checks import LateChecks
+from ._late_store import LateStore
+from ._life import Life
+from ._observers import (
+    SupervisedPoison,
+    WithdrawalLog,
+    dropped_conflicts,
+    epoch_file,
+    event_log,
+    mesh_file,
+    nearly_full,
+)
+from ._own_instances import HostNameWatch
+from ._parting import parting_orders
+from ._peer import Fronts, Peer
+from ._serving import bind_error, check_fronts, is_taken
+from ._traffic_rules import TrafficRules
+
+if TYPE_CHECKING:
+    from gossamer.gossip.sealing.keyed_seal import KeyedSeal
+    from gossamer.peers.runtime.encryption import KeyFile, Keys
+    from gossamer.peers.runtime.health import Checks
+    from gossamer.peers.runtime.storage import DataDirectory, DiskWriter, EarlierLife, RestoredMesh
+    from gossamer.peers.state.kv import KeyValueStore
+
+# The size of the nonce in the core's packets.
+_NONCE_BITS = 64
+# The part of the nonce that identifies this life in the ids of events.
+_LIFE = 0xFFFF_FFFF
+
+
+class Parts(NamedTuple):
+    """A peer, and the tasks that serve it."""
+
+    peer: Peer
+    life: Life
+    checks: LateChecks
+    host_names: HostNameWatch
+
+
+class _Resources(NamedTuple):
+    """The port, addresses and files of a peer that starts."""
+
+    endpoint: Endpoint
+    seeds: SeedAddresses
+    own_address: OwnAddress
+    addresses: OwnAddresses
+    storage: DataDirectory | None
+    earlier: EarlierLife | None
+    """The records in `storage`."""
+
+
+async def build_peer(
+    config: PeerConfig,
+    network: Network,
+    wall: Callable[[], float],
+    rng: random.Random,
+    registry_config: RegistryConfig | None,
+    *,
+    fronts: Fronts,
+    brake: Brake | None,
+) -> Parts:
+    """Return the parts of a peer; raises `ConfigError`, with all files and ports released."""
+    check_fronts(config)
+    registry_config = registry_config or config.registry_config()
+    if registry_config.durable and config.data_dir is None:
+        raise ConfigError("durable", "durable needs a disk: give the setting data_dir too")
+    # Keys come first: a peer that cannot read them must not send anything.
+    key_file: KeyFile | None = None
+    if config.key_file is not None:
+        from gossamer.peers.runtime.encryption import KeyFile
+
+        key_file = KeyFile(config.key_file)
+    seal = None if key_file is None else _seal(config, key_file)
+    async with AsyncExitStack() as on_failure:
+        resources = await _open_resources(config, network, wall, on_failure)
+        gossip, life_id = _begin_life(config, resources, wall, rng, seal)
+        # The stores read the mesh through this object, which adds the records from disk.
+        restored: RestoredMesh | None = None
+        if resources.earlier is not None:
+            restored = resources.earlier.restore_mesh(gossip, trio.current_time())
+        # Before anything can ask whether the peer has joined.
+        gossip.join(resources.seeds.resolved, trio.current_time())
+
+        supervisor = Supervisor(config.name, wall)
+        poison = SupervisedPoison(config.name, supervisor)
+        keys: Keys | None = None
+        if key_file is not None and seal is not None:
+            keys = _keys(key_file, gossip, seal, wall=wall, poison=poison)
+        mesh, began = restored or gossip, trio.current_time()
+        rules = TrafficRules(gossip.name)
+
+        def make_store() -> KeyValueStore:
+            from gossamer.peers.state.kv import KeyValueStore
+
+            store = KeyValueStore(
+                mesh,
+                wall=wall,
+                now=began,
+                config=registry_config,
+                notify=dropped_conflicts(config.name),
+                warn=nearly_full(config.name),
+                poison=poison,
+            )
+            store.follow(registry)
+            historian.follow_keys(store)
+            rules.follow(store)
+            return store
+
+        kv = LateStore(gossip, make_store, instances=registry_config.instances)
+        registry = Registry(
+            mesh,
+            wall=wall,
+            config=registry_config,
+            zone=config.zone,
+            default_address=resources.addresses.address[0],
+            # A peer without encryption ignores the other peers' records of encryption keys.
+            families={
+                KEYS_RECORD: keys or Ignored(),
+                **dict.fromkeys((*KEY_VALUES, KEY_NOTICE), kv),
+            },
+            notify=WithdrawalLog(config.name),
+            readiness_changed=lambda: gossip.events.append(ConditionChanged()),
+            poison=poison,
+        )
+        history = EventLog(life_id, wall())
+        historian = Historian(
+            history, mesh=mesh, registry=registry, describe=partial(describe_event, config.name)
+        )
+        course = MeshCourse(gossip, registry, trio.current_time())
+        # Followers receive events in this order: the stores that users read, then the log, so that
+        # the lines of the other followers about an event stand below the event.
+        followers: list[Follower] = [registry, kv, event_log(gossip), historian, course]
+        if keys is not None:
+            followers.append(Observer(keys.handle_all))
+        followers.append(parting_orders(gossip, resources.storage))
+        disk: DiskWriter | None = None
+        if restored is not None:
+            disk = _use_disk(gossip, resources, restored, kv, registry, followers, wall)
+
+        life = Life(
+            gossip,
+            endpoint=resources.endpoint,
+            seeds=resources.seeds,
+            own_address=AddressWatch(
+                gossip,
+                registry,
+                network,
+                resources.seeds,
+                resources.own_address,
+                resources.addresses,
+            ),
+            storage=resources.storage,
+            disk=disk,
+            followers=followers,
+            wall=wall,
+            poison=poison,
+            supervisor=supervisor,
+            brake=brake,
+        )
+
+        def make_checks(nursery: trio.Nursery) -> Checks:
+            from gossamer.peers.runtime.health import Checks
+
+            from ._checked_instances import CheckedInstances
+
+            return Checks(
+                CheckedInstances(gossip, registry, life),
+                rng,
+                nursery,
+                allow_scripts=config.allow_scripts,
+                kept=None if disk is None else disk.definitions,
+                supervisor=supervisor,
+            )
+
+        resolve = _resolver(config, network)
+        checks = LateChecks(make_checks, registry.permanents, resolve, has_kept=disk is not None)
+        peer = Peer(
+            config,
+            gossip=gossip,
+            registry=registry,
+            life=life,
+            seeds=resources.seeds,
+            fronts=fronts,
+            checks=checks,
+            rng=random.Random(rng.getrandbits(64)),
+            kv=kv,
+            rules=rules,
+            history=history,
+            course=course,
+            restored=restored,
+            keys=keys,
+        )
+        host_names = HostNameWatch(gossip, registry, life, resolve)
+        on_failure.pop_all()
+        return Parts(peer, life, checks, host_names)
+
+
+async def _open_resources(
+    config: PeerConfig,
+    network: Network,
+    wall: Callable[[], float],
+    on_failure: AsyncExitStack,
+) -> _Resources:
+    # Files come before ports, so that a bad file is reported even if a port is taken too.
+    storage: DataDirectory | None = None
+    earlier: EarlierLife | None = None
+    if config.data_dir is not None:
+        from gossamer.peers.runtime.storage import DataDirectory, EarlierLife, Worker
+
+        storage = DataDirectory.open(config.data_dir, config.name, cluster=config.cluster)
+        on_failure.callback(storage.close)
+        # A network given by the caller is in memory, perhaps with a virtual clock.
+        worker = Worker(in_place=not isinstance(network, SocketNetwork))
+        earlier = await EarlierLife.find(Path(config.data_dir), storage, wall(), worker)
+        on_failure.callback(earlier.close)
+    endpoint = await _bind(config, network)
+    on_failure.push_async_callback(_close, endpoint)
+    seeds = await _find_seeds(config, network, endpoint)
+    own_address = OwnAddress(config, network, endpoint.address)
+    addresses = await own_address.find(seeds.addresses)
+    if addresses.sure:
+        refuse_loopback(addresses.address, seeds.addresses)
+    return _Resources(endpoint, seeds, own_address, addresses, storage, earlier)
+
+
+async def _close(endpoint: Endpoint) -> None:
+    with trio.CancelScope(shield=True):
+        await endpoint.aclose()
+
+
+def _use_disk(
+    gossip: Gossip,
+    resources: _Resources,
+    restored: RestoredMesh,
+    kv: LateStore,
+    registry: Registry,
+    followers: list[Follower],
+    wall: Callable[[], float],
+) -> DiskWriter:
+    """Give the followers the records of the earlier life, and add followers that write to disk."""
+    storage, earlier, seeds = resources.storage, resources.earlier, resources.seeds
+    assert storage is not None
+    assert earlier is not None
+    from gossamer.peers.runtime.storage import DiskWriter
+
+    followers += [
+        epoch_file(gossip.name, storage),
+        mesh_file(gossip, storage, lambda: seeds.given),
+    ]
+    earlier.resume(gossip, followers, trio.current_time())
+    kv.begin(trio.current_time())
+    disk = DiskWriter(gossip, storage, earlier, wall=wall)
+    disk.repeats.follow(registry.repeats, earlier.kept, trio.current_time())
+    restored.doubt = disk.doubt
+    parts = {owner: part.records for owner, part in earlier.kept.parts.items()}
+    registry.permanents.recover(parts, earlier.age, trio.current_time())
+    restored.show(registry, trio.current_time())
+    followers += [disk, restored]
+    return disk
+
+
+def _begin_life(
+    config: PeerConfig,
+    resources: _Resources,
+    wall: Callable[[], float],
+    rng: random.Random,
+    seal: KeyedSeal | None,
+) -> tuple[Gossip, str]:
+    """Return the core for a new life of the peer, and the id of that life in ids of events."""
+    from gossamer import __version__
+
+    storage, earlier, addresses = resources.storage, resources.earlier, resources.addresses
+    epoch = int(wall() * 1000)
+    earlier_mesh: EarlierMesh | None = None
+    if storage is not None:
+        members = {} if earlier is None else earlier.others(config.name)
+        ids = storage.mesh or (() if earlier is None else earlier.mesh)
+        if storage.was_here or ids:
+            departed = () if earlier is None else earlier.departed
+            earlier_mesh = EarlierMesh(ids, members, storage.seeds, storage.parted, departed)
+        epoch = storage.begin(epoch)
+    nonce = rng.getrandbits(_NONCE_BITS)
+    gossip = Gossip(
+        config.gossip(),
+        epoch=epoch,
+        nonce=nonce,
+        advertise=addresses.address,
+        second=addresses.second,
+        rng=random.Random(rng.getrandbits(64)),
+        now=trio.current_time(),
+        wall_ms=int(wall() * 1000),
+        seal=seal,
+        earlier_mesh=earlier_mesh,
+        version=__version__,
+    )
+    return gossip, f"{nonce & _LIFE:08x}"
+
+
+def _resolver(config: PeerConfig, network: Network) -> Callable[[str], Awaitable[list[str]]]:
+    """Return the function that looks up the host names of instances."""
+    recursors = config.dns_config().recursors
+
+    async def resolve(name: str) -> list[str]:
+        # Name servers may not know the names of this host itself.
+        if recursors and name.lower() not in ("localhost", socket.gethostname().lower()):
+            try:
+                return await find_addresses(name, recursors)
+            except socket.gaierror as error:
+                # The host may know the name, from /etc/hosts or by its search domains.
+                if error.errno != socket.EAI_NONAME:
+                    raise
+        return [host for host, _ in await network.resolve(name, 0)]
+
+    return resolve
+
+
+async def _bind(config: PeerConfig, network: Network) -> Endpoint:
+    host, _ = config.listens_at
+    given, ports = parse_bind(config.bind)
+    # The system gives a UDP port to one socket only, so peers that start together need no lock.
+    for port in ports_to_try(config):
+        try:
+            return await network.bind(host, port)
+        except (OSError, OverflowError) as error:
+            has_others = port != 0 and (len(ports) > 1 or config.takes_any_port)
+            if not (has_others and is_taken(error)):
+                raise bind_error("bind", given, port, error) from None
+    raise ConfigError(
+        "bind",
+        f"all ports from {ports[0]} to {ports[-1]} are taken on {given}: give a wider range with"
+        " the setting bind",
+    )
+
+
+def _seal(config: PeerConfig, file: KeyFile) -> KeyedSeal:
+    # Imported here because it takes 30 ms, which a peer without keys can save.
+    from gossamer.gossip.sealing.keyed_seal import SALT_SIZE, KeyedSeal
+
+    # Not the peer's own generator, which tests and simulations seed.
+    return KeyedSeal(config.cluster, file.ring, salt=partial(os.urandom, SALT_SIZE))
+
+
+def _keys(
+    file: KeyFile,
+    gossip: Gossip,
+    seal: KeyedSeal,
+    *,
+    wall: Callable[[], float],
+    poison: Poison,
+) -> Keys:
+    from gossamer.peers.runtime.encryption import Keys
+
+    return Keys(
+        gossip,
+        seal,
+        file.decisions,
+        wall=wall,
+        save=file.save,
+        now=trio.current_time(),
+        file=str(file.path),
+        poison=poison,
+    )
+
+
+async def _find_seeds(config: PeerConfig, network: Network, endpoint: Endpoint) -> SeedAddresses:
+    seeds = SeedAddresses(network, endpoint.address[0])
+    seeds.keep(await seeds.look_up(config.seeds))
+    if seeds.addresses:
+        # Without any address, the reason `not-joined` names all seeds until the peer has joined.
+        for text, found in seeds.resolved.items():
+            if not found.addresses:
+                logger.warning(
+                    "seed %s %s; this peer keeps trying",
+                    text,
+                    found.why,
+                    extra={"peer": config.name},
+                )
+    return seeds

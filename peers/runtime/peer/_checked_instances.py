@@ -1,0 +1,66 @@
+"""This peer's own instances, as its health checks see and change them."""
+
+from collections.abc import Sequence
+
+from gossamer.gossip import Gossip
+from gossamer.peers.model import CheckState, Instance, KnownStatus, Lookup
+from gossamer.peers.runtime.health import gravest
+from gossamer.peers.state.registry import Registry
+
+from ._life import Life
+
+
+class CheckedInstances:
+    """The owner of the instances that have checks."""
+
+    def __init__(self, gossip: Gossip, registry: Registry, life: Life) -> None:
+        self.name = gossip.name
+        self._gossip = gossip
+        self._registry = registry
+        self._life = life
+
+    @property
+    def host(self) -> str:
+        """The peer's own IP address."""
+        return self._gossip.address[0]
+
+    def find(self, service: str, id: str) -> Instance:
+        """Return an instance registered at this peer; raises `NotFound`."""
+        # Checks call this thousands of times a second, and lookups have most instances ready.
+        shown = self._registry.find(service, id)
+        if shown is not None and shown.owner == self.name:
+            return shown
+        return self._registry.get(service, id, self.name)
+
+    def lookup(self, service: str) -> Lookup:
+        """Return the instances of a service that are `UP`."""
+        return self._registry.lookup(service)
+
+    def look_at(self, service: str, id: str) -> Instance | None:
+        """Return a known instance of any peer and status; otherwise None."""
+        return self._registry.find(service, id)
+
+    def report(
+        self, service: str, id: str, status: KnownStatus, checks: Sequence[CheckState]
+    ) -> None:
+        """Set an instance's own status, and the results of its checks."""
+        output = gravest(checks).output
+        if status == "OUT_OF_SERVICE":
+            # Its output is the reason that was given for that.
+            output = self.find(service, id).output
+        with self._life.acting() as now:
+            self._registry.report(service, id, status, output=output, checks=checks, now=now)
+
+    def deregister(self, service: str, id: str) -> None:
+        """End an instance registered at this peer."""
+        with self._life.acting() as now:
+            self._registry.deregister(service, id, now, owner=self.name)
+
+    def may_end(self, service: str, id: str) -> bool:
+        """Whether checks may end an instance; not a permanent one while this peer may be cut off.
+
+        Peers on the other side of the cut may still reach it.
+        """
+        shown = self._registry.find(service, id)
+        is_cut = any(each.code in ("loss", "isolated") for each in self._registry.reasons)
+        return not (is_cut and shown is not None and shown.permanent)

@@ -1,0 +1,248 @@
+"""Followers of a core that log its events or write them to disk."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING
+
+import trio
+
+from gossamer.gossip import (
+    EpochLowered,
+    EpochRaised,
+    Event,
+    Gossip,
+    NameTaken,
+    Observer,
+    Poison,
+    SetAside,
+)
+from gossamer.peers.model import BadInput, GossamerError
+from gossamer.peers.state.registry import (
+    INSTANCES,
+    VALUES,
+    Contested,
+    Lapsed,
+    NotRestored,
+    Outdated,
+    OwnChange,
+    Withdrawn,
+    family_of,
+)
+from gossamer.peers.system.log import log_event, logger
+from gossamer.peers.system.process import Supervisor
+
+if TYPE_CHECKING:
+    from gossamer.peers.runtime.storage import DataDirectory
+
+# The most names that one line of the log lists.
+_LISTED = 20
+
+
+def event_log(gossip: Gossip) -> Observer:
+    """Return a follower that logs changes of the membership."""
+
+    def handle(events: Sequence[Event], _: float) -> None:
+        for event in events:
+            log_event(gossip.name, event)
+            if isinstance(event, NameTaken):
+                _log_withdrawn(gossip.name, gossip.parts[gossip.name].records)
+
+    return Observer(handle)
+
+
+def _log_withdrawn(peer: str, records: Iterable[str]) -> None:
+    """Log the instances and keys that disappear because another process has the peer's name."""
+    named = list(dict.fromkeys(words for key in records if (words := _in_words(key))))
+    if named:
+        more = f" and {len(named) - _LISTED} more" if len(named) > _LISTED else ""
+        logger.error(
+            "this peer withdraws its instances and keys, because its name is taken: %s%s; register"
+            " or write them at another peer",
+            ", ".join(named[:_LISTED]),
+            more,
+            extra={"peer": peer, "event": "Withdrawn"},
+        )
+
+
+def _in_words(key: str) -> str | None:
+    """Return the words for the instance or key of a record; None for other records."""
+    family, (_, first, name) = family_of(key), (*key.split("\n", 2), "", "")[:3]
+    if family == INSTANCES:
+        return f"instance {name} of {first}"
+    return f"key {name}" if family == VALUES else None
+
+
+def epoch_file(name: str, storage: DataDirectory) -> Observer:
+    """Return a follower that writes the peer's epoch to disk when it changes."""
+
+    def handle(events: Sequence[Event], _: float) -> None:
+        for event in events:
+            if isinstance(event, EpochRaised | EpochLowered):
+                try:
+                    storage.save(event.epoch)
+                except GossamerError as error:
+                    # The peer goes on. The epoch only matters if the clock is set back before
+                    # the next start.
+                    logger.error("%s", error, extra={"peer": name})
+
+    return Observer(handle)
+
+
+def mesh_file(
+    gossip: Gossip, storage: DataDirectory, seeds: Callable[[], Sequence[str]] = lambda: ()
+) -> Observer:
+    """Return a follower that writes the ids of the peer's mesh and its `seeds` to disk."""
+
+    def handle(_events: Sequence[Event], _: float) -> None:
+        if not gossip.knows_mesh:
+            return  # the mesh of these seeds is not known yet, so keep the earlier one
+        given = tuple(seeds())
+        known = storage.mesh, storage.seeds, storage.parted
+        parted = gossip.partings.remembered
+        if (gossip.mesh_ids, given, parted) == known:
+            return
+        storage.parted = parted
+        try:
+            storage.save_mesh(gossip.mesh_ids, given)
+        except GossamerError as error:
+            # The peer goes on. Its next life takes the ids of the first peer that it meets.
+            logger.error("%s", error, extra={"peer": gossip.name})
+
+    return Observer(handle)
+
+
+class WithdrawalLog:
+    """Logs the changes that other peers make to instances of this one."""
+
+    def __init__(self, peer: str) -> None:
+        self._peer = peer
+
+    def __call__(self, change: OwnChange, _now: float) -> None:
+        """Log what happened to an instance."""
+        level, sentence = _withdrawal(change)
+        extra = {
+            "peer": self._peer,
+            "event": type(change).__name__,
+            "member": None if isinstance(change, Lapsed | Outdated | NotRestored) else change.by,
+            "about": (change.service, change.id),
+        }
+        logger.log(level, "%s", sentence, extra=extra)
+
+
+def dropped_conflicts(peer: str) -> Callable[[int, str], None]:
+    """Return a function that logs conflicting values that were dropped early."""
+
+    def log(number: int, key: str) -> None:
+        logger.warning(
+            "%d conflicting values were dropped before a day was over, the last one of the key %s:"
+            " each key keeps at most ten of them, and 1 MiB",
+            number,
+            key,
+            extra={"peer": peer},
+        )
+
+    return log
+
+
+def nearly_full(peer: str) -> Callable[[str], object]:
+    """Return a function that logs that the records of this peer are near their limit."""
+    return lambda sentence: logger.warning("%s", sentence, extra={"peer": peer})
+
+
+def _withdrawal(change: OwnChange) -> tuple[int, str]:
+    what = f"instance {change.id} of {change.service}"
+    match change:
+        case Lapsed(ttl=ttl):
+            return logging.INFO, f"{what} has ended: its service sent no heartbeat for {ttl:g} s"
+        case Outdated():
+            return logging.WARNING, (
+                f"this peer withdraws {what} from its disk, because the mesh has a later copy of"
+                " this peer's instances without it; register it again if it still runs"
+            )
+        case NotRestored():
+            return logging.WARNING, (
+                f"{what} ended with the earlier peer of this name, since this peer has no data"
+                " directory with it; register it again if it still runs"
+            )
+        case Withdrawn(replaced=True):
+            return logging.INFO, f"{what} was registered at {change.by} later than at this peer"
+        case Withdrawn():
+            sentence = f"this peer withdraws {what}, as {change.by} says that it has ended"
+            return logging.INFO, sentence
+        case Contested():
+            if change.shown:
+                which = f"the one of {change.by} at {change.address} is in reserve"
+            else:
+                which = (
+                    f"this peer's is in reserve, because {change.by} registered one at"
+                    f" {change.address} later"
+                )
+            return (
+                logging.WARNING,
+                f"two services use the id of {what}: {which}; give each its own id",
+            )
+
+
+# Errors that concern a task, and are not caused by a record.
+_OF_TASKS = (
+    trio.BrokenResourceError,
+    trio.BusyResourceError,
+    trio.ClosedResourceError,
+    trio.EndOfChannel,
+    trio.RunFinishedError,
+    trio.TrioInternalError,
+    trio.WouldBlock,
+)
+
+
+class SupervisedPoison(Poison):
+    """Handles the errors of a running peer's followers and fronts, and logs each once.
+
+    The supervisor lists the failed follower or front among the failing components.
+    """
+
+    def __init__(self, peer: str, supervisor: Supervisor) -> None:
+        super().__init__(_log_for(peer), fatal=_OF_TASKS)
+        self._supervisor = supervisor
+
+    def take(
+        self, error: Exception, by: str, owner: str = "", key: str = "", version: int = 0
+    ) -> None:
+        """As `Poison.take`."""
+        super().take(error, by, owner, key, version)
+        if not _is_bad_foreign(error):
+            self._supervisor.note(by, error)
+
+
+# Any client may write this field, and only the interface that it names reads it.
+def _is_bad_foreign(error: Exception) -> bool:
+    return isinstance(error, BadInput) and error.field == "foreign"
+
+
+def _log_for(peer: str) -> Callable[[SetAside, Exception], None]:
+    def log(found: SetAside, error: Exception) -> None:
+        extra = {"peer": peer, "event": "SetAside", "member": found.owner or None}
+        if _is_bad_foreign(error):
+            logger.warning(
+                "%s leaves out %s until its client registers it anew: %s",
+                found.by, _name(found), error, extra=extra,
+            )  # fmt: skip
+        else:
+            logger.error(
+                "a fault in gossamer: %s fails on %s, which is set aside until it changes (%s);"
+                " please report it",
+                found.by, _name(found), found.reason, exc_info=error, extra=extra,
+            )  # fmt: skip
+
+    return log
+
+
+def _name(found: SetAside) -> str:
+    """Return the words for a record or an event that is set aside."""
+    whose = f" of {found.owner}" if found.owner else ""
+    if not found.key:
+        return f"an event{whose}"
+    family, _, names = found.key.partition("\n")
+    return f"record {names.replace(chr(10), '/') or family}{whose} (version {found.version})"

@@ -1,0 +1,210 @@
+"""Opens a peer, runs it with all its components, and closes it.
+
+Callers see the bare error of a failed start, and the bare error of their own block, never the
+exception groups of trio's nurseries.
+"""
+
+import os
+import random
+import sys
+import time
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+
+import trio
+
+from gossamer.peers.model import GossamerError, RegistryConfig, WrongLoop, format_address
+from gossamer.peers.model.api import Source
+from gossamer.peers.runtime.network import Network, SocketNetwork
+from gossamer.peers.runtime.settings import PeerConfig, check_config
+from gossamer.peers.system.log import keep_log, logger
+from gossamer.peers.system.process import describe_fault
+
+from ._build import Parts, build_peer
+from ._driver import Brake
+from ._peer import Fronts, Peer
+from ._serving import make_sources, serve_fronts, serve_sources
+
+
+@asynccontextmanager
+async def open_peer(
+    config: PeerConfig,
+    *,
+    network: Network | None = None,
+    wall: Callable[[], float] = time.time,
+    rng: random.Random | None = None,
+    registry: RegistryConfig | None = None,
+    brake: Brake | None = None,
+) -> AsyncIterator[Peer]:
+    """Run a peer for as long as the block lasts, and then leave the mesh gracefully.
+
+    It does not wait until the peer has joined; for that, call `await peer.joined()`.
+    Raises `ConfigError` if the peer cannot start, for example because a port is taken or a key file
+    is damaged, and `WrongLoop` outside of trio: there, use `gossamer.asyncio.open_peer` or
+    `run_in_thread`.
+    The peer leaves also if you cancel the block, which takes a second or so at most;
+    `peer.abort()` ends it immediately.
+
+    `network`, `wall` (Unix seconds), `rng`, `registry` and `brake` are for tests and simulations.
+    """
+    require_trio("open_peer")
+    check_config(config)
+    config = config.for_one_peer()
+    rng = rng or random.SystemRandom()
+    fronts, sources = Fronts(), make_sources(config)
+    parts = await build_peer(
+        config, network or SocketNetwork(), wall, rng, registry, fronts=fronts, brake=brake
+    )
+    body_error: BaseException | None = None
+    bare: BaseException | None = None
+    try:
+        async with trio.open_nursery(strict_exception_groups=True) as nursery:
+            # Shielded: a start that is cancelled halfway would wait for the peer to end.
+            with trio.CancelScope(shield=True):
+                await nursery.start(_serve, parts, fronts, sources)
+            try:
+                yield parts.peer
+            except BaseException as error:
+                body_error = error
+                raise
+            finally:
+                with trio.CancelScope(shield=True):
+                    await parts.peer.leave()
+    except BaseExceptionGroup as group:
+        bare = _unwrap(group, body_error)
+        if bare is None:
+            raise
+    if bare is not None:
+        raise bare
+
+
+def _unwrap(
+    group: BaseExceptionGroup[BaseException], body_error: BaseException | None
+) -> BaseException | None:
+    """Return the error that callers expect in place of a group; None if there are several."""
+    only: BaseException = group
+    while isinstance(only, BaseExceptionGroup) and len(only.exceptions) == 1:
+        only = only.exceptions[0]
+        # The program's own block may raise a group, which stays as it is.
+        if only is body_error:
+            return only
+    return only if isinstance(only, GossamerError) else None
+
+
+async def _serve(
+    parts: Parts,
+    fronts: Fronts,
+    sources: Sequence[Source],
+    *,
+    task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """Run a peer with all its components until it has left or stopped.
+
+    An error that the supervisor does not handle ends all of them.
+    """
+    peer, life, checks, host_names = parts
+    has_started = False
+    # Shielded, so that the peer and its fronts go on while it leaves.
+    with trio.CancelScope(shield=True):
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(peer.supervisor.keep, "log", keep_log)
+                try:
+                    checks.run_in(nursery)
+                    await serve_fronts(peer, fronts, nursery)
+                    _log_addresses(peer)
+                    await nursery.start(life.serve)
+                    nursery.start_soon(peer.supervisor.keep, "host names", host_names.serve)
+                    nursery.start_soon(peer.supervisor.keep, "checks", checks.follow_permanent)
+                    await serve_sources(peer, sources, fronts, nursery)
+                except BaseException:
+                    await life.aclose()
+                    raise
+                has_started = True
+                task_status.started()
+                await life.ended()
+                nursery.cancel_scope.cancel()
+        except BaseException as error:
+            # A program that embeds the peer may see the error late, or never.
+            if has_started:
+                extra = {"peer": peer.name}
+                logger.critical("this peer ends: %s", describe_fault(error), extra=extra)
+                logger.debug("why this peer ends", exc_info=error, extra=extra)
+            raise
+
+
+def _log_addresses(peer: Peer) -> None:
+    served = {"gossip": (peer.address,), **peer.addresses}
+    where = ", ".join(
+        f"{name} at {format_address(address)}"
+        for name, addresses in served.items()
+        for address in addresses
+    )
+    logger.info("serving %s", where, extra={"peer": peer.name})
+    if peer.condition().joined:
+        logger.info(
+            "began a mesh as its first member: no seed was given", extra={"peer": peer.name}
+        )
+
+
+# Checks of the event loop from which a program opens a peer
+
+# Functions that report whether a library has replaced a module of the standard library.
+_PATCHES = {"gevent.monkey": "is_module_patched", "eventlet.patcher": "is_monkey_patched"}
+
+# In a forked process: the copy of the trio loop that belongs to the other process.
+_copied: trio.lowlevel.TrioToken | None = None
+
+
+def runs_trio() -> bool:
+    """Whether this thread is within `trio.run`, and not in a process forked from there."""
+    return _current() not in (None, _copied)
+
+
+def require_trio(name: str) -> None:
+    """Raise `WrongLoop` if the function `name`, which needs trio, is called elsewhere."""
+    if runs_trio():
+        return
+    # A program that runs asyncio has imported it.
+    asyncio = sys.modules.get("asyncio")
+    if asyncio is not None and asyncio._get_running_loop() is not None:
+        raise WrongLoop(
+            f"{name} needs trio, and this program runs on asyncio: use gossamer.asyncio.{name}"
+        )
+    raise WrongLoop(f"{name} needs trio: call it within trio.run, or use run_in_thread")
+
+
+def refuse_trio(name: str, instead: str = "async with open_peer") -> None:
+    """Raise `WrongLoop` if the function `name`, which blocks, is called on trio's loop."""
+    if runs_trio():
+        raise WrongLoop(f"{name} would block this program, which runs on trio: use `{instead}`")
+
+
+def require_threads(name: str) -> None:
+    """Raise `WrongLoop` if gevent or eventlet has replaced threads or calls that trio needs."""
+    for module, is_patched in _PATCHES.items():
+        if module not in sys.modules:
+            continue
+        if any(map(getattr(sys.modules[module], is_patched), ("select", "threading", "thread"))):
+            library = module.partition(".")[0]
+            raise WrongLoop(
+                f"peer {name} needs a thread of the system, and {library} has replaced the threads"
+                " of this program: run it under `gossamer exec`, and look services up with"
+                " gossamer.client"
+            )
+
+
+def _current() -> trio.lowlevel.TrioToken | None:
+    try:
+        return trio.lowlevel.current_trio_token()
+    except RuntimeError:
+        return None
+
+
+def _note_fork() -> None:
+    global _copied  # noqa: PLW0603 - there is one process, and it has no other place
+    _copied = _current()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_note_fork)

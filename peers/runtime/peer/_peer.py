@@ -1,0 +1,351 @@
+"""`Peer`: one running peer, with all its operations."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from typing import TYPE_CHECKING
+
+import trio
+
+from gossamer.gossip import Address, Gossip, Metric, Reason, by_key, measured
+from gossamer.peers.model import (
+    BadInput,
+    Conflict,
+    MemberInfo,
+    MemberList,
+    PeerInfo,
+    Sample,
+    format_address,
+)
+from gossamer.peers.model.api import Condition, Front, Source
+from gossamer.peers.runtime.network import SeedAddresses
+from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
+from gossamer.peers.state.history import EventLog, MeshCourse
+from gossamer.peers.state.registry import Registry
+from gossamer.peers.system.process import when_forked
+
+from ._actions import Actions
+from ._key_values import KeyValues
+from ._late_checks import LateChecks
+from ._late_store import LateStore
+from ._life import Life
+from ._lookups import Lookups
+from ._report import KEYS, each_member, identity, report
+from ._securing import hand_over, securing
+from ._traffic_rules import TrafficRules
+
+if TYPE_CHECKING:
+    from gossamer.peers.runtime.encryption import KeyActions, Keys
+    from gossamer.peers.runtime.storage import RestoredMesh
+
+# In seconds: how long a life counts as new for the core.
+_SETTLED_AFTER = 10.0
+
+_FORKED = Reason(
+    "forked",
+    "this process was forked from the one in which the peer runs; open a peer after the fork",
+)
+
+
+class Fronts:
+    """The fronts that serve a peer, with their addresses, and its sources of services."""
+
+    def __init__(self) -> None:
+        self._bound: dict[str, list[Address]] = {}
+        self._all: list[Front | Source] = []
+
+    def add(self, front: Front) -> None:
+        """Add a front before it serves."""
+        self._all.append(front)
+        self._bound[front.name] = []
+
+    def add_source(self, source: Source) -> None:
+        """Add a source before it serves."""
+        self._all.append(source)
+
+    def bound(self, front: Front, address: Address) -> None:
+        """Note one more address at which a front serves."""
+        self._bound[front.name].append(address)
+
+    @property
+    def addresses(self) -> dict[str, tuple[Address, ...]]:
+        """The addresses of each front, in the order of the configuration."""
+        return {name: tuple(bound) for name, bound in self._bound.items()}
+
+    def reload(self) -> None:
+        """Have all fronts and sources read their files again."""
+        for each in self._all:
+            each.reload()
+
+    def metrics(self) -> Iterator[Metric]:
+        """Return the metrics of all fronts and sources."""
+        for each in self._all:
+            yield from each.metrics()
+
+
+class Peer(Lookups, Actions):
+    """One running peer; you get it from `open_peer`.
+
+    Actions are plain calls that take effect immediately; the other peers receive them within
+    milliseconds.
+    Lookups never wait, and fail only for wrong arguments. You may call them from any thread, but
+    nothing else.
+    After the peer has left or stopped, lookups still return its last state: degraded, with the
+    reason `stopped`, and without verified instances. Actions raise `Unavailable`.
+    """
+
+    def __init__(
+        self,
+        config: PeerConfig,
+        *,
+        gossip: Gossip,
+        registry: Registry,
+        life: Life,
+        seeds: SeedAddresses,
+        fronts: Fronts,
+        checks: LateChecks,
+        rng: random.Random,
+        kv: LateStore,
+        rules: TrafficRules,
+        history: EventLog,
+        course: MeshCourse,
+        restored: RestoredMesh | None = None,
+        keys: Keys | None = None,
+    ) -> None:
+        Lookups.__init__(self, registry, life, rng, history, rules, gossip.name)
+        Actions.__init__(self, gossip, registry, life, checks)
+        self.config = config
+        self.supervisor = life.supervisor
+        """Runs its fronts, its sources and its own tasks."""
+        self._seeds = seeds
+        self._keys = keys
+        self._course = course
+        self._kv = kv
+        self._restored = restored
+        self._fronts = fronts
+        life.before_leaving(self._hand_over)
+        when_forked(self, type(self)._after_fork)
+
+    # Keys and permanent instances that no other peer has yet would end with this one.
+    async def _hand_over(self) -> None:
+        if self._kv.has_own or self._registry.permanents.has_own:
+            await hand_over(self._gossip, self._life)
+
+    def _after_fork(self) -> None:
+        self._freeze(_FORKED)
+        self._watches.after_fork()
+        self._life.after_fork()
+
+    # State
+
+    @property
+    def name(self) -> str:
+        """The peer's name in the mesh."""
+        return self._gossip.name
+
+    @property
+    def address(self) -> Address:
+        """The address at which other peers reach this one."""
+        return self._gossip.address
+
+    @property
+    def addresses(self) -> dict[str, tuple[Address, ...]]:
+        """The addresses of its fronts, by name, such as `http`."""
+        return self._fronts.addresses
+
+    @property
+    def http_address(self) -> Address | None:
+        """The first address of `addresses["http"]`; None if it does not serve HTTP."""
+        return next(iter(self.addresses.get("http", ())), None)
+
+    def condition(self) -> Condition:
+        gossip, failing = self._gossip, self.supervisor.failing
+        return Condition(
+            joined=self._registry.readiness.joined,
+            isolated=gossip.isolated,
+            reasons=self._reasons,
+            leaving=not self.is_running,
+            conflict=None if gossip.rival is None else format_address(gossip.rival),
+            from_disk=self._registry.readiness.from_disk,
+            failing=failing,
+            silent=tuple(
+                each.name for each in failing if not each.running and each.name in self.addresses
+            ),
+            time=gossip.clock.time(self._life.now) / 1000,
+        )
+
+    def info(self) -> PeerInfo:
+        return report(
+            self.config,
+            self._gossip,
+            self._registry,
+            counters=self.statistics(),
+            seeds=self._seeds,
+            addresses=self.addresses,
+            keys=None if self._keys is None else self._keys.summary(),
+            reasons=self._reasons,
+            leaving=not self.is_running,
+            uptime=self._life.uptime,
+            now=self._life.now,
+            set_aside=self._life.poison.listed,
+            nearly_full=self._kv.start().nearly_full,
+            failing=self.supervisor.failing,
+        )
+
+    def members(self) -> MemberList:
+        return MemberList(self.each_member(), self._reasons)
+
+    def each_member(self) -> Iterator[MemberInfo]:
+        return each_member(
+            self._gossip,
+            self._registry,
+            {} if self._restored is None else self._restored.kept,
+            zone=self.config.zone,
+            has_left=self._life.has_departed,
+            began=self._life.began,
+            poison=self._life.poison,
+        )
+
+    def convergence(self) -> tuple[Sample, ...]:
+        return self._course.samples
+
+    def metrics(self) -> Iterator[Metric]:
+        yield identity(self.config, self.name)
+        # The core has joined before lookups show what it received.
+        joined = int(self._registry.readiness.joined)
+        for each in self._gossip.metrics():
+            yield Metric(each.statistic, joined) if each.statistic.key == "joined" else each
+        yield from self._life.metrics()
+        yield from self.supervisor.metrics()
+        yield from self._registry.metrics()
+        yield from self._lookup_metrics()
+        yield from self._kv.start().metrics()
+        yield from self._fronts.metrics()
+        yield from self._checks.metrics()
+        refused = 0 if self._keys is None else self._keys.refused
+        yield from measured(KEYS, {"refused_key_records": refused})
+
+    def statistics(self) -> dict[str, int]:
+        """Return the metrics that are numbers, by their keys in `info`."""
+        return by_key(self.metrics())
+
+    @property
+    def keys(self) -> KeyActions:
+        if self._keys is None:
+            raise Conflict(
+                "this peer was started without keys: start it with a key_file", field="key_file"
+            )
+        from gossamer.peers.runtime.encryption import KeyActions
+
+        return KeyActions(self._keys, self._life.acting)
+
+    @property
+    def kv(self) -> KeyValues:
+        """The key-value store, which all peers of the mesh share."""
+        return KeyValues(self._kv.start, self._life, self._watches, lambda: self._reasons)
+
+    def reload(self) -> None:
+        """Read the files with tokens and certificates for HTTP again.
+
+        If a file is damaged, the log names it, and its earlier content stays valid.
+        """
+        self._fronts.reload()
+
+    def securing(
+        self, *, durable: bool | None = None, replicas: int | None = None
+    ) -> Callable[[], Awaitable[tuple[str, ...]]] | None:
+        return securing(self._gossip, self._life, self._registry.config, durable, replicas)
+
+    async def secure(self, *, durable: bool | None = None, replicas: int | None = None) -> None:
+        """Wait until all changes that you have made at this peer survive its end.
+
+        With `durable`, they are on the peer's disk, and a loss of power cannot undo them.
+        `replicas` is the number of other peers that must have them. The defaults are in the
+        settings of the registry.
+        Raises `Conflict` for a peer without a `data_dir`, and `Unavailable` if it takes over 5 s or
+        the disk fails; the changes stay in effect.
+        """
+        wait = self.securing(durable=durable, replicas=replicas)
+        if wait is None:
+            await trio.lowlevel.checkpoint()
+        else:
+            await wait()
+
+    # Joining and leaving
+
+    async def join(self, seeds: Sequence[str]) -> list[Address]:
+        if isinstance(seeds, str):
+            raise BadInput("join", f'join takes a list of HOST:PORT, as in ["{seeds}"]')
+        parsed = [parse_seed(seed).make_absolute() for seed in seeds]
+        self._seeds.check_room(parsed)
+        self._life.check_process()
+        found = await self._seeds.look_up(parsed)
+        for seed, resolved in found.items():
+            if not resolved.addresses:
+                # HTTP clients may name any file, and the reason can quote a line of it.
+                in_log = seed.kind is SeedKind.FILE
+                why = "leads to no peer, and the log may say why" if in_log else resolved.why
+                raise BadInput("join", f"join {seed.text} {why}: check it")
+        addresses = [address for resolved in found.values() for address in resolved.addresses]
+        self._life.check_seeds(addresses)
+        with self._life.acting(publishes=False):
+            self._seeds.keep(found)
+            self._life.join_seeds([seed.text for seed in found])
+        return addresses
+
+    async def joined(self) -> None:
+        """Wait until this peer has met another one, or has begun a mesh as its first member.
+
+        Lookups and keys then show all that it has received.
+        Raises `Conflict` if another living process has its name, and `Unavailable` if the peer
+        stops first.
+        """
+        self._life.check_process()
+        await trio.lowlevel.checkpoint()
+        while not self._registry.readiness.joined:
+            self._life.check_name()
+            self._life.check_running()
+            await self._life.changed()
+
+    async def settled(self) -> None:
+        """Wait until this peer has joined, and no conflict over its name can follow from the start.
+
+        Two processes with one name that start at the same time may both join, and detect each other
+        afterwards. Raises the errors of `joined`, but not if a peer loses its name later.
+        """
+        await self.joined()
+        with trio.move_on_after(_SETTLED_AFTER):
+            while not self._gossip.served:
+                self._life.check_name()
+                self._life.check_running()
+                await self._life.changed()
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the peer takes part in the mesh and is not leaving."""
+        return self._life.is_running
+
+    def request_leave(self) -> None:
+        if not self._life.is_over:
+            self._checks.end_all()
+            self._life.request_leave()
+
+    async def left(self) -> None:
+        """Wait until the peer has left or stopped."""
+        await self._life.ended()
+
+    async def leave(self) -> None:
+        """Leave gracefully: inform the other peers, wait for their acknowledgements, and stop."""
+        self.request_leave()
+        await self.left()
+
+    def abort(self) -> None:
+        """Stop immediately without leaving; the other peers detect it as a crash."""
+        if not self._life.is_over:
+            self._checks.end_all()
+            self._life.abort()
+
+    def crash(self) -> None:
+        """As `abort`."""
+        self.abort()

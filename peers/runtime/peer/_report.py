@@ -1,0 +1,306 @@
+"""A peer's report about itself, for `peer.info()`, `gossamer info` and `GET /v1/info`."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from gossamer.gossip import (
+    Address,
+    Gossip,
+    Kind,
+    Member,
+    Metric,
+    Poison,
+    Reason,
+    SetAside,
+    Statistic,
+    Status,
+    family,
+)
+from gossamer.peers.model import (
+    FailingComponent,
+    KeysInUse,
+    MemberInfo,
+    NameRival,
+    PeerInfo,
+    format_address,
+    format_mesh_id,
+)
+from gossamer.peers.runtime.network import SeedAddresses
+from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.state.registry import Registry
+
+_UNHEARD = "not heard since this peer started"
+
+
+def each_member(
+    gossip: Gossip,
+    registry: Registry,
+    kept: Mapping[str, Member],
+    *,
+    zone: str | None,
+    has_left: bool,
+    began: float,
+    poison: Poison,
+) -> Iterator[MemberInfo]:
+    """Yield all members by name, with this peer, as users see them.
+
+    `zone`, `has_left` and `began`, a time on the monotonic clock, describe this peer.
+    The members in `kept`, which only this peer's disk has, are shown as suspect.
+    The membership may change during the iteration.
+    """
+    from gossamer import __version__
+
+    wall = gossip.clock.wall
+    blocked, ways = gossip.blocked_paths, gossip.one_way_paths
+    own = MemberInfo(
+        name=gossip.name,
+        address=gossip.address,
+        status=(Status.LEFT if has_left else Status.ALIVE).label,
+        incarnation=gossip.incarnation,
+        epoch=gossip.epoch,
+        zone=zone,
+        instances=registry.instances_of(gossip.name),
+        conflict=gossip.rival,
+        maintenance=registry.maintenances[gossip.name],
+        clock_offset=gossip.clock.offset,
+        since=wall(began) / 1000,
+        root=gossip.root.hex(),
+        version=__version__,
+    )
+    for name in sorted({gossip.name, *gossip.members, *kept}):
+        is_met = name in gossip.members
+        member = gossip.members.get(name) or kept.get(name)
+        if member is None:
+            if name == gossip.name:
+                yield own
+            continue
+        try:
+            other = MemberInfo(
+                name=member.name,
+                address=member.address,
+                status=(member.status if is_met else Status.SUSPECT).label,
+                incarnation=member.incarnation,
+                epoch=member.epoch,
+                zone=member.zone or None,
+                instances=registry.instances_of(member.name),
+                path=blocked.get(member.name) if is_met else _UNHEARD,
+                path_way=ways.get(member.name),
+                conflict=member.about.rival,
+                maintenance=registry.maintenances[member.name],
+                clock_offset=gossip.clock.offset_of(member.name),
+                since=wall(member.since) / 1000,
+                rtt=member.rtt,
+                root=_root(gossip, member),
+                version=member.about.version,
+            )
+        except Exception as error:  # noqa: BLE001 - one member must not hide the others
+            poison.take(error, "members", member.name)
+        else:
+            yield other
+
+
+def _root(gossip: Gossip, member: Member) -> str | None:
+    """Return the root hash of a member's records, if this peer knows it."""
+    if member.agrees and member.status.living:
+        return gossip.root.hex()  # `member.root` may be older
+    return member.root.hex() or None
+
+
+DRIVER: tuple[Statistic, ...] = (
+    *family(
+        "gossamer_streams_total",
+        Kind.COUNTER,
+        "streams",
+        "Streams for exchanges and probes: opened by this peer, accepted from others, refused"
+        " since too many were open, or failed to open; and accepted ones that said nothing valid.",
+        "outcome",
+        {
+            "streams_opened": "opened",
+            "streams_accepted": "accepted",
+            "streams_refused": "refused",
+            "streams_failed": "failed",
+            "streams_silent": "silent",
+        },
+    ),
+    Statistic(
+        "ticks",
+        "gossamer_ticks_total",
+        Kind.COUNTER,
+        "ticks",
+        "Times that the clock woke the protocol or its followers.",
+    ),
+)
+
+UPTIME = Statistic(
+    "uptime",
+    "gossamer_uptime_seconds",
+    Kind.GAUGE,
+    "seconds",
+    "Time since this peer was started.",
+    in_info=False,
+)
+
+LAG = Statistic(
+    "loop_lag",
+    "gossamer_loop_lag_seconds",
+    Kind.HISTOGRAM,
+    "seconds",
+    "Time in which the event loop did not check for I/O, so that all tasks had to wait.",
+    in_info=False,
+)
+# The usual times, the length of slices of long work, the limit for the log, and for other peers.
+LAG_BOUNDS = (0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
+
+REFUSED_FULL = Statistic(
+    "refused_full",
+    "gossamer_actions_refused_total",
+    Kind.COUNTER,
+    "actions",
+    "Registrations and other changes that this peer refused, since a limit of its own is reached.",
+)
+
+LOOKUPS = family(
+    "gossamer_lookups_total",
+    Kind.COUNTER,
+    "lookups",
+    "Lookups in this process, of the program and of HTTP, by whether the service was known.",
+    "service",
+    {"lookups_known": "known", "lookups_unknown": "unknown"},
+)
+
+DEGRADED = Statistic(
+    "degraded",
+    "gossamer_degraded",
+    Kind.GAUGE,
+    "reasons",
+    "Reasons why some answers of this peer may be out of date or incomplete, by code; no series"
+    " if all is well.",
+    in_info=False,
+)
+
+PEER = Statistic(
+    "peer",
+    "gossamer_peer_info",
+    Kind.GAUGE,
+    "peers",
+    "Always 1; the labels have the peer's name, cluster, zone and version.",
+    in_info=False,
+)
+
+
+def report(
+    config: PeerConfig,
+    gossip: Gossip,
+    registry: Registry,
+    *,
+    counters: Mapping[str, int],
+    seeds: SeedAddresses,
+    addresses: Mapping[str, Sequence[Address]],
+    keys: KeysInUse | None,
+    reasons: tuple[Reason, ...],
+    leaving: bool,
+    uptime: float,
+    now: float,
+    set_aside: Sequence[SetAside],
+    nearly_full: tuple[str, ...],
+    failing: tuple[FailingComponent, ...],
+) -> PeerInfo:
+    """Return the report."""
+    from gossamer import __version__
+
+    by_status = Counter(member.status for member in gossip.members.values())
+    by_status[Status.ALIVE] += 1
+    return PeerInfo(
+        name=gossip.name,
+        version=__version__,
+        epoch=gossip.epoch,
+        incarnation=gossip.incarnation,
+        cluster=config.cluster,
+        mesh=None if gossip.mesh_id is None else format_mesh_id(gossip.mesh_id),
+        zone=config.zone,
+        profile=config.profile,
+        address=format_address(gossip.address),
+        addresses={name: tuple(map(format_address, each)) for name, each in addresses.items()},
+        root=gossip.root.hex(),
+        members={status.label: by_status[status] for status in Status},
+        instances=counters["instances"],
+        services=counters["services"],
+        reasons=reasons,
+        paths=dict(sorted(gossip.blocked_paths.items())),
+        missing=gossip.missing,
+        keys=keys,
+        isolated=gossip.isolated,
+        joined=registry.readiness.joined,
+        seeds=tuple(map(format_address, seeds.addresses)),
+        seeds_unresolved=tuple(seeds.unresolved),
+        seed_is_self=gossip.seed_is_self,
+        leaving=leaving,
+        maintenance=registry.maintenances[gossip.name],
+        health=gossip.health,
+        clock_offset=gossip.clock.offset,
+        conflict=_conflict(gossip),
+        preserved=tuple(registry.preserved(now)),
+        set_aside=tuple(set_aside),
+        nearly_full=nearly_full,
+        failing=failing,
+        uptime=uptime,
+        counters=dict(counters),
+    )
+
+
+# A conflict of this peer's own name comes first.
+def _conflict(gossip: Gossip) -> NameRival | None:
+    names = {gossip.name: gossip.rival}
+    names.update((member.name, member.about.rival) for member in gossip.members.values())
+    for name, rival in names.items():
+        if rival is not None:
+            return NameRival(name, format_address(rival))
+    return None
+
+
+def identity(config: PeerConfig, name: str) -> Metric:
+    """Return a metric whose labels identify the peer."""
+    from gossamer import __version__
+
+    labels = {"name": name, "cluster": config.cluster, "zone": config.zone or ""}
+    return Metric(replace(PEER, labels=(*labels.items(), ("version", __version__))), 1)
+
+
+# Statistics of components that a peer may lack; then their values are 0.
+
+DISK = (
+    Statistic(
+        "disk_writes",
+        "gossamer_disk_writes_total",
+        Kind.COUNTER,
+        "writes",
+        "Batches of changes that this peer wrote to its data directory.",
+    ),
+    Statistic(
+        "disk_writes_failed",
+        "gossamer_disk_writes_failed_total",
+        Kind.COUNTER,
+        "writes",
+        "Batches of changes that could not be written; the peer tries again with all new changes.",
+    ),
+    Statistic(
+        "disk_failing",
+        "gossamer_disk_failing",
+        Kind.GAUGE,
+        "state",
+        "Whether this peer cannot write to its data directory, so that a restart would lose new"
+        " changes (1), or not (0).",
+    ),
+)
+
+KEYS = (
+    Statistic(
+        "refused_key_records",
+        "gossamer_key_records_refused_total",
+        Kind.COUNTER,
+        "records",
+        "Key records of other peers that this peer could not read, or that contained a decision"
+        " with a wrong proof or an implausible stamp.",
+    ),
+)

@@ -1,0 +1,379 @@
+"""Starts the fronts of a peer, such as HTTP and DNS, and its sources of services.
+
+The module of a front or source is imported only if the peer has it.
+"""
+
+import errno
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import trio
+
+from gossamer.gossip import Address, Metric
+from gossamer.peers.model import (
+    ConfigError,
+    GossamerError,
+    format_address,
+    is_loopback,
+    is_wildcard,
+    numeric,
+    parse_address,
+)
+from gossamer.peers.model.api import Catalog, Front, Source
+from gossamer.peers.runtime.network import SocketNetwork
+from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import RAISE, open_listeners
+
+from ._peer import Fronts, Peer
+
+if TYPE_CHECKING:
+    from gossamer.peers.system.http import HttpFront, Mount
+
+
+def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
+    """Return HTTP with all its mounts; `demo` adds one for which the dashboard has buttons."""
+    from gossamer.peers.fronts.dashboard import DashboardMount
+    from gossamer.peers.fronts.eureka import BesideEureka, EurekaMount
+    from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
+    from gossamer.peers.fronts.native import FollowMount, NativeMount
+    from gossamer.peers.fronts.prometheus import PrometheusMount
+    from gossamer.peers.fronts.xds import XdsMount
+    from gossamer.peers.runtime.access import Gatekeeper
+    from gossamer.peers.system.http import HttpFront
+
+    access = Gatekeeper(peer.config)
+    mounts: list[Mount] = [
+        NativeMount(access.guard_operator(peer)),
+        KeyValueMount(access.guard_keys(peer.kv)),
+        FollowMount(
+            peer.name,
+            access.guard_keys(peer.kv),
+            lambda service, changed: peer._registry.subscribe(service or None, changed),
+            lambda prefix, changed: peer.kv._store.subscribe(prefix, changed),  # noqa: PLW0108 - lazy
+            lambda: not peer.config.join and peer._life.uptime < peer.config.bootstrap_wait,
+        ),
+        NoLocks(),
+        EurekaMount(),
+        BesideEureka(),
+        PrometheusMount(),
+        XdsMount(peer.kv),
+        DashboardMount(has_demo=demo is not None),
+    ]
+    return HttpFront(
+        mounts if demo is None else [*mounts, demo], access=access, supervisor=peer.supervisor
+    )
+
+
+def _consul(peer: Peer) -> Front:
+    from gossamer.peers.fronts.consul.server import ConsulMount
+    from gossamer.peers.runtime.access import Gatekeeper
+    from gossamer.peers.system.http import HttpFront
+
+    access = Gatekeeper(peer.config, token_parameter="token")
+    mount = ConsulMount(
+        access.guard_keys(peer.kv),
+        access.guard_operator(peer),
+        peer=peer.name,
+        registry=peer,
+        delete_unseen=peer.kv._delete_unseen,  # only Consul deletes by prefix
+    )
+    return HttpFront([mount], name="consul", access=access, supervisor=peer.supervisor)
+
+
+def _nacos(peer: Peer) -> Front:
+    from gossamer.peers.fronts.nacos.server import NacosFront
+    from gossamer.peers.runtime.access import Gatekeeper
+
+    access = Gatekeeper(peer.config)
+    return NacosFront(
+        peer,
+        peer.kv,
+        guarded_kv=access.guard_keys(peer.kv),
+        access=access,
+        supervisor=peer.supervisor,
+    )
+
+
+def _xds(peer: Peer) -> Front:
+    from gossamer.peers.fronts.xds import XdsFront
+    from gossamer.peers.runtime.access import Gatekeeper
+
+    return XdsFront(Gatekeeper(peer.config), peer.kv)
+
+
+def _dns(peer: Peer) -> Front:
+    from gossamer.peers.fronts.dns import DnsFront
+
+    config = peer.config
+    _refuse_itself(config)
+    return DnsFront(config.dns_config(), zone=config.zone, own=lambda: peer.address)
+
+
+def _refuse_itself(config: PeerConfig) -> None:
+    """Raise `ConfigError` if a recursor is this peer itself, because queries would loop."""
+    own = {each.host for each in SocketNetwork().addresses()}
+    for recursor in config.dns_config().recursors:
+        host, port = recursor
+        is_here = host in own or is_loopback(host)
+        for text in config.fronts["dns"]:
+            at = parse_address(text, "dns")
+            same = numeric(at[0]) == host or (
+                is_here and is_wildcard(at[0]) and (":" in at[0]) == (":" in host)
+            )
+            if same and at[1] == port:
+                raise ConfigError(
+                    "dns_recursor",
+                    f"dns_recursor {format_address(recursor)} is this peer itself: give the address"
+                    " of your network's name server",
+                )
+
+
+class LateHttp:
+    """HTTP without files of its own: it is imported when the first client connects.
+
+    Until then, a peer saves a seventh of its time to start, and 3 MiB.
+    """
+
+    name = "http"
+
+    def __init__(self, peer: Peer) -> None:
+        self._peer = peer
+        self._front: HttpFront | None = None
+        self._starting = trio.Lock()
+
+    async def serve(
+        self, catalog: Catalog, at: Address, *, task_status: trio.TaskStatus[Address]
+    ) -> None:
+        """As `Front.serve`."""
+        listeners = await open_listeners(*at)
+        task_status.started(listeners[0].socket.getsockname()[:2])
+        try:
+            await _wait_for_client(listeners)
+            async with self._starting:
+                if self._front is None:
+                    # Imports take 50 ms and more, in which the peer must answer pings.
+                    self._front = await trio.to_thread.run_sync(http_front, self._peer)
+            server = self._front.server(catalog)
+        except BaseException:
+            for each in listeners:
+                each.socket.close()
+            raise
+        await server.accept(listeners)
+
+    def reload(self) -> None:
+        """Do nothing: it has no files."""
+
+    def metrics(self) -> Iterator[Metric]:
+        """As `HttpFront.metrics`."""
+        from gossamer.peers.system.http import HttpFront
+
+        return (self._front or HttpFront(())).metrics()
+
+
+async def _wait_for_client(listeners: Sequence[trio.SocketListener]) -> None:
+    async with trio.open_nursery() as nursery:
+
+        async def wait(listener: trio.SocketListener) -> None:
+            await trio.lowlevel.wait_readable(listener.socket)
+            nursery.cancel_scope.cancel()
+
+        for each in listeners:
+            nursery.start_soon(wait, each)
+
+
+def _http(peer: Peer) -> Front:
+    config = peer.config
+    # Damaged files must prevent the start.
+    has_files = config.http_token_file is not None or config.http_cert is not None
+    return http_front(peer) if has_files else LateHttp(peer)
+
+
+FRONTS: Mapping[str, Callable[[Peer], Front]] = {
+    "http": _http,
+    "dns": _dns,
+    "consul": _consul,
+    "nacos": _nacos,
+    "xds": _xds,
+}
+"""The function that creates each front, by the front's name in the configuration."""
+
+
+def check_fronts(config: PeerConfig) -> None:
+    """Raise `ConfigError` if the configuration names an unknown front."""
+    for name in config.fronts:
+        if name not in FRONTS:
+            raise ConfigError(
+                name,
+                f"there is no front {name!r} in this version: remove it; this version has"
+                f" {', '.join(FRONTS)}",
+            )
+
+
+async def serve_fronts(peer: Peer, fronts: Fronts, nursery: trio.Nursery) -> None:
+    """Start all fronts of a peer, and add them to `fronts`; return when all are bound.
+
+    Raises `ConfigError` that names the front whose address cannot be used.
+    """
+    for name, texts in peer.config.fronts.items():
+        front = FRONTS[name](peer)
+        fronts.add(front)
+        for text in texts:
+            fronts.bound(front, await _serve(peer, front, text, nursery))
+    addresses = peer.addresses
+    # DNS has no tokens, and its users know that.
+    reached = [each for name in addresses if name != "dns" for each in addresses[name]]
+    warn_of_strangers(peer.config, reached)
+
+
+def warn_of_strangers(config: PeerConfig, addresses: Iterable[Address]) -> None:
+    """Log one warning if other hosts can reach HTTP, and no token or certificate protects it."""
+    where = next((format_address(each) for each in addresses if not is_loopback(each[0])), None)
+    if where is None:
+        return
+    if config.http_token_file is None and config.http_client_ca is None:
+        sentence = (
+            f"every host that reaches {where} can read and change the registry: give"
+            " tokens with the setting http_token_file, or serve HTTP on 127.0.0.1 alone"
+        )
+    elif config.http_cert is None:
+        sentence = (
+            f"tokens travel to {where} in plain text: encrypt them with the setting http_cert, or"
+            " with a proxy on this host"
+        )
+    else:
+        return
+    logger.warning("%s", sentence, extra={"peer": str(config.name)})
+
+
+async def _serve(peer: Peer, front: Front, text: str, nursery: trio.Nursery) -> Address:
+    at = parse_address(text, front.name)
+
+    async def serve(task_status: trio.TaskStatus[Address]) -> None:
+        await front.serve(peer, at, task_status=task_status)
+        raise RuntimeError(f"it has stopped unexpectedly at {format_address(at)}")
+
+    try:
+        bound: Address = await nursery.start(peer.supervisor.serve, front.name, serve)
+    except OSError as error:
+        raise bind_error(front.name, *at, error) from None
+    except ExceptionGroup as group:
+        # A front may bind in a task of its own.
+        cause: Exception = group
+        while isinstance(cause, ExceptionGroup):
+            cause = cause.exceptions[0]
+        if not isinstance(cause, OSError):
+            raise
+        raise bind_error(front.name, *at, cause) from None
+    if at[1] == 0:
+        at = bound  # a restart uses the same port
+    return bound
+
+
+def is_taken(error: Exception) -> bool:
+    """Whether binding has failed because another socket uses the port."""
+    return isinstance(error, OSError) and error.errno == errno.EADDRINUSE
+
+
+def bind_error(field: str, host: str, port: int, error: Exception) -> ConfigError:
+    """Return the error for an address that cannot be bound, which names the setting to change."""
+    code = error.errno if isinstance(error, OSError) else None
+    match code:
+        case errno.EADDRINUSE:
+            reason = f"port {port} is taken on {host}"
+        case errno.EADDRNOTAVAIL:
+            reason = f"{host} is not an address of this host"
+        case errno.EACCES | errno.EPERM:
+            reason = f"port {port} on {host} needs more permissions"
+        case errno.EMFILE | errno.ENFILE:
+            return ConfigError(field, f"no file descriptor is left for {field}: {RAISE}")
+        case _:
+            said = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
+            reason = f"{field} {format_address((host, port))} cannot be used ({said})"
+    return ConfigError(field, f"{reason}: choose another with the setting {field}")
+
+
+# In seconds after the peer has joined: how long records of its earlier life may still arrive.
+_LEFTOVERS_FOR = 30.0
+
+
+def _files(config: PeerConfig) -> Source | None:
+    file, directory = (
+        None if each is None else Path(each) for each in (config.services_file, config.services_dir)
+    )
+    if file is None and directory is None:
+        return None
+    from gossamer.peers.runtime.sources.files import FileSource
+
+    return FileSource(file, directory, peer=config.name)
+
+
+def _containers(config: PeerConfig) -> Source | None:
+    if config.containers is None:
+        return None
+    from gossamer.peers.runtime.sources.containers import ContainerSource
+
+    return ContainerSource(config.containers, peer=config.name)
+
+
+def _kubernetes(config: PeerConfig) -> Source | None:
+    if not config.kubernetes:
+        return None
+    from gossamer.peers.runtime.sources.kubernetes import Cluster, KubernetesSource
+
+    return KubernetesSource(Cluster.around(), peer=config.name)
+
+
+SOURCES: Mapping[str, Callable[[PeerConfig], Source | None]] = {
+    "file": _files,
+    "container": _containers,
+    "kubernetes": _kubernetes,
+}
+"""The function that creates each source, by the `source` of its instances.
+
+It returns None if the source is not configured.
+"""
+
+
+def make_sources(config: PeerConfig) -> Sequence[Source]:
+    """Return the sources of a configuration; raises `ConfigError`."""
+    found = (make(config) for make in SOURCES.values())
+    return [source for source in found if source is not None]
+
+
+async def serve_sources(
+    peer: Peer, sources: Sequence[Source], fronts: Fronts, nursery: trio.Nursery
+) -> None:
+    """Start all sources of a peer; return when each has registered its known instances."""
+    for source in sources:
+        fronts.add_source(source)
+        peer.supervisor.ask(source)
+        serve = partial(_serve_source, source, peer)
+        await nursery.start(peer.supervisor.serve, source.name, serve)
+    if peer.config.data_dir is not None:
+        for name in SOURCES.keys() - {source.name for source in sources}:
+            end = partial(_end_leftovers, peer, name)
+            await nursery.start(peer.supervisor.serve, name, end)
+
+
+async def _serve_source(source: Source, peer: Peer, task_status: trio.TaskStatus[None]) -> None:
+    await source.serve(peer, task_status=task_status)
+    raise RuntimeError("it has stopped unexpectedly")
+
+
+async def _end_leftovers(peer: Peer, name: str, task_status: trio.TaskStatus[None]) -> None:
+    """End the instances of a source that was removed from the configuration."""
+    from gossamer.peers.runtime.sources import Reconciler
+
+    reconciler = Reconciler(peer, name, peer=peer.name)
+    reconciler.want(())
+    async with trio.open_nursery() as nursery:
+        await nursery.start(reconciler.serve)
+        task_status.started()
+        with suppress(GossamerError):
+            await peer.joined()
+            await trio.sleep(_LEFTOVERS_FOR)
+        nursery.cancel_scope.cancel()

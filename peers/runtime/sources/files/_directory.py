@@ -1,0 +1,261 @@
+"""Follows the files that define services.
+
+A file counts when it was the same twice, a second apart. So half-written files are not read, and a
+file that is removed and written again does not end its services.
+If a file is damaged or cannot be read, its services stay as they were.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import trio
+
+from gossamer.peers.model import ConfigError, FailingComponent, Registration, one_name
+from gossamer.peers.model.api import Catalog, Metric
+from gossamer.peers.runtime.sources import Offer, Reconciler
+from gossamer.peers.system.files import read_file
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import describe_fault, ends_peer, name_some
+
+from ._reading import SIZE_MOST, parse_services, read_services
+
+FILES_MOST = 1024
+"""The largest number of files of one directory."""
+
+# In seconds.
+_LOOK_EVERY = 1.0
+# In bytes. Larger files are parsed in a thread, since they would block the peer for too long.
+_SMALL = 16_384
+_SUFFIXES = (".toml", ".json")
+# Hidden files, and files that editors and package managers leave.
+_TEMPORARY = re.compile(
+    r"\..*|.*~|#.*#|.*\.(sw.|te?mp|bak|old|orig|rej|save|part|partial|dpkg-.*|rpm.*|ucf-.*)",
+    re.DOTALL | re.IGNORECASE,
+)
+
+_Stamp = tuple[int, ...] | None
+# Of a file that must be read again, although it may be the same.
+_UNREAD: _Stamp = ()
+
+
+@dataclass(slots=True)
+class _File:
+    """The state of one file."""
+
+    seen: _Stamp = None
+    read: _Stamp = None
+    """The stamp at the last reading; it differs from `seen` until the file has settled."""
+    services: tuple[Registration, ...] | None = None
+    """None if the file was never valid."""
+    trouble: str | None = None
+    """Why it cannot be read now."""
+
+
+class FileSource:
+    """The services in the peer's configuration file, and in all files of a directory."""
+
+    name = "file"
+
+    def __init__(self, file: Path | None, directory: Path | None, *, peer: str) -> None:
+        """Raises `ConfigError` if the directory cannot be read, or the file has a mistake."""
+        self._file = file
+        self._directory = directory
+        self._peer = peer
+        self._files: dict[Path, _File] = {}
+        # Files of the directory that define no services, and those that the log has named.
+        self._others: set[str] = set()
+        self._named: set[str] = set()
+        self._left_out: str | None = None
+        """Why a part of the directory is not read."""
+        self._reconciler: Reconciler | None = None
+        self._hurry = trio.Event()
+        self._doubles: list[str] = []
+        self._complaints: dict[str, None] = {}
+        if file is not None:
+            read_services(file, alone=False)
+        if directory is not None:
+            try:
+                list(directory.iterdir())
+            except OSError as error:
+                raise ConfigError(
+                    "services_dir", f"services_dir {directory} cannot be read: {error.strerror}"
+                ) from None
+
+    async def serve(
+        self, catalog: Catalog, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+    ) -> None:
+        """Register the services, and follow the files; it has started when they are registered."""
+        self._reconciler = reconciler = Reconciler(catalog, self.name, peer=self._peer)
+        async with trio.open_nursery() as nursery:
+            await self._look(settled=True)
+            self._offer_all(reconciler)
+            reconciler.lack(self._troubles())
+            await nursery.start(reconciler.serve)
+            task_status.started()
+            while True:
+                with trio.move_on_after(_LOOK_EVERY):
+                    await self._hurry.wait()
+                is_hurried, self._hurry = self._hurry.is_set(), trio.Event()
+                if await self._look(settled=is_hurried):
+                    self._offer_all(reconciler)
+                reconciler.lack(self._troubles())
+
+    def reload(self) -> None:
+        """Read the files as they are now."""
+        self._hurry.set()
+
+    def metrics(self) -> Iterable[Metric]:
+        """Return the metrics of the files."""
+        return () if self._reconciler is None else self._reconciler.metrics()
+
+    @property
+    def trouble(self) -> FailingComponent | None:
+        """The entries that cannot be read or registered now; None if there are none."""
+        return None if self._reconciler is None else self._reconciler.trouble
+
+    async def _look(self, *, settled: bool) -> bool:
+        """Read changed files that have settled; return whether the services may have changed."""
+        has_changed = False
+        for path in self._paths():
+            file = self._files.setdefault(path, _File())
+            try:
+                stamp = _stamp(path)
+            except OSError as error:
+                self._refuse(path, file, f"{path} cannot be read: {error.strerror}")
+                file.read = _UNREAD
+                continue
+            is_settled = settled or stamp == file.seen
+            file.seen = stamp
+            if not is_settled or (stamp is not None and stamp == file.read):
+                continue
+            if stamp is None:
+                has_changed = has_changed or file.read is not None
+                del self._files[path]
+            else:
+                file.read = stamp
+                has_changed = await self._read(path, file) or has_changed
+        return has_changed
+
+    async def _read(self, path: Path, file: _File) -> bool:
+        """Read a file; return whether it is valid."""
+        is_alone = path != self._file
+        try:
+            data = read_file(path, SIZE_MOST)
+            if len(data) > _SMALL:
+                services = await trio.to_thread.run_sync(_parse, path, data, is_alone)
+            else:
+                await trio.lowlevel.checkpoint()  # a thousand small files take 0.2 s
+                services = _parse(path, data, is_alone)
+        except OSError as error:
+            self._refuse(path, file, f"{path} cannot be read: {error.strerror}")
+            file.read = _UNREAD  # try again with the next look
+            return False
+        except Exception as error:
+            if ends_peer(error):
+                raise
+            if isinstance(error, ConfigError):
+                self._refuse(path, file, str(error))
+            else:
+                why = f"a fault in gossamer: {path} cannot be read, {describe_fault(error)}"
+                self._refuse(path, file, why)
+            return False
+        if file.services is not None or file.trouble:
+            logger.info("read %s again: %d services", path, len(services), extra=self._extra(path))
+        elif is_alone and not services:
+            self._complain_once(f"{path} defines no service")
+        file.services, file.trouble = services, None
+        return True
+
+    def _refuse(self, path: Path, file: _File, why: str) -> None:
+        if file.trouble != why:
+            file.trouble = why
+            logger.error("%s; its services stay as they were", why, extra=self._extra(path))
+
+    def _extra(self, path: Path) -> dict[str, str]:
+        return {"peer": self._peer, "about": str(path), "topic": "files"}
+
+    def _paths(self) -> list[Path]:
+        found = [] if self._file is None else [self._file]
+        if self._directory is not None:
+            try:
+                present = sorted(
+                    each
+                    for each in self._directory.iterdir()
+                    if not _TEMPORARY.fullmatch(each.name)
+                )
+            except OSError as error:
+                self._left_out = (
+                    f"{self._directory} cannot be read ({error.strerror});"
+                    " its services stay as they were"
+                )
+                self._complain_once(self._left_out)
+                return found
+            self._left_out = None
+            names = [each for each in present if each.suffix.lower() in _SUFFIXES]
+            self._name_others({each.name for each in present} - {each.name for each in names})
+            if len(names) > FILES_MOST:
+                self._left_out = (
+                    f"{self._directory} has more than {FILES_MOST} files: the rest is left out"
+                )
+                self._complain_once(self._left_out)
+            found += names[:FILES_MOST]
+        return list(dict.fromkeys([*found, *self._files]))
+
+    def _name_others(self, present: set[str]) -> None:
+        """Log each file without services once, unless it is gone before the next look."""
+        new = present & self._others - self._named
+        self._others, self._named = present, present & (self._named | new)
+        if new:
+            self._complain_once(
+                f"{self._directory}: services are defined in files *.toml, or *.json as for"
+                f" Consul, so these are left out: {name_some(sorted(new))}"
+            )
+
+    def _troubles(self) -> Iterator[str]:
+        if self._left_out is not None:
+            yield self._left_out
+        yield from (each.trouble for each in self._files.values() if each.trouble is not None)
+        yield from self._doubles
+
+    def _offer_all(self, reconciler: Reconciler) -> None:
+        self._doubles.clear()
+        is_complete = all(each.services is not None for each in self._files.values())
+        reconciler.want(map(Offer, self._services()), complete=is_complete)
+
+    def _services(self) -> Iterator[Registration]:
+        """Yield all services; if two files define the same one, the first file counts."""
+        defined: dict[tuple[str, object], Path] = {}
+        for path, file in sorted(self._files.items()):
+            for each in file.services or ():
+                names = one_name(each.full_name), one_name(each.id) or each.port
+                first = defined.setdefault(names, path)
+                if first == path:
+                    yield each
+                else:
+                    self._doubles.append(
+                        f"{path} defines {each.id or each.port} of {each.full_name}, as {first}"
+                        " does: give each its own id"
+                    )
+                    self._complain_once(self._doubles[-1])
+
+    def _complain_once(self, sentence: str) -> None:
+        if sentence not in self._complaints:
+            if len(self._complaints) >= FILES_MOST:
+                self._complaints.clear()
+            self._complaints[sentence] = None
+            logger.warning("%s", sentence, extra={"peer": self._peer, "topic": "files"})
+
+
+def _parse(path: Path, data: bytes, is_alone: bool) -> tuple[Registration, ...]:
+    return parse_services(path, data, alone=is_alone)
+
+
+def _stamp(path: Path) -> _Stamp:
+    """Return the state of a file; None if it does not exist. Other errors are raised."""
+    try:
+        found = path.stat()
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns

@@ -1,0 +1,63 @@
+"""The Kubernetes API of the cluster in which the peer runs, and its service account."""
+
+import os
+import ssl
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from gossamer.peers.model import ConfigError, check_port
+from gossamer.peers.runtime.sources import Unanswered
+
+_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """The address of a cluster's API, and the service account of the pod."""
+
+    address: tuple[str, int]
+    account: Path
+    """The directory with the files `token`, `ca.crt` and `namespace`."""
+
+    @classmethod
+    def around(
+        cls, environment: Mapping[str, str] = os.environ, account: Path = _ACCOUNT
+    ) -> "Cluster":
+        """Return the cluster that this process runs in; raises `ConfigError` if there is none."""
+        host = environment.get("KUBERNETES_SERVICE_HOST")
+        port = environment.get("KUBERNETES_SERVICE_PORT", "443")
+        if not host or not port.isdecimal() or not (account / "token").exists():
+            raise ConfigError(
+                "kubernetes",
+                "kubernetes is for a peer in a pod that has a service account: start it there, with"
+                " deploy/kubernetes/services.yaml",
+            )
+        return cls((host, check_port(int(port))), account)
+
+    def headers(self) -> dict[str, str]:
+        """Return the headers with the token of the account, which changes every hour."""
+        return {"Authorization": f"Bearer {self._read('token')}"}
+
+    def tls(self) -> ssl.SSLContext:
+        """Return the settings of TLS."""
+        try:
+            context = ssl.create_default_context(cafile=self.account / "ca.crt")
+        except (OSError, ssl.SSLError) as error:
+            raise Unanswered(f"{self.account}/ca.crt cannot be used ({error})") from None
+        # The certificates of many clusters do not pass the strict checks of Python 3.13.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        # The cluster's authority may be an intermediate one, whose root the pod does not have.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        return context
+
+    @property
+    def namespace(self) -> str:
+        """The namespace of this pod."""
+        return self._read("namespace")
+
+    def _read(self, name: str) -> str:
+        try:
+            return (self.account / name).read_text().strip()
+        except (OSError, UnicodeDecodeError) as error:
+            raise Unanswered(f"{self.account / name} cannot be read ({error})") from None

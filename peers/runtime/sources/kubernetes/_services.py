@@ -1,0 +1,224 @@
+"""Assembles Services from their slices, and chooses the port that callers get.
+
+The controller sorts the ports of a slice by a hash, so their order has no meaning.
+Pods of one Service can use different numbers for a port, or lack it: so the choice is the name of a
+port, the same for all pods.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from gossamer.peers.model import KnownStatus, Registration
+from gossamer.peers.runtime.sources import Offer
+
+# Reads EndpointSlices.
+#
+# A service has several slices: one for each hundred pods, each set of ports, and each version of
+# IP.  A pod may be in two of them for a moment.
+
+LABEL = "gossamer/service"
+"""The label of Services to register; its value is another name, or empty to keep the name."""
+PORT_LABEL = "gossamer/port"
+"""The label that names the port to call, for Services with several."""
+
+_NAME = "kubernetes.io/service-name"
+
+
+class SliceEndpoint(NamedTuple):
+    """An address of a service, as one slice lists it."""
+
+    name: str
+    """The pod, or the address if there is no pod."""
+    address: str
+    node: str | None
+    zone: str | None
+    status: KnownStatus
+    why: str
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class Slice:
+    """Some endpoints of a service, which all have the same ports."""
+
+    namespace: str
+    service: str
+    """The name of the Service in its namespace."""
+    label: str
+    port_label: str
+    ports: Mapping[str, int]
+    """By name; a single port may have an empty one."""
+    endpoints: tuple[SliceEndpoint, ...]
+    _offers: dict[str, tuple[Offer, ...]] = field(default_factory=dict)
+
+    def offers(self, port: str) -> tuple[Offer, ...]:
+        """Return the instances with the port of this name.
+
+        They are cached: of a large service, most slices stay the same.
+        """
+        if port not in self._offers:
+            self._offers[port] = tuple(self._offer(each, port) for each in self.endpoints)
+        return self._offers[port]
+
+    def id(self, endpoint: SliceEndpoint) -> str:
+        """Return the id of an instance, unique within its service."""
+        return f"{self.namespace}.{endpoint.name}"
+
+    def _offer(self, endpoint: SliceEndpoint, port: str) -> Offer:
+        node = {} if endpoint.node is None else {"node": endpoint.node}
+        wanted = Registration(
+            service=self.label or self.service,
+            id=self.id(endpoint),
+            address=endpoint.address,
+            port=self.ports[port],
+            ports={name: number for name, number in self.ports.items() if name},
+            zone=endpoint.zone,
+            metadata={"namespace": self.namespace, **node},
+        )
+        return Offer(wanted, endpoint.status, endpoint.why)
+
+
+def read_slice(piece: Mapping[str, Any]) -> Slice:
+    """Return the content of one EndpointSlice.
+
+    Raises `KeyError`, `TypeError` or the like if it has another shape.
+    """
+    about = piece["metadata"]
+    labels = about["labels"]
+    return Slice(
+        about["namespace"],
+        labels.get(_NAME) or labels[LABEL] or about["name"],
+        labels[LABEL],
+        labels.get(PORT_LABEL, ""),
+        {
+            each.get("name") or "": each["port"]
+            for each in piece.get("ports") or ()
+            if each.get("port")
+        },
+        tuple(map(_read_endpoint, piece.get("endpoints") or ())),
+    )
+
+
+def _read_endpoint(endpoint: Mapping[str, Any]) -> SliceEndpoint:
+    address = endpoint["addresses"][0]  # the others belong to the same pod
+    status, why = _status(endpoint.get("conditions") or {})
+    return SliceEndpoint(
+        (endpoint.get("targetRef") or {}).get("name") or address,
+        address,
+        endpoint.get("nodeName"),
+        endpoint.get("zone"),
+        status,
+        why,
+    )
+
+
+# A missing `ready` means true, and a missing `terminating` false. `serving` is `ready` without
+# regard to termination, and equals it if missing.
+def _status(conditions: Mapping[str, Any]) -> tuple[KnownStatus, str]:
+    is_ready = conditions.get("ready") is not False
+    is_serving = conditions.get("serving")
+    if is_ready:
+        return "UP", ""
+    if conditions.get("terminating") is True:
+        if is_serving is True:
+            return "OUT_OF_SERVICE", "the pod is terminating, and still serves"
+        return "DOWN", "the pod is terminating"
+    return "DOWN", "the pod is not ready"
+
+
+# The first of these is the port of a Service whose label names none.
+_USUAL = ("http", "https", "web", "api", "grpc")
+# Words in the names of ports for operators, as in `http-metrics`.
+_ASIDE = frozenset(
+    ("admin", "debug", "health", "jmx", "management", "metrics", "monitoring", "prometheus")
+)
+
+
+class Service(NamedTuple):
+    """The instances of one Service."""
+
+    offers: Sequence[Offer] = ()
+    left_out: Mapping[str, str] = {}
+    """The pods that are left out, or the Service itself, with the reasons."""
+    guess: str = ""
+    """A sentence with the ports and the chosen one, if the choice is a guess."""
+
+
+def assemble_all(slices: Iterable[Slice]) -> list[Service]:
+    """Return the Services of these slices."""
+    found: defaultdict[tuple[str, str], list[Slice]] = defaultdict(list)
+    for each in slices:
+        found[each.namespace, each.service].append(each)
+    return [assemble(each) for each in found.values()]
+
+
+def assemble(slices: Sequence[Slice]) -> Service:
+    """Return the Service for all its slices."""
+    slices = [each for each in slices if each.endpoints]
+    if not slices:
+        return Service()
+    name = f"Service {slices[0].namespace}/{slices[0].service}"
+    ports = sorted({port for each in slices for port in each.ports})
+    if not ports:
+        return Service(left_out={name: "it has no ports, or none that its pods have"})
+    label = next((each.port_label for each in slices if each.port_label), "").lower()
+    if label and label not in ports and ports != [""]:
+        why = f"the label {PORT_LABEL} names {label}, but the ports are {', '.join(ports)}"
+        return Service(left_out={name: why})
+    likely = [label] if label in ports else _likely(ports)
+    port = likely[0]
+    offers = [offer for each in slices if port in each.ports for offer in each.offers(port)]
+    offered = {each.registration.id for each in offers}
+    lacking = {
+        f"{endpoint.name} of {name}": f"it has no port {port}"
+        for each in slices
+        if port not in each.ports
+        for endpoint in each.endpoints
+        if each.id(endpoint) not in offered
+    }
+    guess = (
+        f"{name} has the ports {', '.join(ports)}, and callers get {port};"
+        f" the label {PORT_LABEL} can name another one"
+    )
+    return Service(offers, lacking, guess if len(likely) > 1 else "")
+
+
+def find_unlabelled(listed: Any, known: Collection[tuple[str, str]]) -> dict[str, str]:
+    """Return the labelled Services without labelled slices, with the reasons.
+
+    The controller copies the label only for Services that select pods.
+    """
+    found: dict[str, str] = {}
+    for each in listed["items"] or ():
+        key = each["metadata"]["namespace"], each["metadata"]["name"]
+        if each["spec"].get("selector") or key in known:
+            continue
+        name = f"Service {'/'.join(key)}"
+        if target := each["spec"].get("externalName"):
+            found[name] = f"it is only an alias for {target}"
+        else:
+            found[name] = f"it selects no pods; give its Endpoints the label {LABEL} too"
+    return found
+
+
+def merge(offers: Iterable[Offer]) -> Iterable[Offer]:
+    """Return one offer for each pod: with an address of IPv4 if it has one, and `UP` if any is."""
+    best: dict[object, Offer] = {}
+    for offer in offers:
+        before = best.get(offer.key)
+        if before is None or _rank(offer) > _rank(before):
+            best[offer.key] = offer
+    return best.values()
+
+
+def _rank(offer: Offer) -> tuple[bool, bool]:
+    return ":" not in (offer.registration.address or ""), offer.status == "UP"
+
+
+def _likely(ports: Sequence[str]) -> Sequence[str]:
+    """Return the possible ports, the likeliest first; a single one is certain."""
+    for usual in _USUAL:
+        if usual in ports:
+            return (usual,)
+    return [each for each in ports if _ASIDE.isdisjoint(each.split("-"))] or ports

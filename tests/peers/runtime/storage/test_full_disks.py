@@ -1,0 +1,201 @@
+"""A full or read-only disk: the peer goes on in memory, reports it, and tries again."""
+
+import errno
+import os
+import shutil
+import sqlite3
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import trio
+from trio.testing import MockClock
+from whole_peers import open_town, schedule_by_seed, until
+
+from gossamer.peers import Peer, Unavailable
+from gossamer.peers.model import Registration
+from gossamer.peers.runtime.storage import RegistryFile, WriteBatch, open_file
+from gossamer.peers.system.files import write_whole
+
+
+class Disk:
+    """A disk that refuses writes while it is full."""
+
+    def __init__(self) -> None:
+        self.is_full = False
+
+    def check(self) -> None:
+        if self.is_full:
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+
+@pytest.fixture
+def disk(monkeypatch: pytest.MonkeyPatch) -> Disk:
+    """The disk for the data of all peers in a test."""
+    disk = Disk()
+    write = RegistryFile.write
+
+    def write_if_possible(self: RegistryFile, batch: WriteBatch) -> None:
+        if disk.is_full:
+            raise sqlite3.OperationalError("database or disk is full")
+        write(self, batch)
+
+    def write_whole_if_possible(path: Path, text: str, *, mode: int) -> None:
+        disk.check()
+        write_whole(path, text, mode=mode)
+
+    monkeypatch.setattr(RegistryFile, "write", write_if_possible)
+    monkeypatch.setattr(
+        "gossamer.peers.runtime.storage._data_directory.write_whole", write_whole_if_possible
+    )
+    schedule_by_seed(monkeypatch, 1)
+    return disk
+
+
+def _register(peer: Peer, id: str) -> None:
+    peer.register_or_replace(Registration(service="orders", id=id, port=1, source="http"))
+
+
+def _has_disk_reason(peer: Peer) -> bool:
+    return any(reason.code == "disk" for reason in peer.info().reasons)
+
+
+async def test_a_full_disk_stops_nothing(
+    autojump_clock: MockClock, tmp_path: Path, disk: Disk
+) -> None:
+    """Changes are written later, when there is room again."""
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=tmp_path)
+        _register(peer, "a")
+        await peer.secure(durable=True)
+        assert not _has_disk_reason(peer)
+
+        disk.is_full = True
+        _register(peer, "b")
+        with pytest.raises(Unavailable, match="the change is made, but not on disk"):
+            await peer.secure(durable=True)
+        assert _has_disk_reason(peer)
+        assert [reason.code for reason in peer.lookup("orders").reasons] == ["disk"]
+        assert peer.statistics()["disk_failing"] == 1
+        _register(peer, "c")
+
+        disk.is_full = False
+        await until(lambda: not _has_disk_reason(peer), 60)
+        assert not peer.lookup("orders").degraded
+        assert peer.statistics()["disk_failing"] == 0
+        await peer.secure(durable=True)
+        peer.abort()
+        await peer.left()
+        file, kept = open_file(tmp_path)
+        file.close()
+        assert {"i\norders\na", "i\norders\nb", "i\norders\nc"} <= kept.parts["p1"].records.keys()
+
+
+async def test_a_peer_starts_on_a_full_disk(
+    autojump_clock: MockClock, tmp_path: Path, disk: Disk
+) -> None:
+    """On a full disk, a peer starts with its saved records.
+
+    It writes the epoch as soon as it can.
+    """
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=tmp_path)
+        _register(peer, "a")
+        await peer.leave()
+        before = (tmp_path / "peer.json").read_text()
+        disk.is_full = True
+
+        again = await town.start(1, data_dir=tmp_path)
+
+        assert [each.id for each in again.lookup("orders")] == ["a"]
+        await until(lambda: _has_disk_reason(again), 5)
+        assert (tmp_path / "peer.json").read_text() == before
+        disk.is_full = False
+        await until(lambda: not _has_disk_reason(again), 60)
+        await trio.sleep(1)
+        assert str(again.info().epoch) in (tmp_path / "peer.json").read_text()
+
+
+@pytest.fixture
+def mounted(tmp_path: Path) -> Iterator[Path]:
+    """A directory on a disk of its own, which can be mounted again."""
+    if os.geteuid() != 0 or shutil.which("mount") is None:
+        pytest.skip("mounting needs root")
+    directory = tmp_path / "disk"
+    directory.mkdir()
+    made = subprocess.run(["mount", "-t", "tmpfs", "none", str(directory)], check=False)
+    if made.returncode:
+        pytest.skip("this machine does not let tests mount anything")
+    try:
+        if _remount(directory, "ro") or _remount(directory, "rw"):
+            pytest.skip("this machine does not let tests mount anything again")
+        yield directory
+    finally:
+        subprocess.run(["umount", "--lazy", str(directory)], check=True)
+
+
+def _remount(directory: Path, how: str) -> int:
+    command = ["mount", "-o", f"remount,{how}", str(directory)]
+    return subprocess.run(command, check=False).returncode
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("is_crash", [False, True])
+async def test_a_peer_starts_on_a_read_only_disk(
+    autojump_clock: MockClock, mounted: Path, is_crash: bool
+) -> None:
+    """On a read-only disk, a peer starts with its saved records.
+
+    It loses none when it can write again.
+    """
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=mounted)
+        _register(peer, "a")
+        peer.kv.put("app/host", "10.0.0.7")
+        await peer.secure(durable=True)
+        if is_crash:
+            peer.abort()
+            await peer.left()
+        else:
+            await peer.leave()
+        assert _remount(mounted, "ro") == 0
+
+        again = await town.start(1, data_dir=mounted)
+        assert [each.id for each in again.lookup("orders")] == ["a"]
+        await until(lambda: _has_disk_reason(again), 90)
+
+        assert _remount(mounted, "rw") == 0
+        await until(lambda: not _has_disk_reason(again), 90)
+        _register(again, "b")
+        await again.secure(durable=True)
+        again.abort()
+        await again.left()
+        third = await town.start(1, data_dir=mounted)
+        assert [each.id for each in third.lookup("orders")] == ["a", "b"]
+        found = third.kv.get("app/host")
+        assert found is not None
+        assert found.text == "10.0.0.7"
+
+
+async def test_a_file_that_could_not_be_read_is_kept_aside(
+    autojump_clock: MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The peer starts without it, and never overwrites data that it has not read."""
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=tmp_path)
+        _register(peer, "a")
+        await peer.leave()
+        with monkeypatch.context() as failing:
+
+            def fail(*_: object) -> None:
+                raise OSError(errno.EIO, "Input/output error")
+
+            failing.setattr(RegistryFile, "open", fail)
+            again = await town.start(1, data_dir=tmp_path)
+        assert not again.lookup("orders")
+        _register(again, "b")
+        await again.secure(durable=True)
+        aside = RegistryFile(tmp_path / "registry.db.unread")
+        assert "i\norders\na" in aside.read().parts["p1"].records
+        aside.close()

@@ -9,11 +9,6 @@ if TYPE_CHECKING:
         RoundRobin as RoundRobin,
         WeightedRandom as WeightedRandom,
     )
-    from .embedding import (
-        ThreadedPeer as ThreadedPeer,
-        run_in_thread as run_in_thread,
-        start_peer as start_peer,
-    )
     from .model import (
         METADATA_VALUE_LENGTH as METADATA_VALUE_LENGTH,
         RECORD_BYTES as RECORD_BYTES,
@@ -83,6 +78,11 @@ if TYPE_CHECKING:
         open_peer as open_peer,
     )
     from .runtime.settings import PeerConfig as PeerConfig, read_toml as read_toml
+    from .sdk.embedding import (
+        ThreadedPeer as ThreadedPeer,
+        run_in_thread as run_in_thread,
+        start_peer as start_peer,
+    )
     from .state.registry import Registry as Registry, Subscription as Subscription
     from .system.process import (
         collect_rarely as collect_rarely,
@@ -92,7 +92,7 @@ else:
     # Imported on use: code that imports only the registry, as the simulator does, loads no I/O
     # modules, and short commands load no runtime.
     _HOMES = {
-        "embedding": "ThreadedPeer run_in_thread start_peer",
+        "sdk.embedding": "ThreadedPeer run_in_thread start_peer",
         "runtime.encryption": "KeyActions ValueKeys make_key read_key_file write_key_file",
         "runtime.health": (
             "Check CheckFailed CheckWarning CommandCheck GrpcCheck HttpCheck ProcessCheck "

@@ -15,7 +15,7 @@ from typing import Literal
 import trio
 
 from gossamer.peers import Peer, Unavailable, format_address
-from gossamer.peers.testing import MemoryMesh, memory_mesh
+from gossamer.peers.sdk.testing import MemoryMesh, memory_mesh
 from gossamer.simulations import Guard, Silence, host_address
 
 NAMES = ("aarhus", "bergen", "cadiz", "dover", "esbjerg", "faro", "genoa", "hull")

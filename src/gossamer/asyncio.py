@@ -1,6 +1,6 @@
 """For programs on asyncio: `async with gossamer.asyncio.open_peer(config) as peer`."""
 
-from gossamer.peers.embedding.on_asyncio import (
+from gossamer.peers.sdk.embedding.on_asyncio import (
     AsyncioEventWatch as AsyncioEventWatch,
     AsyncioPeer as AsyncioPeer,
     AsyncioWatch as AsyncioWatch,

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from gossamer.peers.client import (
+    from gossamer.peers.sdk.client import (
         AccessDenied as AccessDenied,
         AsyncAttachedPeer as AsyncAttachedPeer,
         AsyncClient as AsyncClient,
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
         attach as attach,
     )
 else:
-    from gossamer.peers import client as _client
+    from gossamer.peers.sdk import client as _client
 
     __all__ = _client.__all__
     __getattr__ = _client.__getattr__

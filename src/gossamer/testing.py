@@ -1,6 +1,6 @@
 """For your tests of programs that embed a peer: meshes in memory, and instances without a peer."""
 
-from gossamer.peers.testing import (
+from gossamer.peers.sdk.testing import (
     AsyncioMesh,
     MemoryMesh,
     Opening,

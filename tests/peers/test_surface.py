@@ -6,8 +6,8 @@ import pytest
 
 from gossamer.asyncio import AsyncioPeer, AsyncioWatch
 from gossamer.peers import KeyActions, KeyValues, Peer, ThreadedPeer, Watch
-from gossamer.peers.embedding import PeerMethods, ThreadedWatch
 from gossamer.peers.model.api import KEY_VALUES, MESH_KEYS, PEER, Operations
+from gossamer.peers.sdk.embedding import PeerMethods, ThreadedWatch
 
 # Only fronts use these, and they run on the peer's own event loop.
 OF_FRONTS = {
@@ -48,7 +48,7 @@ def test_every_form_has_every_method_of_a_peer(form: type[PeerMethods]) -> None:
     """A new method of `Peer` needs one line in `PeerMethods`; then all forms have it."""
     expected = public(Peer) - OF_FRONTS | {"config"}
     missing = sorted(expected - public(form))
-    assert not missing, f"peers/embedding/_surface.py needs a line in PeerMethods for {missing}"
+    assert not missing, f"peers/sdk/embedding/_surface.py needs a line in PeerMethods for {missing}"
     assert public(form) - expected == BESIDES[form]
 
 

@@ -1,3 +1,3 @@
 """Registers an ASGI application, such as FastAPI under uvicorn, while a server runs it."""
 
-from gossamer.peers.contrib.asgi import lifespan as lifespan
+from gossamer.peers.sdk.contrib.asgi import lifespan as lifespan

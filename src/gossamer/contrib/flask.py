@@ -1,3 +1,3 @@
 """Registers a Flask application while a server runs it."""
 
-from gossamer.peers.contrib.flask import register as register
+from gossamer.peers.sdk.contrib.flask import register as register

@@ -14,8 +14,8 @@ from .serving import Attached, Listing
 from .signals import SignalDelay
 
 if TYPE_CHECKING:
-    from gossamer.peers.embedding import ThreadedPeer
-    from gossamer.peers.embedding.on_asyncio import AsyncioPeer
+    from gossamer.peers.sdk.embedding import ThreadedPeer
+    from gossamer.peers.sdk.embedding.on_asyncio import AsyncioPeer
 
 # In seconds. uvloop takes signals back when it starts again, as under Granian after the lifespan.
 _LOOP_STARTED = 0.2
@@ -59,7 +59,7 @@ def lifespan(
 
 def _running(peer: object) -> AbstractAsyncContextManager[Any]:
     if isinstance(peer, PeerConfig):
-        from gossamer.peers.embedding.on_asyncio import open_peer
+        from gossamer.peers.sdk.embedding.on_asyncio import open_peer
 
         return open_peer(peer.beside_others())
     return nullcontext(peer)

@@ -8,10 +8,10 @@ from typing import Any, Final
 
 import trio
 
-from gossamer.peers.embedding import WaitTimeout
 from gossamer.peers.model import BadInput, format_address
 from gossamer.peers.runtime.peer import Brake, Peer, open_peer
 from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.sdk.embedding import WaitTimeout
 from gossamer.simulations import MemoryHost, MemoryNetwork, host_address
 
 # Each one is a complete peer; for larger meshes there is `gossamer simulate`.

@@ -4,7 +4,9 @@ from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from gossamer.peers.embedding import (
+from gossamer.peers.model.api import Operation, Operations, Runs
+from gossamer.peers.runtime.peer import Peer
+from gossamer.peers.sdk.embedding import (
     Awaits,
     Blocks,
     Calls,
@@ -14,9 +16,7 @@ from gossamer.peers.embedding import (
     ThreadedPeer,
     Waits,
 )
-from gossamer.peers.embedding.on_asyncio import AsyncioPeer
-from gossamer.peers.model.api import Operation, Operations, Runs
-from gossamer.peers.runtime.peer import Peer
+from gossamer.peers.sdk.embedding.on_asyncio import AsyncioPeer
 
 from ._mesh import MemoryMesh
 

@@ -70,7 +70,7 @@ for number in signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2:
 if os.fork():
     os._exit(0)
 sys.path[:] = sys.argv[3:]
-from gossamer.peers.contrib.keeper import main
+from gossamer.peers.sdk.contrib.keeper import main
 main(int(sys.argv[2]))
 """
 

@@ -16,10 +16,10 @@ from typing import Any, Final
 import trio
 from trio.testing import MockClock
 
-from gossamer.peers.embedding import PeerThread, await_start, end
-from gossamer.peers.embedding.on_asyncio import hold
 from gossamer.peers.model import BadInput, WrongLoop
 from gossamer.peers.runtime.peer import refuse_trio, runs_trio
+from gossamer.peers.sdk.embedding import PeerThread, await_start, end
+from gossamer.peers.sdk.embedding.on_asyncio import hold
 from gossamer.simulations import open_memory_network
 
 from ._mesh import PEERS_LIMIT, MemoryMesh

@@ -358,7 +358,7 @@ def _gravity(result: CheckResult) -> int:
 def _open_peer(hello: Hello) -> Any:
     if hello.attach is not None:
         return hello.attach(**hello.settings)
-    from gossamer.peers.embedding import start_peer
+    from gossamer.peers.sdk.embedding import start_peer
 
     settings = hello.settings
     if not settings["join"]:

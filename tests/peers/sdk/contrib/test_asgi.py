@@ -22,7 +22,7 @@ from web_servers import documented, free_port, servers_in
 import gossamer.asyncio
 from gossamer import BadInput, PeerConfig, ThreadedPeer
 from gossamer.contrib.asgi import lifespan
-from gossamer.peers.contrib.serving import announce
+from gossamer.peers.sdk.contrib.serving import announce
 
 pytestmark = pytest.mark.extras
 

@@ -14,7 +14,7 @@ from processes import eventually
 
 from gossamer import ThreadedPeer
 from gossamer.contrib.django import register
-from gossamer.peers.contrib.signals import SignalDelay
+from gossamer.peers.sdk.contrib.signals import SignalDelay
 
 
 @pytest.fixture
@@ -127,7 +127,7 @@ def test_a_server_that_has_ended_receives_nothing() -> None:
     """
     program = """
 import os, signal, sys, threading
-from gossamer.peers.contrib.signals import SignalDelay
+from gossamer.peers.sdk.contrib.signals import SignalDelay
 
 def prepare(pass_on):
     def wait():

@@ -10,7 +10,7 @@ from .calls import needs_extra
 from .serving import Attached, ServedApplication, when_serving
 
 if TYPE_CHECKING:
-    from gossamer.peers.embedding import ThreadedPeer
+    from gossamer.peers.sdk.embedding import ThreadedPeer
 
 with needs_extra("gossamer.contrib.flask", "flask"):
     import click
@@ -42,7 +42,7 @@ def register(
     if _is_served():
         when_serving(served.start)
         if not isinstance(peer, Attached):
-            from gossamer.peers.embedding import close_when_reloading
+            from gossamer.peers.sdk.embedding import close_when_reloading
 
             close_when_reloading(served)
 

@@ -23,7 +23,7 @@ from web_servers import documented, free_port, servers_in
 from gossamer import PeerConfig, ThreadedPeer
 from gossamer.contrib.django import register as django_register
 from gossamer.contrib.flask import register
-from gossamer.peers.contrib import link, serving
+from gossamer.peers.sdk.contrib import link, serving
 
 pytestmark = pytest.mark.extras
 

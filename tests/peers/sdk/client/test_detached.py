@@ -10,7 +10,7 @@ from processes import eventually
 from gossamer import PeerConfig, run_in_thread
 from gossamer.client import Unreachable, attach
 from gossamer.peers import Registration, format_address
-from gossamer.peers.client._replica import CONNECTING, Replica
+from gossamer.peers.sdk.client._replica import CONNECTING, Replica
 
 
 @pytest.fixture

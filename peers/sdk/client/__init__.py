@@ -52,7 +52,7 @@ else:
         from importlib import import_module
 
         if _LAZY[name] in {"_clients", "_watches"}:
-            from gossamer.peers.contrib.calls import needs_extra
+            from gossamer.peers.sdk.contrib.calls import needs_extra
 
             with needs_extra("gossamer.client", "httpx"):
                 import_module("httpx")

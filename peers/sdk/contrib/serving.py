@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
     # An attached program needs no trio.
-    from gossamer.peers.embedding import ThreadedPeer
+    from gossamer.peers.sdk.embedding import ThreadedPeer
 
     from .link import KeeperLink
 
@@ -266,7 +266,7 @@ class ServedApplication:
 
 # At a reload the new worker may need the only port, which the old one has until it is drained.
 def _start_peer(config: PeerConfig) -> "ThreadedPeer":
-    from gossamer.peers.embedding import start_peer
+    from gossamer.peers.sdk.embedding import start_peer
 
     deadline = time.monotonic() + _HANDOVER
     while True:

@@ -26,9 +26,9 @@ from gossamer import (
 )
 from gossamer.balance import Balancer
 from gossamer.client import AccessDenied, AsyncAttachedPeer, Unreachable, attach
-from gossamer.peers.client import _link, _replica
 from gossamer.peers.fronts.native import _follow
 from gossamer.peers.model import Sample
+from gossamer.peers.sdk.client import _link, _replica
 
 pytestmark = pytest.mark.sockets
 

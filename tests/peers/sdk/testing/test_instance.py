@@ -25,8 +25,8 @@ def test_given_fields_are_taken_as_they_are() -> None:
 
 
 def test_every_field_can_be_given() -> None:
-    """A new field of `Instance` must be added to `InstanceFields` in peers/testing/_instance.py."""
-    from gossamer.peers.testing import InstanceFields
+    """A new field of `Instance` must be added to `InstanceFields` in peers/sdk/testing/_instance.py."""
+    from gossamer.peers.sdk.testing import InstanceFields
 
     assert set(InstanceFields.__annotations__) | {"service"} == {
         each.name for each in fields(Instance)

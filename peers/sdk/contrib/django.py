@@ -9,7 +9,7 @@ from gossamer.peers.runtime.settings import PeerConfig
 from .serving import Attached, ServedApplication, when_serving
 
 if TYPE_CHECKING:
-    from gossamer.peers.embedding import ThreadedPeer
+    from gossamer.peers.sdk.embedding import ThreadedPeer
 
 A = TypeVar("A", bound=Callable[..., Any])
 

@@ -35,8 +35,8 @@ from checkouts import HERE, Side, quantile
 from pings import PINGS_A_SECOND, Pinger
 
 from gossamer.cli.bench import real_mesh
+from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.messages import Ping, encode_body
-from gossamer.gossip.sealing import ChecksumSeal
 
 PEERS = 23
 SURVIVORS = 3

@@ -3,8 +3,8 @@
 import socket
 import time
 
+from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.messages import Ack, Ping, decode_body, encode_body
-from gossamer.gossip.sealing import ChecksumSeal
 
 # Seconds to wait for an answer; a ping without one counts as this.
 LONGEST = 2.0

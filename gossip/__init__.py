@@ -2,40 +2,6 @@
 
 from typing import TYPE_CHECKING
 
-from .basis import (
-    NAME_LIMIT as NAME_LIMIT,
-    STAMP_LIMIT as STAMP_LIMIT,
-    STRICT as STRICT,
-    ZONE_LIMIT as ZONE_LIMIT,
-    BoundedMap as BoundedMap,
-    Distribution as Distribution,
-    GossipConfig as GossipConfig,
-    Histogram as Histogram,
-    HybridClock as HybridClock,
-    Kind as Kind,
-    Malformed as Malformed,
-    Metric as Metric,
-    Places as Places,
-    Poison as Poison,
-    Profile as Profile,
-    SetAside as SetAside,
-    SettingError as SettingError,
-    Statistic as Statistic,
-    by_key as by_key,
-    check_name as check_name,
-    decode as decode,
-    describe_error as describe_error,
-    describe_time as describe_time,
-    encode as encode,
-    family as family,
-    frozen as frozen,
-    join_tail as join_tail,
-    late_dataclass as late_dataclass,
-    measured as measured,
-    show_value as show_value,
-    slotted as slotted,
-    split_tail as split_tail,
-)
 from .state import (
     EPOCH_LIMIT as EPOCH_LIMIT,
     KEY_LIMIT as KEY_LIMIT,
@@ -103,26 +69,52 @@ from .state import (
     is_loopback as is_loopback,
     site_of as site_of,
 )
+from .util import (
+    NAME_LIMIT as NAME_LIMIT,
+    STAMP_LIMIT as STAMP_LIMIT,
+    STRICT as STRICT,
+    ZONE_LIMIT as ZONE_LIMIT,
+    BoundedMap as BoundedMap,
+    Distribution as Distribution,
+    GossipConfig as GossipConfig,
+    Histogram as Histogram,
+    HybridClock as HybridClock,
+    Kind as Kind,
+    Malformed as Malformed,
+    Metric as Metric,
+    Places as Places,
+    Poison as Poison,
+    Profile as Profile,
+    SetAside as SetAside,
+    SettingError as SettingError,
+    Statistic as Statistic,
+    by_key as by_key,
+    check_name as check_name,
+    decode as decode,
+    describe_error as describe_error,
+    describe_time as describe_time,
+    encode as encode,
+    family as family,
+    frozen as frozen,
+    join_tail as join_tail,
+    late_dataclass as late_dataclass,
+    measured as measured,
+    show_value as show_value,
+    slotted as slotted,
+    split_tail as split_tail,
+)
 
 if TYPE_CHECKING:
     from ._core import Gossip as Gossip
     from ._runner import Follower as Follower, Observer as Observer, Runner as Runner
-    from .exchange import (
-        Absence as Absence,
-        EarlierMesh as EarlierMesh,
-        Resolved as Resolved,
-    )
-    from .kernel import (
+    from .context import (
         EPOCH_REACH as EPOCH_REACH,
         FRAME_LIMIT as FRAME_LIMIT,
         REFUSAL as REFUSAL,
         Exchange as Exchange,
         is_mass_loss as is_mass_loss,
     )
-    from .messages import MARK_SIZE as MARK_SIZE
-    from .parting import Parting as Parting, Trouble as Trouble
-    from .replication import Receipt as Receipt, RecordTooLarge as RecordTooLarge
-    from .sealing import (
+    from .envelope import (
         FINGERPRINT_SIZE as FINGERPRINT_SIZE,
         KEY_ID_MOST as KEY_ID_MOST,
         PLAIN as PLAIN,
@@ -136,17 +128,25 @@ if TYPE_CHECKING:
         describe_key as describe_key,
         key_label as key_label,
     )
+    from .exchange import (
+        Absence as Absence,
+        EarlierMesh as EarlierMesh,
+        Resolved as Resolved,
+    )
+    from .messages import MARK_SIZE as MARK_SIZE
+    from .parting import Parting as Parting, Trouble as Trouble
+    from .replication import Receipt as Receipt, RecordTooLarge as RecordTooLarge
 else:
     # Imported on use: a program that only asks a peer needs the types above, and no protocol.
     _HOMES = {
         "_core": "Gossip",
         "_runner": "Follower Observer Runner",
         "exchange": "Absence EarlierMesh Resolved",
-        "kernel": "EPOCH_REACH FRAME_LIMIT REFUSAL Exchange is_mass_loss",
+        "context": "EPOCH_REACH FRAME_LIMIT REFUSAL Exchange is_mass_loss",
         "messages": "MARK_SIZE",
         "parting": "Parting Trouble",
         "replication": "Receipt RecordTooLarge",
-        "sealing": (
+        "envelope": (
             "FINGERPRINT_SIZE KEY_ID_MOST PLAIN PROOF_SIZE RING_LIMIT SECRET_SIZE Key KeyRing "
             "Seal check_key_id describe_key key_label"
         ),

@@ -6,7 +6,7 @@ A component calls later ones through signals (kernel/_context.py).
 from collections.abc import Iterator
 
 from ._listener import Listener
-from .basis import PROTOCOL, Kind, Metric, Statistic, measured
+from .context import Context, Sequence
 from .dissemination import Dissemination
 from .exchange import (
     Border,
@@ -28,7 +28,6 @@ from .exchange import (
     Search,
     Seeds,
 )
-from .kernel import Context, Sequence
 from .membership import (
     Claims,
     ClockWatch,
@@ -44,6 +43,7 @@ from .membership import (
 from .parting import Partings
 from .paths import OutOfReach, Paths, Reach
 from .replication import AbsentOwners, OwnPart, Receipts, Renewals, Replicas
+from .util import PROTOCOL, Kind, Metric, Statistic, measured
 
 _STATISTICS = (
     Statistic(

@@ -5,13 +5,13 @@ from random import Random
 
 from ._components import Components
 from ._new_mesh import enter_new_mesh
-from .basis import GossipConfig, Metric, by_key
+from .context import Context, Exchange, Identity, MeshClock
+from .envelope import ChecksumSeal, Seal
 from .exchange import EarlierMesh, Given, MeshIds, MissingPart, as_given
-from .kernel import Context, Exchange, Identity, MeshClock
 from .parting import Partings
 from .replication import Receipt
-from .sealing import ChecksumSeal, Seal
 from .state import VERSION_LENGTH, Address, Event, Member, Part, PartingOrdered, Reason, Room
+from .util import GossipConfig, Metric, by_key
 
 
 class Gossip:

@@ -7,10 +7,10 @@ If either of them is over, the listener answers with the later one, and acts on 
 from typing import assert_never
 
 from ._rates import MISDIRECTED, UNADDRESSED, Rates
-from .basis import BoundedMap, Malformed
+from .context import Context, Outcome
 from .dissemination import Dissemination, UnknownUpdates
+from .envelope import Refused
 from .exchange import Contacts, PartitionHealing, Repair
-from .kernel import Context, Outcome
 from .membership import Channel, Membership, Prober, Relays, Responder
 from .messages import (
     Ack,
@@ -34,8 +34,8 @@ from .messages import (
 )
 from .parting import Partings
 from .replication import Receipts, Renewals, Replicas
-from .sealing import Refused
 from .state import Address, Member, MemberUpdate, Status, format_address
+from .util import BoundedMap, Malformed
 
 # Updates that were seen lately are skipped. Up to twice this many are kept, at 200 bytes each.
 _SEEN_LIMIT = 2048

@@ -7,8 +7,8 @@ So this peer ignores whatever the old mesh still sends, and answers that it has 
 """
 
 from ._components import Components
+from .context import Context
 from .exchange import EarlierMesh, as_given
-from .kernel import Context
 from .parting import TOGETHER, farewell
 from .state import Mark, MemberForgotten, PartingOrdered
 

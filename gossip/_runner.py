@@ -19,9 +19,9 @@ from math import inf
 from typing import Protocol
 
 from ._core import Gossip
-from .basis import STRICT, Poison
-from .kernel import Exchange
+from .context import Exchange
 from .state import Address, Event, PartChanged
+from .util import STRICT, Poison
 
 # In seconds.
 _FIRST_REST = 0.1

@@ -136,7 +136,7 @@ MUTANTS = (
     ),
     Mutant(
         "a host that slept stamps with the time at which it fell asleep",
-        "gossip/kernel/_clock.py",
+        "gossip/context/_clock.py",
         "slept = seconds * 1000",
         "slept = 0.0",
     ),

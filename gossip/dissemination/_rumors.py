@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from math import ceil, inf, log10
 
-from gossamer.gossip.basis import GossipConfig, Kind, Statistic, family, slotted
+from gossamer.gossip.util import GossipConfig, Kind, Statistic, family, slotted
 
 # Below ten members, the tree alone would use up all sends. During a new partition all of these can
 # be lost, and roots do not show an accusation that only one peer knows.

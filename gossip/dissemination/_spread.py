@@ -16,8 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from math import gcd, inf
 from zlib import crc32
 
-from gossamer.gossip.basis import PACKET_LEAST, BoundedMap, Metric, measured
-from gossamer.gossip.kernel import Context, Outcome
+from gossamer.gossip.context import Context, Outcome
 from gossamer.gossip.messages import (
     Ack,
     LaterUpdate,
@@ -28,6 +27,7 @@ from gossamer.gossip.messages import (
     update_cost,
 )
 from gossamer.gossip.state import Address
+from gossamer.gossip.util import PACKET_LEAST, BoundedMap, Metric, measured
 
 from ._rumors import (
     CLASSES,

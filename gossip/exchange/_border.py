@@ -16,8 +16,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Protocol
 
-from gossamer.gossip.basis import BoundedMap
-from gossamer.gossip.kernel import Context, Purpose
+from gossamer.gossip.context import Context, Purpose
 from gossamer.gossip.membership import Claims, NameVerdict
 from gossamer.gossip.messages import Busy, Denial, Denied, EpochRefused, Greeting, Meeting
 from gossamer.gossip.state import (
@@ -32,6 +31,7 @@ from gossamer.gossip.state import (
     is_loopback,
     vouched,
 )
+from gossamer.gossip.util import BoundedMap
 
 from ._mesh_ids import MeshIds, are_strange
 from ._seeds import Seeds

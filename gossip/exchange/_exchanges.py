@@ -2,11 +2,11 @@
 
 from collections.abc import Mapping
 
-from gossamer.gossip.basis import Places, Signal
-from gossamer.gossip.kernel import REFUSAL, Context, Purpose
+from gossamer.gossip.context import REFUSAL, Context, Purpose
+from gossamer.gossip.envelope import ForeignKey, describe_key
 from gossamer.gossip.messages import Denial, Denied
-from gossamer.gossip.sealing import ForeignKey, describe_key
 from gossamer.gossip.state import Address, Member, format_address
+from gossamer.gossip.util import Places, Signal
 
 from ._sync import UNWELCOME, Knowledge, SyncExchange
 

@@ -10,11 +10,11 @@ owner is gone.
 
 from dataclasses import field
 
-from gossamer.gossip.basis import slotted
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.paths import Paths
 from gossamer.gossip.replication import Replicas
 from gossamer.gossip.state import ConditionChanged, MissingChanged, MissingPart, Reason
+from gossamer.gossip.util import slotted
 
 from ._exchanges import Exchanges
 from ._sync import SyncExchange

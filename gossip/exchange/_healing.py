@@ -6,7 +6,7 @@ An answer leads to an exchange at once, so a partition heals by itself, at a bou
 Peers ping dead members until they forget them, and seeds forever.
 """
 
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.state import Address, Member, SeedReturned
 

@@ -9,8 +9,8 @@ While none of its seeds answers, the peer waits, and keeps everything that it re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from gossamer.gossip.basis import BoundedMap, Signal, blob
-from gossamer.gossip.kernel import Context, Exchange
+from gossamer.gossip.context import Context, Exchange
+from gossamer.gossip.envelope import Refused
 from gossamer.gossip.messages import (
     Ask,
     Busy,
@@ -24,8 +24,8 @@ from gossamer.gossip.messages import (
     Members,
     Open,
 )
-from gossamer.gossip.sealing import Refused
 from gossamer.gossip.state import INCARNATION_JUMP, Address, MemberUpdate, decode_member_update
+from gossamer.gossip.util import BoundedMap, Signal, blob
 
 from ._mesh_ids import MeshIds
 from ._seeds import Seeds

@@ -15,8 +15,7 @@ The second half of this file handles a refusal by the mesh.
 
 from collections.abc import Collection
 
-from gossamer.gossip.basis import Timer, describe_time
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.membership import OwnLife
 from gossamer.gossip.messages import Denial, Denied, EpochRefused
 from gossamer.gossip.state import (
@@ -29,6 +28,7 @@ from gossamer.gossip.state import (
     Reason,
     Status,
 )
+from gossamer.gossip.util import Timer, describe_time
 
 from ._exchanges import Exchanges, explain
 from ._invitations import SEEDS_FIRST, Invitations

@@ -6,12 +6,12 @@ later update.
 
 from collections.abc import Callable, Iterable
 
-from gossamer.gossip.basis import Malformed, blob, whole
+from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.messages import Members
 from gossamer.gossip.state import MemberUpdate, decode_member_update
+from gossamer.gossip.util import Malformed, blob, whole
 
 _UPDATE_SIZE = 1400
 # In seconds; no peer keeps a departed member for that many years.

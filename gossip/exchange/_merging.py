@@ -12,7 +12,7 @@ These exchanges carry nothing else.
 
 from bisect import bisect_left
 
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.messages import Meeting
 from gossamer.gossip.state import Member, MeshChanged, MeshesMerged
 

@@ -15,7 +15,7 @@ So these members store the ids of the mesh that they left, and admit no peer tha
 
 from collections.abc import Iterable, Sequence
 
-from gossamer.gossip.kernel import Identity
+from gossamer.gossip.context import Identity
 from gossamer.gossip.messages import MESH_IDS_LIMIT
 from gossamer.gossip.state import NEVER_PARTED, Parted
 

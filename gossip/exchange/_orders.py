@@ -9,7 +9,7 @@ between.
 from collections.abc import Sequence
 from itertools import islice
 
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.messages import (
     SEED_TEXT_LIMIT,
     SEEDS_TOLD,

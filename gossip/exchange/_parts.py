@@ -9,8 +9,7 @@ possible.
 
 from collections.abc import Callable, Iterable
 
-from gossamer.gossip.basis import Malformed, Unknown, whole
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.messages import (
     FINGERPRINT_SIZE,
     Delta,
@@ -32,6 +31,7 @@ from gossamer.gossip.state import (
     bucket_of,
     operation_size,
 )
+from gossamer.gossip.util import Malformed, Unknown, whole
 
 from ._members import batches
 

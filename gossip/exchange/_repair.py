@@ -8,12 +8,12 @@ After a member returned, and at a newcomer, roots are also compared outside of p
 
 from collections import deque
 
-from gossamer.gossip.basis import BoundedMap
+from gossamer.gossip.context import Context, Sequence
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context, Sequence
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.replication import Replicas
 from gossamer.gossip.state import Address, Member, Status
+from gossamer.gossip.util import BoundedMap
 
 from ._exchanges import Exchanges
 from ._seeds import Seeds

@@ -6,7 +6,7 @@ Before a line, the seeds that do not answer over TCP are pinged: a firewall may 
 
 from collections.abc import Iterator
 
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.state import Address, ConditionChanged, NobodyMet, Reason
 
 from ._exchanges import SILENCE, Exchanges

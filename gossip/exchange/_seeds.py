@@ -18,8 +18,7 @@ from dataclasses import field
 from enum import Enum
 from typing import NamedTuple
 
-from gossamer.gossip.basis import BoundedMap, Signal, frozen, slotted
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.state import (
     NEVER_PARTED,
     Address,
@@ -28,6 +27,7 @@ from gossamer.gossip.state import (
     SeedIsSelf,
     format_address,
 )
+from gossamer.gossip.util import BoundedMap, Signal, frozen, slotted
 
 # In seconds.
 _RETRY_FIRST = 0.5

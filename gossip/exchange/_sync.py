@@ -22,9 +22,9 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Any, TypeVar
 
-from gossamer.gossip.basis import Malformed, blob, frozen
+from gossamer.gossip.context import FRAME_LIMIT, Context, Exchange, Purpose
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import FRAME_LIMIT, Context, Exchange, Purpose
+from gossamer.gossip.envelope import Refused
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.messages import (
     FRAME_PADDING,
@@ -48,8 +48,8 @@ from gossamer.gossip.messages import (
     Wish,
 )
 from gossamer.gossip.replication import OwnPart, Replicas
-from gossamer.gossip.sealing import Refused
 from gossamer.gossip.state import Address, Member, decode_member_update
+from gossamer.gossip.util import Malformed, blob, frozen
 
 from ._border import Border, Gate, Refusal, may_read
 from ._invitations import Invitations

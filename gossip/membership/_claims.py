@@ -10,11 +10,11 @@ The ping contains the newcomer's address, so the member learns of its rival.
 from collections.abc import Callable
 from enum import Enum
 
-from gossamer.gossip.basis import BoundedMap, Timer, slotted
+from gossamer.gossip.context import Context, ProbeExchange, ProbeResult, Sequence
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context, ProbeExchange, ProbeResult, Sequence
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import Address, Member, MemberUpdate
+from gossamer.gossip.util import BoundedMap, Timer, slotted
 
 # Members that can be asked at the same time.
 _QUESTIONS_LIMIT = 64

@@ -3,9 +3,9 @@
 Each clock is reported once, and again when its error has changed by more than half or is gone.
 """
 
-from gossamer.gossip.basis import BoundedMap
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.state import ClockDiffers
+from gossamer.gossip.util import BoundedMap
 
 # In seconds. Timestamps order two changes correctly if they are further apart than the clocks.
 _TOLERATED = 5.0

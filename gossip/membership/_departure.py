@@ -5,8 +5,8 @@ It does not rely on rumors alone, because the process may exit before they have 
 
 from collections.abc import Callable
 
+from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context
 from gossamer.gossip.messages import LeaveNotice
 from gossamer.gossip.state import Address, LeaveCompleted
 

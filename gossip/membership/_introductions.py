@@ -22,11 +22,11 @@ A newcomer accepts everything in its first exchange, because it has nothing to c
 
 from collections.abc import Callable
 
-from gossamer.gossip.basis import Places, Timer, slotted
+from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import Address, Member, MemberUpdate, encoded_update, update_about
+from gossamer.gossip.util import Places, Timer, slotted
 
 from ._planner import Unverified
 

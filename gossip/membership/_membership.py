@@ -12,9 +12,8 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import Literal
 
-from gossamer.gossip.basis import Metric, measured
+from gossamer.gossip.context import Context, Outcome
 from gossamer.gossip.dissemination import MEMBERSHIP, Dissemination
-from gossamer.gossip.kernel import Context, Outcome
 from gossamer.gossip.paths import Unreached
 from gossamer.gossip.state import (
     INCARNATION_JUMP,
@@ -35,6 +34,7 @@ from gossamer.gossip.state import (
     read_tail,
     update_about,
 )
+from gossamer.gossip.util import Metric, measured
 
 from ._introductions import Introductions
 from ._own_life import OwnLife

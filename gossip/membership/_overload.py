@@ -13,9 +13,9 @@ ten.
 So a peer announces it at most once in ten minutes.
 """
 
-from gossamer.gossip.basis import BoundedMap
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.state import ConditionChanged, Mark, Member, Reason, read_tail
+from gossamer.gossip.util import BoundedMap
 
 from ._own_life import OwnLife
 

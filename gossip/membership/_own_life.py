@@ -7,8 +7,8 @@ If another running process has the same name, _rivalry.py decides which of them 
 An outdated update about this peer is answered with the current one.
 """
 
+from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import MEMBERSHIP, Dissemination
-from gossamer.gossip.kernel import Context
 from gossamer.gossip.state import (
     EPOCH_LIMIT,
     INCARNATION_JUMP,

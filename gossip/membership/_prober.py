@@ -23,9 +23,8 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from heapq import nlargest
 
-from gossamer.gossip.basis import BoundedMap, Histogram, Metric, Timer, measured
+from gossamer.gossip.context import Context, ProbeExchange, ProbeResult, Sequence
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context, ProbeExchange, ProbeResult, Sequence
 from gossamer.gossip.messages import Ack, Ping, PingReq, Wish
 from gossamer.gossip.paths import Paths
 from gossamer.gossip.state import (
@@ -34,6 +33,7 @@ from gossamer.gossip.state import (
     Member,
     Status,
 )
+from gossamer.gossip.util import BoundedMap, Histogram, Metric, Timer, measured
 
 from ._membership import Membership
 from ._planner import ProbePlanner

@@ -9,12 +9,12 @@ A relay always answers, with one of three results:
   the path to it work).
 """
 
-from gossamer.gossip.basis import Timer, slotted
+from gossamer.gossip.context import Context, Sequence
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context, Sequence
 from gossamer.gossip.messages import Ack, Gone, Nack, Ping, PingReq, Relayed, Wish
 from gossamer.gossip.paths import Paths
 from gossamer.gossip.state import Address, Member
+from gossamer.gossip.util import Timer, slotted
 
 from ._membership import Membership
 

@@ -14,9 +14,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from itertools import islice
 
-from gossamer.gossip.basis import BoundedMap
+from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import (
     Member,
@@ -25,6 +24,7 @@ from gossamer.gossip.state import (
     Status,
     update_about,
 )
+from gossamer.gossip.util import BoundedMap
 
 # Dead members, and members that left, are kept up to this number, however recent they are.
 _GONE_LIMIT = 4096

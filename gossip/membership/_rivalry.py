@@ -20,8 +20,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Literal
 
-from gossamer.gossip.basis import BoundedMap
-from gossamer.gossip.kernel import REFUSAL, Context, Exchange, LocalEnd
+from gossamer.gossip.context import REFUSAL, Context, Exchange, LocalEnd
 from gossamer.gossip.messages import Frame, Hello, Open
 from gossamer.gossip.state import (
     EPOCH_LIMIT,
@@ -35,6 +34,7 @@ from gossamer.gossip.state import (
     decode_member_update,
     format_address,
 )
+from gossamer.gossip.util import BoundedMap
 
 Finding = MemberUpdate | Literal["absent", "unknown"]
 """Who is at an address: a process with this peer's name, certainly none, or no clear answer."""

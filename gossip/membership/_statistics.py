@@ -1,7 +1,7 @@
 """The metrics of membership."""
 
-from gossamer.gossip.basis import Kind, Statistic, family
 from gossamer.gossip.state import Status
+from gossamer.gossip.util import Kind, Statistic, family
 
 MEMBERS = (
     *(

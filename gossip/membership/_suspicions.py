@@ -20,10 +20,10 @@ from dataclasses import replace
 from functools import partial
 from math import log, log10
 
-from gossamer.gossip.basis import Timer
+from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import MEMBERSHIP, Dissemination
-from gossamer.gossip.kernel import Context
 from gossamer.gossip.state import Member, MemberSuspected, MemberUpdate, Status
+from gossamer.gossip.util import Timer
 
 from ._overload import Patience
 from ._planner import ProbePlanner

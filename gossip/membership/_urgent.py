@@ -16,9 +16,9 @@ from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple
 
-from gossamer.gossip.basis import BoundedMap, Timer
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.state import Address, ConditionChanged, Member
+from gossamer.gossip.util import BoundedMap, Timer
 
 from ._planner import ProbePlanner
 from ._suspicions import Suspicions

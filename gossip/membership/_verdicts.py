@@ -27,10 +27,10 @@ It counts against its target only if the target's host has answered, or if many 
 from collections.abc import Iterator
 from dataclasses import field
 
-from gossamer.gossip.basis import BoundedMap, Timer, slotted
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.paths import Paths
 from gossamer.gossip.state import Address, ConditionChanged, IsolationChanged, Member
+from gossamer.gossip.util import BoundedMap, Timer, slotted
 
 from ._membership import Membership
 from ._urgent import RecentDeaths, UrgentProbes

@@ -13,7 +13,9 @@ from enum import IntFlag
 from functools import lru_cache
 from typing import ClassVar
 
-from gossamer.gossip.basis import (
+from gossamer.gossip.envelope import Refused
+from gossamer.gossip.state import EPOCH_LIMIT, HOST_LIMIT, VERSION_LIMIT, Address
+from gossamer.gossip.util import (
     NAME_LIMIT,
     Malformed,
     Unknown,
@@ -26,8 +28,6 @@ from gossamer.gossip.basis import (
     text,
     whole,
 )
-from gossamer.gossip.sealing import Refused
-from gossamer.gossip.state import EPOCH_LIMIT, HOST_LIMIT, VERSION_LIMIT, Address
 
 # The messages of a datagram: questions between two peers, and their answers.
 #

@@ -11,7 +11,8 @@ from collections.abc import Callable
 from enum import IntEnum, IntFlag
 from typing import ClassVar
 
-from gossamer.gossip.basis import (
+from gossamer.gossip.state import BUCKETS, EPOCH_LIMIT, NONCE_LIMIT, Address
+from gossamer.gossip.util import (
     NAME_LIMIT,
     Malformed,
     Unknown,
@@ -22,7 +23,6 @@ from gossamer.gossip.basis import (
     text,
     whole,
 )
-from gossamer.gossip.state import BUCKETS, EPOCH_LIMIT, NONCE_LIMIT, Address
 
 from ._datagrams import KIND_LIMIT, ROOT_SIZE, SEQUENCE_LIMIT, WISHES_LIMIT, parse_source
 from ._updates import owner_name

@@ -14,19 +14,6 @@ Kinds 3 and 4 are entries of an exchange (below), not updates.
 from collections.abc import Iterator
 from functools import lru_cache
 
-from gossamer.gossip.basis import (
-    NAME_LIMIT,
-    Malformed,
-    Unknown,
-    array,
-    blob,
-    decode,
-    encode,
-    known_items,
-    slotted,
-    text,
-    whole,
-)
 from gossamer.gossip.state import (
     EPOCH_LIMIT,
     KEY_LIMIT,
@@ -38,6 +25,19 @@ from gossamer.gossip.state import (
     Part,
     operation_size,
     parse_member_update,
+)
+from gossamer.gossip.util import (
+    NAME_LIMIT,
+    Malformed,
+    Unknown,
+    array,
+    blob,
+    decode,
+    encode,
+    known_items,
+    slotted,
+    text,
+    whole,
 )
 
 from ._datagrams import KIND_LIMIT

@@ -17,9 +17,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import field, replace
 from enum import Enum
 
-from gossamer.gossip.basis import BoundedMap, Malformed, slotted
+from gossamer.gossip.context import Context, Exchange, Identity, LocalEnd
 from gossamer.gossip.exchange import Gate, MeshIds, Orders, are_strange
-from gossamer.gossip.kernel import Context, Exchange, Identity, LocalEnd
 from gossamer.gossip.messages import (
     PARTED_LIMIT,
     Busy,
@@ -41,6 +40,7 @@ from gossamer.gossip.state import (
     Status,
     decode_member_update,
 )
+from gossamer.gossip.util import BoundedMap, Malformed, slotted
 
 
 def farewell(me: Identity, epoch: int) -> bytes:

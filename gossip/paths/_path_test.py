@@ -26,11 +26,11 @@ from enum import Enum, IntFlag
 from math import inf
 from typing import Protocol
 
-from gossamer.gossip.basis import BoundedMap, slotted
+from gossamer.gossip.context import Context, ProbeExchange, ProbeResult, Sequence
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context, ProbeExchange, ProbeResult, Sequence
 from gossamer.gossip.messages import FRAME_PADDING, Ack, Ping, Wish
 from gossamer.gossip.state import Address, Member
+from gossamer.gossip.util import BoundedMap, slotted
 
 _OPEN_LIMIT = 1024
 

@@ -18,9 +18,8 @@ The first answer ends the report.
 from collections.abc import Callable, Iterator
 from math import inf
 
-from gossamer.gossip.basis import BoundedMap, slotted
+from gossamer.gossip.context import Context, Sequence
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context, Sequence
 from gossamer.gossip.messages import Ping, Wish
 from gossamer.gossip.state import (
     Address,
@@ -31,6 +30,7 @@ from gossamer.gossip.state import (
     Reason,
     Status,
 )
+from gossamer.gossip.util import BoundedMap, slotted
 
 from ._path_test import ALL, LARGE, PAUSE, Pass, PathQuestions, PathTest, Transport
 

@@ -22,8 +22,7 @@ If there are any, only their pings count.
 from collections import Counter
 from collections.abc import Callable
 
-from gossamer.gossip.basis import BoundedMap, Timer
-from gossamer.gossip.kernel import Context
+from gossamer.gossip.context import Context
 from gossamer.gossip.state import (
     Address,
     ConditionChanged,
@@ -39,6 +38,7 @@ from gossamer.gossip.state import (
     ip_of,
     read_tail,
 )
+from gossamer.gossip.util import BoundedMap, Timer
 
 
 class OutOfReach:

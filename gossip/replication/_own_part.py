@@ -15,9 +15,8 @@ When the part is full, reminders are removed to make room.
 from collections.abc import Callable, Mapping, Sequence
 from math import inf
 
-from gossamer.gossip.basis import NAME_LIMIT
+from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import REGISTRY, Dissemination
-from gossamer.gossip.kernel import Context
 from gossamer.gossip.messages import encode_delta, encode_head
 from gossamer.gossip.state import (
     KEY_LIMIT,
@@ -31,6 +30,7 @@ from gossamer.gossip.state import (
     Room,
     operation_size,
 )
+from gossamer.gossip.util import NAME_LIMIT
 
 # Bytes of operations in one rumor. A datagram has room for two such rumors, or for one and some
 # member updates.

@@ -6,10 +6,10 @@ To know whether a change would survive this peer, a caller asks for a number of 
 
 from dataclasses import dataclass, field
 
-from gossamer.gossip.basis import BoundedMap
+from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context
 from gossamer.gossip.messages import ReceiptReply, ReceiptRequest
+from gossamer.gossip.util import BoundedMap
 
 # In seconds: by then a rumor has reached most members. Questions are repeated at this interval.
 _REPEAT = 0.05

@@ -15,11 +15,11 @@ from dataclasses import field
 from functools import partial
 from math import inf
 
-from gossamer.gossip.basis import slotted
+from gossamer.gossip.context import Context, Sequence
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context, Sequence
 from gossamer.gossip.messages import MARKS_LIMIT, Ack, Renew
 from gossamer.gossip.state import Address, LeasesRenewed, RenewalsHeard
+from gossamer.gossip.util import slotted
 
 _SENT_AT_MOST = 3
 

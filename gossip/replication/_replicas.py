@@ -10,11 +10,11 @@ others.
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from gossamer.gossip.basis import BoundedMap, Metric, measured
+from gossamer.gossip.context import Context, Outcome
 from gossamer.gossip.dissemination import REGISTRY, Dissemination
-from gossamer.gossip.kernel import Context, Outcome
 from gossamer.gossip.messages import Delta, Head, encode_dropped, encode_head, encode_part
 from gossamer.gossip.state import Operation, Part, PartChanged, PartDropped, operation_size
+from gossamer.gossip.util import BoundedMap, Metric, measured
 
 from ._own_part import OwnPart, rumor_limit
 from ._statistics import REPLICAS

@@ -1,6 +1,6 @@
 """The metrics of replication."""
 
-from gossamer.gossip.basis import Kind, Statistic, family
+from gossamer.gossip.util import Kind, Statistic, family
 
 REPLICAS = (
     Statistic(

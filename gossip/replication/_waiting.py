@@ -4,10 +4,10 @@ from collections.abc import Callable
 from dataclasses import field
 from functools import partial
 
-from gossamer.gossip.basis import BoundedMap, slotted
+from gossamer.gossip.context import Context, Outcome
 from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.kernel import Context, Outcome
 from gossamer.gossip.messages import Delta, encode_head
+from gossamer.gossip.util import BoundedMap, slotted
 
 # In seconds: how long a delta waits for the one before it.
 _GAP_LASTS = 0.15

@@ -1,6 +1,6 @@
 """The state of a peer: members, parts of the registry, and the events that report changes."""
 
-from gossamer.gossip.basis import PART_BYTES as PART_BYTES, PART_RECORDS as PART_RECORDS
+from gossamer.gossip.util import PART_BYTES as PART_BYTES, PART_RECORDS as PART_RECORDS
 
 from ._address import (
     HOST_LIMIT as HOST_LIMIT,

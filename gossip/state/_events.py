@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from math import inf
 from typing import NamedTuple
 
-from gossamer.gossip.basis import slotted
+from gossamer.gossip.util import slotted
 
 from ._address import Address
 from ._member import Member

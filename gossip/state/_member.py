@@ -19,7 +19,7 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import Final, Literal
 
-from gossamer.gossip.basis import (
+from gossamer.gossip.util import (
     NAME_LIMIT,
     ZONE_LIMIT,
     Malformed,

@@ -19,7 +19,7 @@ from itertools import islice
 from typing import NamedTuple
 from zlib import crc32
 
-from gossamer.gossip.basis import PART_BYTES, PART_RECORDS
+from gossamer.gossip.util import PART_BYTES, PART_RECORDS
 
 Operation = tuple[str, bytes | None]
 

@@ -19,7 +19,7 @@ from enum import IntFlag
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from gossamer.gossip.basis import Malformed, array, decode, encode, text, whole
+from gossamer.gossip.util import Malformed, array, decode, encode, text, whole
 
 from ._address import HOST_LIMIT, Address
 

@@ -8,8 +8,8 @@ from math import exp
 from random import Random
 
 from gossamer.gossip import Gossip, GossipConfig
+from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.messages import decode_body
-from gossamer.gossip.sealing import ChecksumSeal
 from gossamer.peers import Registration, Registry
 from gossamer.simulations import Address, host_address
 from gossamer.simulations.report import Traffic

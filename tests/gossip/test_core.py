@@ -13,8 +13,8 @@ from cores import (
 from hypothesis import given, settings, strategies as st
 
 from gossamer.gossip import Gossip, Joined, PartChanged, Status
-from gossamer.gossip.basis import PROTOCOL
 from gossamer.gossip.dissemination import REGISTRY
+from gossamer.gossip.util import PROTOCOL
 
 
 def _pair() -> tuple[Link, Gossip, Gossip]:

@@ -19,7 +19,7 @@ from forms import later_message
 from hypothesis import given, settings, strategies as st
 
 from gossamer.gossip import Gossip, Status
-from gossamer.gossip.basis import PROTOCOL, encode
+from gossamer.gossip.envelope import ChecksumSeal, Refused
 from gossamer.gossip.messages import (
     Ack,
     LeaveNotice,
@@ -32,7 +32,7 @@ from gossamer.gossip.messages import (
     ReceiptRequest,
     Relayed,
 )
-from gossamer.gossip.sealing import ChecksumSeal, Refused
+from gossamer.gossip.util import PROTOCOL, encode
 
 REASONS = [each.key for each in PROTOCOL if each.key.startswith("refused_")]
 

@@ -15,9 +15,9 @@ from hypothesis import HealthCheck, Phase, given, note, settings, strategies as 
 from mutations import bytes_changed, value_changed
 
 from gossamer.gossip import Address, Exchange, Gossip, Status, decode
-from gossamer.gossip.basis import array
 from gossamer.gossip.messages import Ask, Denied, PartEntries, decode_body
 from gossamer.gossip.state import TAIL_LIMIT
+from gossamer.gossip.util import array
 from gossamer.peers.state.registry import RecordRefused, RecordUnknown, parse_key
 from gossamer.peers.state.registry._intervention import decode_intervention
 from gossamer.peers.state.registry._records import decode_record

@@ -8,7 +8,8 @@ from cores import Bench, gossip, open_exchange
 from keys import key, ring
 from recorded import EPOCH, ROOT, forms, recorded
 
-from gossamer.gossip.basis import array, decode, encode
+from gossamer.gossip.envelope import ChecksumSeal
+from gossamer.gossip.envelope.keyed_seal import KeyedSeal
 from gossamer.gossip.messages import (
     LAST_KIND,
     Ack,
@@ -41,9 +42,8 @@ from gossamer.gossip.messages import (
     encode_head,
     parse_frame,
 )
-from gossamer.gossip.sealing import ChecksumSeal
-from gossamer.gossip.sealing.keyed_seal import KeyedSeal
 from gossamer.gossip.state import Capability, Mark, MemberUpdate, Status, write_tail
+from gossamer.gossip.util import array, decode, encode
 
 _MESSAGES: dict[str, Message] = {
     "ping": Ping(7, "b"),

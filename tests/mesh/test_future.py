@@ -9,9 +9,9 @@ from future import FAMILY, LATER, TAIL, NextVersion
 from registries import Registries
 
 from gossamer.gossip import Capability, Status, VersionRefused
-from gossamer.gossip.basis import array, decode
-from gossamer.gossip.sealing import PROTOCOL_VERSION, ChecksumSeal, ForeignVersion
+from gossamer.gossip.envelope import PROTOCOL_VERSION, ChecksumSeal, ForeignVersion
 from gossamer.gossip.state import write_tail
+from gossamer.gossip.util import array, decode
 from gossamer.peers import Registration
 from gossamer.simulations import Block, Mesh, SimulatedPeer
 

@@ -14,8 +14,8 @@ from gossamer.gossip import (
     MemberSuspected,
     OwnKeyRefused,
 )
+from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.messages import Ping, encode_body, encode_delta
-from gossamer.gossip.sealing import ChecksumSeal
 from gossamer.peers import BadInput, Conflict
 from gossamer.peers.runtime.encryption._key_decisions import (
     PLAIN_NAMED,

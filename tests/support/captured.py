@@ -15,7 +15,7 @@ from unittest.mock import patch
 from future import FAMILY, NextVersion
 
 from gossamer.gossip import Address, Exchange, Gossip, GossipConfig, decode, encode, join_tail
-from gossamer.gossip.sealing import ChecksumSeal, Refused
+from gossamer.gossip.envelope import ChecksumSeal, Refused
 from gossamer.peers.model import Override
 from gossamer.peers.state.registry import instance_key
 from gossamer.peers.state.registry._intervention import (

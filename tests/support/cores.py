@@ -21,7 +21,8 @@ from gossamer.gossip import (
     VersionRefused,
     encode,
 )
-from gossamer.gossip.kernel import Context, Identity
+from gossamer.gossip.context import Context, Identity
+from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.messages import (
     Ask,
     DatagramBody,
@@ -31,7 +32,6 @@ from gossamer.gossip.messages import (
     encode_body,
     encode_delta,
 )
-from gossamer.gossip.sealing import ChecksumSeal
 from gossamer.gossip.state import OWN_TAIL, MemberUpdate, Operation
 
 T = TypeVar("T")

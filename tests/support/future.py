@@ -16,12 +16,12 @@ from forms import later_frame, later_message
 from keys import key, ring
 
 from gossamer.gossip import Gossip, Member, Part, Reason, Seal, decode, encode
-from gossamer.gossip.basis import array, blob
-from gossamer.gossip.kernel import Identity, MeshClock
+from gossamer.gossip.context import Identity, MeshClock
+from gossamer.gossip.envelope import ChecksumSeal
+from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.gossip.messages import PartEntries
-from gossamer.gossip.sealing import ChecksumSeal
-from gossamer.gossip.sealing.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.gossip.state import OWN_CAPABILITIES
+from gossamer.gossip.util import array, blob
 from gossamer.peers.state.registry import Replication
 from gossamer.simulations import Mesh, SimulatedPeer
 

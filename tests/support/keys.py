@@ -7,7 +7,7 @@ from random import Random
 from typing import TypeVar
 
 from gossamer.gossip import Key, KeyRing, Observer
-from gossamer.gossip.sealing.keyed_seal import SALT_SIZE, KeyedSeal
+from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.peers import GossamerError
 from gossamer.peers.runtime.encryption import Keys
 from gossamer.peers.runtime.encryption._key_decisions import Decisions

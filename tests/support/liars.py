@@ -6,7 +6,7 @@ In all else it behaves correctly, and it stays a member.
 from collections.abc import Iterator, Sequence
 
 from gossamer.gossip import Status, encode
-from gossamer.gossip.sealing import ChecksumSeal
+from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.state import OWN_TAIL, MemberUpdate
 from gossamer.simulations import Mesh, SimulatedPeer
 

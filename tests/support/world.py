@@ -27,8 +27,8 @@ from registries import Registries
 from written_keys import WrittenKeys
 
 from gossamer.gossip import Address, Status
-from gossamer.gossip.basis import array, decode
 from gossamer.gossip.state import decode_member_update, unvouched
+from gossamer.gossip.util import array, decode
 from gossamer.peers import Instance, NotFound, Registration, Unavailable
 from gossamer.peers.state.registry import Registry, instance_key
 from gossamer.simulations import (

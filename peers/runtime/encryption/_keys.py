@@ -38,7 +38,7 @@ from ._key_records import KeyRecord, KeysOfOthers, decode_key_record
 from ._key_report import name_some, report, summarize
 
 if TYPE_CHECKING:
-    from gossamer.gossip.sealing.keyed_seal import KeyedSeal
+    from gossamer.gossip.envelope.keyed_seal import KeyedSeal
 
 
 # The keys that this peer seals and opens with, and the mesh's decisions on keys.

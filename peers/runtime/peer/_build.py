@@ -56,7 +56,7 @@ from ._serving import bind_error, check_fronts, is_taken
 from ._traffic_rules import TrafficRules
 
 if TYPE_CHECKING:
-    from gossamer.gossip.sealing.keyed_seal import KeyedSeal
+    from gossamer.gossip.envelope.keyed_seal import KeyedSeal
     from gossamer.peers.runtime.encryption import KeyFile, Keys
     from gossamer.peers.runtime.health import Checks
     from gossamer.peers.runtime.storage import DataDirectory, DiskWriter, EarlierLife, RestoredMesh
@@ -374,7 +374,7 @@ async def _bind(config: PeerConfig, network: Network) -> Endpoint:
 
 def _seal(config: PeerConfig, file: KeyFile) -> KeyedSeal:
     # Imported here because it takes 30 ms, which a peer without keys can save.
-    from gossamer.gossip.sealing.keyed_seal import SALT_SIZE, KeyedSeal
+    from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
 
     # Not the peer's own generator, which tests and simulations seed.
     return KeyedSeal(config.cluster, file.ring, salt=partial(os.urandom, SALT_SIZE))

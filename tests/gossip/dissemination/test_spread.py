@@ -11,11 +11,11 @@ from hypothesis import given, settings, strategies as st
 from keys import key, ring, sealer
 
 from gossamer.gossip import Status
-from gossamer.gossip.basis import encode
 from gossamer.gossip.dissemination import MEMBERSHIP, REGISTRY, UNKNOWN
 from gossamer.gossip.dissemination._rumors import Rumor, RumorClass
 from gossamer.gossip.messages import Ack, Ping, encode_head
 from gossamer.gossip.state import Address
+from gossamer.gossip.util import encode
 
 LONGEST = "n" * 128
 OTHERS = [f"p{number}" for number in range(30)]

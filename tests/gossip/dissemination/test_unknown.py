@@ -4,9 +4,9 @@ import pytest
 from cores import EPOCH, Bench, about, gossip
 from hypothesis import given, strategies as st
 
-from gossamer.gossip.basis import encode
 from gossamer.gossip.dissemination import UnknownUpdates
 from gossamer.gossip.messages import LaterUpdate, decode_update
+from gossamer.gossip.util import encode
 
 
 def _later(number: int, *, kind: int = 5, origin: str = "z", epoch: int = EPOCH) -> bytes:

@@ -29,8 +29,8 @@ from gossamer.gossip import (
     SeedIsSelf,
     encode,
 )
+from gossamer.gossip.envelope.keyed_seal import KeyedSeal
 from gossamer.gossip.messages import Ack, Busy, Hello, Ping
-from gossamer.gossip.sealing.keyed_seal import KeyedSeal
 from gossamer.peers.system.log import describe_event
 
 SEEDS: list[Address] = [(f"10.1.1.{number}", 1) for number in range(1, 6)]

@@ -21,7 +21,6 @@ from hypothesis import given, settings, strategies as st
 from keys import key, ring, sealer
 
 from gossamer.gossip import FRAME_LIMIT, Address, Gossip, Joined, PartChanged, encode
-from gossamer.gossip.basis import decode
 from gossamer.gossip.exchange import SyncExchange
 from gossamer.gossip.messages import (
     Another,
@@ -38,6 +37,7 @@ from gossamer.gossip.messages import (
     Want,
 )
 from gossamer.gossip.state import Operation, Part
+from gossamer.gossip.util import decode
 
 # An owner's updates in one life: its epoch, and operations on a few keys.
 histories = st.tuples(

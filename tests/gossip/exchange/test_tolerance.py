@@ -7,7 +7,6 @@ from cores import EPOCH, NOW, ROOT, SEAL, Bench, about, converse, gossip, held, 
 from forms import later_frame
 
 from gossamer.gossip import Exchange, encode
-from gossamer.gossip.basis import array, blob, decode
 from gossamer.gossip.messages import (
     LAST_KIND,
     Another,
@@ -20,6 +19,7 @@ from gossamer.gossip.messages import (
     PartEntries,
     StreamAck,
 )
+from gossamer.gossip.util import array, blob, decode
 
 LATER = LAST_KIND + 1
 

@@ -19,7 +19,7 @@ from gossamer.gossip import (
     Refuted,
     Status,
 )
-from gossamer.gossip.kernel import Outcome
+from gossamer.gossip.context import Outcome
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import INCARNATION_JUMP, OWN_TAIL, MemberUpdate, write_tail
 

@@ -5,9 +5,9 @@ from collections.abc import Iterable
 from cores import EPOCH, NOW, SEAL, Bench, about, open_exchange
 
 from gossamer.gossip import Exchange, Status, encode
-from gossamer.gossip.basis import array, decode
 from gossamer.gossip.messages import Ack, Members, Ping, decode_update
 from gossamer.gossip.state import OWN_TAIL, TAIL_LIMIT, MemberUpdate
+from gossamer.gossip.util import array, decode
 
 LATER = encode([3, "of a later version", [1, 2]])
 

@@ -1,7 +1,6 @@
 import pytest
 from hypothesis import given, strategies as st
 
-from gossamer.gossip.basis import Malformed, Unknown, encode
 from gossamer.gossip.messages import (
     Delta,
     Dropped,
@@ -13,6 +12,7 @@ from gossamer.gossip.messages import (
 from gossamer.gossip.messages._updates import PIECE_BYTES
 from gossamer.gossip.state import VALUE_LIMIT, Operation, Part, operation_size
 from gossamer.gossip.state._part import LOG_OPERATIONS
+from gossamer.gossip.util import Malformed, Unknown, encode
 
 _operations: st.SearchStrategy[list[Operation]] = st.lists(
     st.tuples(st.sampled_from("abcdef"), st.one_of(st.none(), st.binary(max_size=8))),

@@ -4,7 +4,6 @@ import pytest
 from forms import later_frame
 from hypothesis import given, strategies as st
 
-from gossamer.gossip.basis import Malformed, Unknown, array, decode, encode
 from gossamer.gossip.messages import (
     FINGERPRINT_SIZE,
     LAST_KIND,
@@ -33,6 +32,7 @@ from gossamer.gossip.messages import (
     parse_frame,
 )
 from gossamer.gossip.state import BUCKETS
+from gossamer.gossip.util import Malformed, Unknown, array, decode, encode
 
 ROOT = bytes(range(16))
 FRAMES: list[Frame] = [

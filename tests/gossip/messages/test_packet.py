@@ -5,7 +5,7 @@ import pytest
 from forms import later_message
 from hypothesis import given, strategies as st
 
-from gossamer.gossip.basis import Malformed, array, decode, encode
+from gossamer.gossip.envelope import Refused
 from gossamer.gossip.messages import (
     MARK_SIZE,
     ROOT_SIZE,
@@ -31,7 +31,6 @@ from gossamer.gossip.messages import (
     encode_head,
     update_cost,
 )
-from gossamer.gossip.sealing import Refused
 from gossamer.gossip.state import (
     EPOCH_LIMIT,
     HOST_LIMIT,
@@ -42,6 +41,7 @@ from gossamer.gossip.state import (
     Operation,
     Status,
 )
+from gossamer.gossip.util import Malformed, array, decode, encode
 
 _ROOT = bytes(ROOT_SIZE)
 _names = st.text(st.characters(min_codepoint=33, max_codepoint=126), min_size=1, max_size=128)

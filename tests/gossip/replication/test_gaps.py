@@ -2,7 +2,7 @@
 
 from cores import EPOCH, NOW, context
 
-from gossamer.gossip.kernel import Outcome
+from gossamer.gossip.context import Outcome
 from gossamer.gossip.messages import Delta
 from gossamer.gossip.replication._waiting import Gaps, PendingDelta
 

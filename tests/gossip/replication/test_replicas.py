@@ -16,11 +16,11 @@ from gossamer.gossip import (
     RecordTooLarge,
     Status,
 )
-from gossamer.gossip.basis import decode
 from gossamer.gossip.messages import Delta, encode_head
 from gossamer.gossip.messages._updates import HEAD
 from gossamer.gossip.state import PART_RECORDS, Operation
 from gossamer.gossip.state._part import LOG_OPERATIONS
+from gossamer.gossip.util import decode
 
 operations = st.lists(
     st.tuples(st.sampled_from("abc"), st.one_of(st.none(), st.binary(max_size=3))),

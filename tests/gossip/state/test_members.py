@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given, strategies as st
 from hypothesis.strategies import DrawFn
 
-from gossamer.gossip.basis import Malformed, decode, encode
 from gossamer.gossip.state import (
     EPOCH_LIMIT,
     HOST_LIMIT,
@@ -21,6 +20,7 @@ from gossamer.gossip.state import (
     fingerprint,
     update_about,
 )
+from gossamer.gossip.util import Malformed, decode, encode
 
 _GOOD: list[object] = [0, "b", 1, 2, 1, "10.0.0.1", 7940, "z", 3, "c"]
 

@@ -3,7 +3,6 @@
 import pytest
 from hypothesis import given, strategies as st
 
-from gossamer.gossip.basis import Malformed, encode
 from gossamer.gossip.state import (
     OWN_CAPABILITIES,
     OWN_TAIL,
@@ -17,6 +16,7 @@ from gossamer.gossip.state import (
     encoded_update,
     update_about,
 )
+from gossamer.gossip.util import Malformed, encode
 
 _FROZEN: list[object] = [0, "b", 1, 2, 1, "10.0.0.1", 7940, "z", 3, "c"]
 _values = st.one_of(

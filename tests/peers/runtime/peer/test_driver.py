@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from gossamer.gossip import Address, Event, Joined, Observer, by_key
-from gossamer.gossip.kernel import MeshClock
+from gossamer.gossip.context import MeshClock
 from gossamer.peers.runtime.network._network import BATCH_LIMIT
 from gossamer.peers.runtime.peer._driver import CALL_LIMIT, Driver
 

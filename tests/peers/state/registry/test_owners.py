@@ -7,9 +7,9 @@ import pytest
 from cores import EPOCH, Bench, about
 from hypothesis import given, strategies as st
 
-from gossamer.gossip.basis import encode
 from gossamer.gossip.messages import decode_entry
 from gossamer.gossip.messages._updates import SNAPSHOT
+from gossamer.gossip.util import encode
 from gossamer.peers import RegistryConfig
 from gossamer.peers.model import ConfigError, Override
 from gossamer.peers.state.registry import Registry

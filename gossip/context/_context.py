@@ -5,9 +5,8 @@ from dataclasses import field
 from random import Random
 from typing import Self
 
-from gossamer.gossip.basis import Counters, GossipConfig, Signal, Timers, frozen
+from gossamer.gossip.envelope import Seal
 from gossamer.gossip.messages import ROOT_SIZE, Denied, EpochRefused, Message, encode_body
-from gossamer.gossip.sealing import Seal
 from gossamer.gossip.state import (
     Address,
     Event,
@@ -17,6 +16,7 @@ from gossamer.gossip.state import (
     Store,
     fingerprint,
 )
+from gossamer.gossip.util import Counters, GossipConfig, Signal, Timers, frozen
 
 from ._clock import Epochs, MeshClock
 from ._exchange import Exchange, LocalEnd

@@ -1,6 +1,6 @@
 """A map that drops its oldest entry at its limit."""
 
-from gossamer.gossip.basis import BoundedMap
+from gossamer.gossip.util import BoundedMap
 
 
 def test_up_to_the_limit_nothing_is_forgotten() -> None:

@@ -4,7 +4,7 @@ from math import inf
 
 import pytest
 
-from gossamer.gossip.basis import (
+from gossamer.gossip.util import (
     PROTOCOL,
     Counters,
     Histogram,

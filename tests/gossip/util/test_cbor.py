@@ -2,7 +2,7 @@ import cbor2
 import pytest
 from hypothesis import given, strategies as st
 
-from gossamer.gossip.basis import (
+from gossamer.gossip.util import (
     Malformed,
     array,
     blob,

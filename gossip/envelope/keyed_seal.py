@@ -27,7 +27,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from gossamer.gossip.basis import BoundedMap
+from gossamer.gossip.util import BoundedMap
 
 from ._keys import FINGERPRINT_SIZE, PLAIN, Key, KeyRing
 from ._seal import (

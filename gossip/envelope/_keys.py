@@ -9,7 +9,7 @@ from dataclasses import field, replace
 from hashlib import blake2b
 from typing import Self
 
-from gossamer.gossip.basis import SettingError, late_dataclass
+from gossamer.gossip.util import SettingError, late_dataclass
 
 SECRET_SIZE = 32
 """AES-256."""

@@ -1,4 +1,4 @@
-from gossamer.gossip.kernel import Questions
+from gossamer.gossip.context import Questions
 from gossamer.gossip.state import Address
 
 

@@ -1,6 +1,6 @@
 """Signals from a part to listeners that were built later."""
 
-from gossamer.gossip.basis import Signal
+from gossamer.gossip.util import Signal
 
 
 def test_all_listeners_are_told_in_order_of_arrival() -> None:

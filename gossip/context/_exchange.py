@@ -13,7 +13,10 @@ not trust it before a bound frame follows.
 from collections.abc import Callable
 from typing import Literal
 
-from gossamer.gossip.basis import (
+from gossamer.gossip.envelope import Refused, Seal
+from gossamer.gossip.messages import Another, Foreign, Frame, StreamAck, StreamProbe, parse_frame
+from gossamer.gossip.state import Address, Member
+from gossamer.gossip.util import (
     Counters,
     GossipConfig,
     Malformed,
@@ -23,9 +26,6 @@ from gossamer.gossip.basis import (
     encode,
     frozen,
 )
-from gossamer.gossip.messages import Another, Foreign, Frame, StreamAck, StreamProbe, parse_frame
-from gossamer.gossip.sealing import Refused, Seal
-from gossamer.gossip.state import Address, Member
 
 from ._identity import Identity
 from ._questions import RefusalCounts

@@ -10,9 +10,9 @@ from enum import Enum
 from random import Random
 from typing import Protocol
 
-from gossamer.gossip.basis import Counters
-from gossamer.gossip.sealing import PROTOCOL_VERSION, ForeignKey, ForeignVersion, Refused
+from gossamer.gossip.envelope import PROTOCOL_VERSION, ForeignKey, ForeignVersion, Refused
 from gossamer.gossip.state import Address, Event, KeyRefused, OwnKeyRefused, VersionRefused
+from gossamer.gossip.util import Counters
 
 
 class Asker(Protocol):

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from gossamer.gossip.basis import slotted
 from gossamer.gossip.state import (
     EPOCH_LIMIT,
     OWN_TAIL,
@@ -13,6 +12,7 @@ from gossamer.gossip.state import (
     read_tail,
     write_tail,
 )
+from gossamer.gossip.util import slotted
 
 
 @slotted

@@ -4,10 +4,10 @@ import pytest
 from cores import NOW, address_of
 
 from gossamer.gossip import Address, Event, KeyRefused
-from gossamer.gossip.basis import Counters
-from gossamer.gossip.kernel import RefusalCounts
-from gossamer.gossip.sealing import ForeignKey, ForeignVersion, Refused
+from gossamer.gossip.context import RefusalCounts
+from gossamer.gossip.envelope import ForeignKey, ForeignVersion, Refused
 from gossamer.gossip.state import OwnKeyRefused, VersionRefused
+from gossamer.gossip.util import Counters
 
 A, B = address_of("a"), address_of("b")
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gossamer.gossip.kernel import LocalHealth, ProbeOutcomes
+from gossamer.gossip.context import LocalHealth, ProbeOutcomes
 from gossamer.gossip.state import MemberTable, MemberUpdate, Status
 
 

@@ -2,7 +2,7 @@
 
 from cores import EPOCH, NOW
 
-from gossamer.gossip.kernel import Epochs, MeshClock
+from gossamer.gossip.context import Epochs, MeshClock
 
 DAY = 24 * 3600 * 1000
 

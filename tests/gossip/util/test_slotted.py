@@ -5,7 +5,7 @@ from dataclasses import FrozenInstanceError, dataclass, field, replace
 
 import pytest
 
-from gossamer.gossip.basis import frozen, late_dataclass, slotted
+from gossamer.gossip.util import frozen, late_dataclass, slotted
 
 
 @slotted

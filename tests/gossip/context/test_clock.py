@@ -4,7 +4,7 @@ import pytest
 from cores import EPOCH, NOW
 from hypothesis import given, strategies as st
 
-from gossamer.gossip.kernel import MeshClock
+from gossamer.gossip.context import MeshClock
 
 HOUR = 3600 * 1000
 

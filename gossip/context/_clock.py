@@ -15,7 +15,7 @@ clock moved compares it with the next clock that it receives: if that one has mo
 machine was suspended, and no clock was set.
 """
 
-from gossamer.gossip.basis import BoundedMap
+from gossamer.gossip.util import BoundedMap
 
 # The number of clocks that a peer stores; a median of more would be no better.
 _CLOCKS_LIMIT = 256

@@ -107,6 +107,7 @@ from .util import (
 if TYPE_CHECKING:
     from ._core import Gossip as Gossip
     from ._runner import Follower as Follower, Observer as Observer, Runner as Runner
+    from .admission import Absence as Absence, EarlierMesh as EarlierMesh, Resolved as Resolved
     from .context import (
         EPOCH_REACH as EPOCH_REACH,
         FRAME_LIMIT as FRAME_LIMIT,
@@ -128,23 +129,18 @@ if TYPE_CHECKING:
         describe_key as describe_key,
         key_label as key_label,
     )
-    from .exchange import (
-        Absence as Absence,
-        EarlierMesh as EarlierMesh,
-        Resolved as Resolved,
-    )
+    from .join import Parting as Parting, Trouble as Trouble
     from .messages import MARK_SIZE as MARK_SIZE
-    from .parting import Parting as Parting, Trouble as Trouble
     from .replication import Receipt as Receipt, RecordTooLarge as RecordTooLarge
 else:
     # Imported on use: a program that only asks a peer needs the types above, and no protocol.
     _HOMES = {
         "_core": "Gossip",
         "_runner": "Follower Observer Runner",
-        "exchange": "Absence EarlierMesh Resolved",
+        "admission": "Absence EarlierMesh Resolved",
         "context": "EPOCH_REACH FRAME_LIMIT REFUSAL Exchange is_mass_loss",
         "messages": "MARK_SIZE",
-        "parting": "Parting Trouble",
+        "join": "Parting Trouble",
         "replication": "Receipt RecordTooLarge",
         "envelope": (
             "FINGERPRINT_SIZE KEY_ID_MOST PLAIN PROOF_SIZE RING_LIMIT SECRET_SIZE Key KeyRing "

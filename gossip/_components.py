@@ -6,28 +6,10 @@ A component calls later ones through signals (kernel/_context.py).
 from collections.abc import Iterator
 
 from ._listener import Listener
+from .admission import Border, EarlierMesh, Gate, Invitations, MeshIds, Orders, Seeds
 from .context import Context, Sequence
 from .dissemination import Dissemination
-from .exchange import (
-    Border,
-    Contacts,
-    EarlierMesh,
-    Exchanges,
-    Exclusion,
-    Fetches,
-    Gate,
-    Invitations,
-    Joining,
-    Knowledge,
-    Merging,
-    MeshIds,
-    Missing,
-    Orders,
-    PartitionHealing,
-    Repair,
-    Search,
-    Seeds,
-)
+from .join import Exclusion, Joining, Merging, Partings, PartitionHealing, Search
 from .membership import (
     Claims,
     ClockWatch,
@@ -40,9 +22,9 @@ from .membership import (
     Relays,
     Responder,
 )
-from .parting import Partings
 from .paths import OutOfReach, Paths, Reach
 from .replication import AbsentOwners, OwnPart, Receipts, Renewals, Replicas
+from .sync import Contacts, Exchanges, Fetches, Knowledge, Missing, Repair
 from .util import PROTOCOL, Kind, Metric, Statistic, measured
 
 _STATISTICS = (

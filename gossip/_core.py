@@ -3,12 +3,14 @@
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from random import Random
 
+from gossamer.gossip.state import MissingPart
+
 from ._components import Components
 from ._new_mesh import enter_new_mesh
+from .admission import EarlierMesh, Given, MeshIds, as_given
 from .context import Context, Exchange, Identity, MeshClock
 from .envelope import ChecksumSeal, Seal
-from .exchange import EarlierMesh, Given, MeshIds, MissingPart, as_given
-from .parting import Partings
+from .join import Partings
 from .replication import Receipt
 from .state import VERSION_LENGTH, Address, Event, Member, Part, PartingOrdered, Reason, Room
 from .util import GossipConfig, Metric, by_key

@@ -10,7 +10,7 @@ from ._rates import MISDIRECTED, UNADDRESSED, Rates
 from .context import Context, Outcome
 from .dissemination import Dissemination, UnknownUpdates
 from .envelope import Refused
-from .exchange import Contacts, PartitionHealing, Repair
+from .join import Partings, PartitionHealing
 from .membership import Channel, Membership, Prober, Relays, Responder
 from .messages import (
     Ack,
@@ -32,9 +32,9 @@ from .messages import (
     decode_body,
     decode_update,
 )
-from .parting import Partings
 from .replication import Receipts, Renewals, Replicas
 from .state import Address, Member, MemberUpdate, Status, format_address
+from .sync import Contacts, Repair
 from .util import BoundedMap, Malformed
 
 # Updates that were seen lately are skipped. Up to twice this many are kept, at 200 bytes each.

@@ -7,9 +7,9 @@ So this peer ignores whatever the old mesh still sends, and answers that it has 
 """
 
 from ._components import Components
+from .admission import EarlierMesh, as_given
 from .context import Context
-from .exchange import EarlierMesh, as_given
-from .parting import TOGETHER, farewell
+from .join import TOGETHER, farewell
 from .state import Mark, MemberForgotten, PartingOrdered
 
 # Members of the old mesh that are informed directly; they pass on that this peer has left.

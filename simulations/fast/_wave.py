@@ -133,7 +133,7 @@ def _draw(rng: np.random.Generator, latency: Latency, shape: tuple[int, ...]) ->
 # From this many updates in one flush on there is no tree (gossip/dissemination/_spread.py).
 _BURST = 16
 # Roots that have differed for this many times `settle` are repaired even while they still change
-# (gossip/exchange/_repair.py).
+# (gossip/sync/_repair.py).
 _UNSETTLED = 8
 # One-way delays of an exchange on a stream, after the ack that starts it: connect, accept, request,
 # response.

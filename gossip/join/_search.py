@@ -6,14 +6,12 @@ Before a line, the seeds that do not answer over TCP are pinged: a firewall may 
 
 from collections.abc import Iterator
 
+from gossamer.gossip.admission import Seeds
 from gossamer.gossip.context import Context
 from gossamer.gossip.state import Address, ConditionChanged, NobodyMet, Reason
+from gossamer.gossip.sync import SILENCE, Contacts, Exchanges, SyncExchange
 
-from ._exchanges import SILENCE, Exchanges
 from ._joining import Joining
-from ._repair import Contacts
-from ._seeds import Seeds
-from ._sync import SyncExchange
 
 # In seconds.
 _FIRST_LINE = 2.0

@@ -21,7 +21,6 @@ from hypothesis import given, settings, strategies as st
 from keys import key, ring, sealer
 
 from gossamer.gossip import FRAME_LIMIT, Address, Gossip, Joined, PartChanged, encode
-from gossamer.gossip.exchange import SyncExchange
 from gossamer.gossip.messages import (
     Another,
     Ask,
@@ -37,6 +36,7 @@ from gossamer.gossip.messages import (
     Want,
 )
 from gossamer.gossip.state import Operation, Part
+from gossamer.gossip.sync import SyncExchange
 from gossamer.gossip.util import decode
 
 # An owner's updates in one life: its epoch, and operations on a few keys.
@@ -208,7 +208,7 @@ def test_a_frame_beyond_the_limit_is_not_read() -> None:
 
 def test_what_one_exchange_gives_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """An exchange sends parts up to its budget, smallest first, even if a peer asks repeatedly."""
-    monkeypatch.setattr("gossamer.gossip.exchange._parts._GIVEN_BYTES", 10_000)
+    monkeypatch.setattr("gossamer.gossip.sync._parts._GIVEN_BYTES", 10_000)
     b = gossip("b")
     for number, size in enumerate((5000, 30, 4000, 3000)):
         _know(b, f"o{number}", EPOCH, [("k", bytes(size))], 100)

@@ -15,6 +15,7 @@ The second half of this file handles a refusal by the mesh.
 
 from collections.abc import Collection
 
+from gossamer.gossip.admission import SEEDS_FIRST, Given, Invitations, MeshIds, Seeds
 from gossamer.gossip.context import Context
 from gossamer.gossip.membership import OwnLife
 from gossamer.gossip.messages import Denial, Denied, EpochRefused
@@ -28,13 +29,8 @@ from gossamer.gossip.state import (
     Reason,
     Status,
 )
+from gossamer.gossip.sync import Exchanges, SyncExchange, explain
 from gossamer.gossip.util import Timer, describe_time
-
-from ._exchanges import Exchanges, explain
-from ._invitations import SEEDS_FIRST, Invitations
-from ._mesh_ids import MeshIds
-from ._seeds import Given, Seeds
-from ._sync import SyncExchange
 
 _JOINS_AT_ONCE = 3
 

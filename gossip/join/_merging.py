@@ -12,13 +12,11 @@ These exchanges carry nothing else.
 
 from bisect import bisect_left
 
+from gossamer.gossip.admission import MeshIds
 from gossamer.gossip.context import Context
 from gossamer.gossip.messages import Meeting
 from gossamer.gossip.state import Member, MeshChanged, MeshesMerged
-
-from ._exchanges import Exchanges
-from ._mesh_ids import MeshIds
-from ._sync import SyncExchange
+from gossamer.gossip.sync import Exchanges, SyncExchange
 
 # The time before each contact, in probe intervals.
 _WAITS = (2.0, 8.0, 32.0)

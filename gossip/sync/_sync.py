@@ -22,6 +22,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Any, TypeVar
 
+from gossamer.gossip.admission import Border, Gate, Invitations, Orders, Refusal, may_read
 from gossamer.gossip.context import FRAME_LIMIT, Context, Exchange, Purpose
 from gossamer.gossip.dissemination import Dissemination
 from gossamer.gossip.envelope import Refused
@@ -51,10 +52,7 @@ from gossamer.gossip.replication import OwnPart, Replicas
 from gossamer.gossip.state import Address, Member, decode_member_update
 from gossamer.gossip.util import Malformed, blob, frozen
 
-from ._border import Border, Gate, Refusal, may_read
-from ._invitations import Invitations
 from ._members import MemberExchange
-from ._orders import Orders
 from ._parts import HeadComparison, HeadTable, PartExchange, parse_heads
 
 

@@ -8,6 +8,7 @@ After a member returned, and at a newcomer, roots are also compared outside of p
 
 from collections import deque
 
+from gossamer.gossip.admission import Seeds
 from gossamer.gossip.context import Context, Sequence
 from gossamer.gossip.dissemination import Dissemination
 from gossamer.gossip.messages import Ping
@@ -16,7 +17,6 @@ from gossamer.gossip.state import Address, Member, Status
 from gossamer.gossip.util import BoundedMap
 
 from ._exchanges import Exchanges
-from ._seeds import Seeds
 from ._sync import SyncExchange
 
 # Contacts: pings that are not probes, to members that may have been away, and to seeds.

@@ -2,8 +2,8 @@
 
 from hypothesis import given, strategies as st
 
+from gossamer.gossip.admission import MeshIds
 from gossamer.gossip.context import Identity
-from gossamer.gossip.exchange import MeshIds
 from gossamer.gossip.messages import MESH_IDS_LIMIT
 
 _numbers = st.integers(0, 2**64 - 1)

@@ -17,8 +17,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import field, replace
 from enum import Enum
 
+from gossamer.gossip.admission import Gate, MeshIds, Orders, are_strange
 from gossamer.gossip.context import Context, Exchange, Identity, LocalEnd
-from gossamer.gossip.exchange import Gate, MeshIds, Orders, are_strange
 from gossamer.gossip.messages import (
     PARTED_LIMIT,
     Busy,

@@ -6,16 +6,13 @@ An answer leads to an exchange at once, so a partition heals by itself, at a bou
 Peers ping dead members until they forget them, and seeds forever.
 """
 
+from gossamer.gossip.admission import Border, Seeds
 from gossamer.gossip.context import Context
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.state import Address, Member, SeedReturned
+from gossamer.gossip.sync import Contacts, Exchanges, Repair, SyncExchange
 
-from ._border import Border
-from ._exchanges import Exchanges
 from ._joining import Joining
-from ._repair import Contacts, Repair
-from ._seeds import Seeds
-from ._sync import SyncExchange
 
 # In seconds. When a partition heals, each peer receives answers from many returned members at once.
 # It waits for a short random time, which grows with the number of dead members, and then exchanges

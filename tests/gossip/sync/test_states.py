@@ -6,8 +6,6 @@ import pytest
 from cores import EPOCH, NOW, ROOT, SEAL, Bench, about, address_of
 
 from gossamer.gossip import encode
-from gossamer.gossip.exchange import SyncExchange
-from gossamer.gossip.exchange._sync import ExchangeState
 from gossamer.gossip.messages import (
     LAST_KIND,
     Another,
@@ -27,6 +25,8 @@ from gossamer.gossip.messages import (
     Want,
 )
 from gossamer.gossip.state import BUCKETS
+from gossamer.gossip.sync import SyncExchange
+from gossamer.gossip.sync._sync import ExchangeState
 
 FRAMES: dict[int, list[object]] = {
     StreamProbe.KIND: [StreamProbe.KIND, 7, "me"],

@@ -1,0 +1,14 @@
+"""Admission: which peers and meshes may meet, by their seeds and mesh ids."""
+
+from ._border import Border as Border, Gate as Gate, Refusal as Refusal, may_read as may_read
+from ._invitations import SEEDS_FIRST as SEEDS_FIRST, Invitations as Invitations
+from ._mesh_ids import MeshIds as MeshIds, are_strange as are_strange
+from ._orders import Orders as Orders
+from ._seeds import (
+    Absence as Absence,
+    EarlierMesh as EarlierMesh,
+    Given as Given,
+    Resolved as Resolved,
+    Seeds as Seeds,
+    as_given as as_given,
+)

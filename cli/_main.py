@@ -21,71 +21,71 @@ import click
 
 from gossamer import __version__
 
-from ._failures import INTERRUPTED, sentence, tidy
-from ._groups import CommandGroup
-from ._options import server
-from ._streams import finish_streams, prepare_streams
+from .common.failures import INTERRUPTED, sentence, tidy
+from .common.groups import CommandGroup
+from .common.options import server
+from .common.streams import finish_streams, prepare_streams
 
 SECTIONS: dict[str, dict[str, str]] = {
     "First steps": {
-        "run": "gossamer.cli._run:run",
-        "register": "gossamer.cli._instances:register",
-        "lookup": "gossamer.cli._lookup:lookup",
-        "demo": "gossamer.cli._demo:demo",
+        "run": "gossamer.cli.commands.run:run",
+        "register": "gossamer.cli.commands.instances:register",
+        "lookup": "gossamer.cli.commands.lookup:lookup",
+        "demo": "gossamer.cli.demo.command:demo",
     },
     "Inspect": {
-        "services": "gossamer.cli._lookup:services",
-        "watch": "gossamer.cli._watch:watch",
-        "events": "gossamer.cli._events:events",
-        "members": "gossamer.cli._mesh:members",
-        "info": "gossamer.cli._info:info",
-        "top": "gossamer.cli._top:top",
-        "checks": "gossamer.cli._lookup:checks",
+        "services": "gossamer.cli.commands.lookup:services",
+        "watch": "gossamer.cli.commands.watch:watch",
+        "events": "gossamer.cli.commands.events:events",
+        "members": "gossamer.cli.commands.mesh:members",
+        "info": "gossamer.cli.commands.info:info",
+        "top": "gossamer.cli.top.command:top",
+        "checks": "gossamer.cli.commands.lookup:checks",
     },
     "Run a program as an instance": {
-        "exec": "gossamer.cli._exec:exec_command",
-        "sidecar": "gossamer.cli._sidecar:sidecar",
+        "exec": "gossamer.cli.exec.command:exec_command",
+        "sidecar": "gossamer.cli.exec.sidecar:sidecar",
     },
     "Instances": {
-        "heartbeat": "gossamer.cli._instances:heartbeat",
-        "deregister": "gossamer.cli._instances:deregister",
-        "report": "gossamer.cli._instances:report",
-        "status": "gossamer.cli._instances:status",
-        "drain": "gossamer.cli._instances:drain",
-        "accept-loss": "gossamer.cli._instances:accept_loss",
-        "import": "gossamer.cli._import:import_command",
+        "heartbeat": "gossamer.cli.commands.instances:heartbeat",
+        "deregister": "gossamer.cli.commands.instances:deregister",
+        "report": "gossamer.cli.commands.instances:report",
+        "status": "gossamer.cli.commands.instances:status",
+        "drain": "gossamer.cli.commands.instances:drain",
+        "accept-loss": "gossamer.cli.commands.instances:accept_loss",
+        "import": "gossamer.cli.importing.command:import_command",
     },
     "Traffic": {
-        "traffic": "gossamer.cli._traffic:traffic",
-        "canary": "gossamer.cli._traffic:canary",
+        "traffic": "gossamer.cli.commands.traffic:traffic",
+        "canary": "gossamer.cli.commands.traffic:canary",
     },
     "Gateways": {
-        "render": "gossamer.cli._gateways:render",
-        "haproxy": "gossamer.cli._gateways:haproxy",
-        "agent-check": "gossamer.cli._gateways:agent_check",
-        "xds": "gossamer.cli._xds:xds",
+        "render": "gossamer.cli.gateways.command:render",
+        "haproxy": "gossamer.cli.gateways.command:haproxy",
+        "agent-check": "gossamer.cli.gateways.command:agent_check",
+        "xds": "gossamer.cli.commands.xds:xds",
     },
     "Key-value store": {
-        "kv": "gossamer.cli._kv:kv",
+        "kv": "gossamer.cli.commands.kv:kv",
     },
     "Mesh": {
-        "ready": "gossamer.cli._mesh:ready",
-        "join": "gossamer.cli._mesh:join",
-        "leave": "gossamer.cli._mesh:leave",
-        "part": "gossamer.cli._mesh:part",
-        "forget": "gossamer.cli._mesh:forget",
-        "maintenance": "gossamer.cli._mesh:maintenance",
+        "ready": "gossamer.cli.commands.mesh:ready",
+        "join": "gossamer.cli.commands.mesh:join",
+        "leave": "gossamer.cli.commands.mesh:leave",
+        "part": "gossamer.cli.commands.mesh:part",
+        "forget": "gossamer.cli.commands.mesh:forget",
+        "maintenance": "gossamer.cli.commands.mesh:maintenance",
     },
     "Encryption": {
-        "keygen": "gossamer.cli._keys:keygen",
-        "keys": "gossamer.cli._keys:keys",
+        "keygen": "gossamer.cli.commands.keys:keygen",
+        "keys": "gossamer.cli.commands.keys:keys",
     },
     "Rehearse": {
-        "simulate": "gossamer.cli._simulate:simulate",
-        "bench": "gossamer.cli._bench:bench",
+        "simulate": "gossamer.cli.simulate.command:simulate",
+        "bench": "gossamer.cli.bench.command:bench",
     },
     "Shell": {
-        "completion": "gossamer.cli._completion:completion",
+        "completion": "gossamer.cli.common.completion:completion",
     },
 }
 COMMANDS = {name: place for section in SECTIONS.values() for name, place in section.items()}
@@ -290,7 +290,7 @@ def _first(error: BaseException) -> BaseException:
 
 
 def _say(text: str) -> None:
-    from ._failures import harmless
+    from .common.failures import harmless
 
     try:
         click.echo(click.style("Error: ", fg="red") + harmless(text), err=True, color=_colour())

@@ -20,7 +20,7 @@ from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
 
-from gossamer.cli._output import console
+from gossamer.cli.common.output import console
 
 from ._mesh import DemoMesh, DemoPeer
 from ._story import Story

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 import click
 import trio
 
-from gossamer.cli._client import PeerAt
-from gossamer.cli._failures import sentence
-from gossamer.cli._run import user_error
+from gossamer.cli.commands.run import user_error
+from gossamer.cli.common.client import PeerAt
+from gossamer.cli.common.failures import sentence
 from gossamer.peers import GossamerError
 
 if TYPE_CHECKING:

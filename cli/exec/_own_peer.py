@@ -8,7 +8,7 @@ from types import MappingProxyType
 
 import trio
 
-from gossamer.cli._failures import NegativeAnswer
+from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.exec._companion import InstanceAddress, missing
 from gossamer.peers import Instance, Lookup, Peer, PeerConfig, Unavailable, open_peer
 from gossamer.peers.model import full_name

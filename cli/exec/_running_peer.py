@@ -15,10 +15,10 @@ from typing import Any
 import click
 import trio
 
-from gossamer.cli._client import PeerAt, PeerClient, says_starting
-from gossamer.cli._failures import NegativeAnswer, NoPeer
-from gossamer.cli._lookup import choose
-from gossamer.cli._output import note
+from gossamer.cli.commands.lookup import choose
+from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer
+from gossamer.cli.common.output import note
 from gossamer.cli.exec._companion import InstanceAddress, missing
 from gossamer.peers import KnownStatus
 from gossamer.peers.model import CheckState

@@ -24,10 +24,16 @@ from contextlib import suppress
 from threading import Thread
 from typing import Any, NamedTuple, NoReturn
 
-from gossamer.cli._failures import CannotStart, CommandNotFound, NegativeAnswer, NoPeer, UserError
-from gossamer.cli._lasting import notify_address
-from gossamer.cli._output import note
-from gossamer.cli._streams import finish_streams
+from gossamer.cli.common.daemon import notify_address
+from gossamer.cli.common.failures import (
+    CannotStart,
+    CommandNotFound,
+    NegativeAnswer,
+    NoPeer,
+    UserError,
+)
+from gossamer.cli.common.output import note
+from gossamer.cli.common.streams import finish_streams
 from gossamer.cli.exec._companion import CommandSpec, Lines, accompany, write
 
 # SI_KERNEL: Linux sets this code for signals that come from a key of the terminal.

@@ -19,8 +19,8 @@ from typing import Any, cast
 import click
 import trio
 
-from gossamer.cli._client import PeerAt, PeerClient, says_starting
-from gossamer.cli._failures import NegativeAnswer, NoPeer, UserError
+from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.model import Lookup, LookupJson
 from gossamer.peers.system.inputs import Json, path_of
 

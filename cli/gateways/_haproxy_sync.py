@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Mapping
 
 import trio
 
-from gossamer.cli._lasting import notify_ready
-from gossamer.cli._output import note
+from gossamer.cli.common.daemon import notify_ready
+from gossamer.cli.common.output import note
 from gossamer.peers.model import FilterFields
 
 from . import PoolFollowing, PoolUncertain, PoolUnknown, name_of, read_servers, servers_of, steps

@@ -14,9 +14,9 @@ from collections.abc import Mapping, Sequence
 import click
 import trio
 
-from gossamer.cli._failures import NegativeAnswer, NoPeer, UserError
-from gossamer.cli._lasting import notify_ready
-from gossamer.cli._output import note
+from gossamer.cli.common.daemon import notify_ready
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
+from gossamer.cli.common.output import note
 from gossamer.cli.gateways import PoolFollowing
 
 from . import CommandFailed, OutputFile, PoolUncertain, PoolUnknown, TextRefused, UnknownKey

@@ -21,8 +21,8 @@ from typing import Any, Literal, Protocol
 
 import trio
 
-from gossamer.cli._client import PeerClient
-from gossamer.cli._failures import NegativeAnswer, NoPeer, UserError
+from gossamer.cli.common.client import PeerClient
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.model import IMPORT, GossamerError, KnownStatus, Registration, split_name
 from gossamer.peers.system.http import HttpError
 from gossamer.peers.system.inputs import Json, path_of

@@ -13,8 +13,8 @@ from typing import Any, NamedTuple, Protocol
 
 import trio
 
-from gossamer.cli._client import PeerClient
-from gossamer.cli._failures import NegativeAnswer, NoPeer, UserError
+from gossamer.cli.common.client import PeerClient
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.model import KeyValue
 from gossamer.peers.system.inputs import Json, path_of
 

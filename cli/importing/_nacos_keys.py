@@ -5,7 +5,7 @@ from __future__ import annotations
 from hashlib import md5
 from urllib.parse import unquote
 
-from gossamer.cli._failures import UserError
+from gossamer.cli.common.failures import UserError
 from gossamer.peers.fronts.nacos.codec import content_type_of, setting_key
 from gossamer.peers.runtime.sources import ApiStream, Refusal
 from gossamer.peers.system.inputs import Json, query_of

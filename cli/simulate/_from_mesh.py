@@ -7,12 +7,12 @@ from collections.abc import Sequence
 
 import click
 
-from gossamer.cli._client import PeerAt, PeerClient
-from gossamer.cli._failures import NegativeAnswer, NoPeer, UserError
-from gossamer.cli._groups import Command
-from gossamer.cli._lookup import note_doubt
-from gossamer.cli._options import several_peers
-from gossamer.cli._output import natural, note
+from gossamer.cli.commands.lookup import note_doubt
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.options import several_peers
+from gossamer.cli.common.output import natural, note
 from gossamer.peers.system.inputs import Json, path_of, query_of
 
 from ._mesh_file import Mesh, Peer, RoundTrip, Service, left_out, mesh_file

@@ -13,8 +13,8 @@ from statistics import median
 from textwrap import wrap
 from typing import Final, NamedTuple
 
-from gossamer.cli._failures import harmless
-from gossamer.cli._output import natural, number
+from gossamer.cli.common.failures import harmless
+from gossamer.cli.common.output import natural, number
 from gossamer.simulations.report import listed, many
 from gossamer.simulations.scenario import (
     SERVICE_LIMIT,

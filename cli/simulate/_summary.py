@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import click
 from rich.text import Text
 
-from gossamer.cli._failures import harmless
-from gossamer.cli._output import Column, Row, console, say, show, show_pairs, terminal
+from gossamer.cli.common.failures import harmless
+from gossamer.cli.common.output import Column, Row, console, say, show, show_pairs, terminal
 from gossamer.simulations.report import (
     Checked,
     EventTotals,

@@ -14,8 +14,8 @@ from math import floor, log10
 from textwrap import wrap
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from gossamer.cli._failures import harmless
-from gossamer.cli._output import GAP, console, note, say, terminal
+from gossamer.cli.common.failures import harmless
+from gossamer.cli.common.output import GAP, console, note, say, terminal
 from gossamer.simulations.report import left_out_finding
 from gossamer.simulations.sweep import MEASURES, Estimate, Measure, as_text
 

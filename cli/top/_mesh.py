@@ -10,8 +10,8 @@ from typing import Any
 
 from click import ClickException
 
-from gossamer.cli._client import PeerClient
-from gossamer.cli._output import natural
+from gossamer.cli.common.client import PeerClient
+from gossamer.cli.common.output import natural
 from gossamer.peers.system.inputs import Json, path_of
 
 # In seconds.

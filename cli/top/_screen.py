@@ -13,9 +13,9 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from gossamer.cli._failures import harmless
-from gossamer.cli._lookup import PLACE, address, remark, sort_failing_first
-from gossamer.cli._output import age, moment
+from gossamer.cli.commands.lookup import PLACE, address, remark, sort_failing_first
+from gossamer.cli.common.failures import harmless
+from gossamer.cli.common.output import age, moment
 from gossamer.cli.top._mesh import MeshView
 from gossamer.peers.system.inputs import Json
 

@@ -12,7 +12,7 @@ import pytest
 from command_line import LIMIT, gossamer, in_terminal, spawn
 from rich.console import Console
 
-from gossamer.cli import _demo
+from gossamer.cli.demo import command
 from gossamer.cli.demo._mesh import DemoMesh, DemoPeer
 from gossamer.cli.demo._screen import DemoScreen
 from gossamer.gossip import Reason
@@ -98,7 +98,7 @@ def test_a_mesh_that_does_not_agree_ends_with_1(monkeypatch: pytest.MonkeyPatch)
         return None
 
     monkeypatch.setattr(DemoMesh, "until", never)
-    monkeypatch.setattr(_demo, "LEAST", 0.5)
+    monkeypatch.setattr(command, "LEAST", 0.5)
     ended = gossamer("demo", "--for", "0.5", "--json")
     assert ended.code == 1
     assert '"converged": false' in ended.out

@@ -6,7 +6,7 @@ import pytest
 from canned_peer import canned_peer
 from command_line import gossamer
 
-from gossamer.cli._failures import UserError
+from gossamer.cli.common.failures import UserError
 
 INFO = {"name": "a", "joined": True, "members": {"alive": 2}, "version": "0.1.0"}
 

@@ -8,8 +8,8 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner
 
-from gossamer.cli._failures import UserError
-from gossamer.cli._kv import _import_key, _read_export, kv
+from gossamer.cli.commands.kv import _import_key, _read_export, kv
+from gossamer.cli.common.failures import UserError
 from gossamer.peers.fronts.consul.codec import flags_of
 
 # The output of Consul 1.7.3 after `kv put app/straße größe`, two bytes, a folder and an empty

@@ -13,8 +13,8 @@ import trio
 import trio.lowlevel
 from trio.testing import MockClock
 
-from gossamer.cli._log import LogSettings, configure_logging
-from gossamer.cli._streams import Unhurried
+from gossamer.cli.common.log import LogSettings, configure_logging
+from gossamer.cli.common.streams import Unhurried
 from gossamer.gossip import Member, MemberFailed, MemberJoined, Status
 from gossamer.peers import ConfigError
 from gossamer.peers.system.log import keep_log, log_event

@@ -9,7 +9,7 @@ import pytest
 from command_line import gossamer, in_terminal, spawn
 from processes import eventually, peers_in
 
-from gossamer.cli._output import natural
+from gossamer.cli.common.output import natural
 
 HERE = "127.0.0.1:1"
 

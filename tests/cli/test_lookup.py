@@ -7,7 +7,7 @@ import pytest
 from command_line import gossamer
 from processes import RunningPeer, peers_in
 
-from gossamer.cli._lookup import choose
+from gossamer.cli.commands.lookup import choose
 from gossamer.peers.balancing.policies import Chooser
 from gossamer.peers.model import Filter, Instance, Lookup
 

@@ -13,7 +13,7 @@ from command_line import LIMIT, gossamer, in_terminal, spawn
 from needed import needs
 from processes import GOSSAMER, Peers, RunningPeer, eventually, everywhere, peers_in
 
-from gossamer.cli._output import moment
+from gossamer.cli.common.output import moment
 
 pytestmark = pytest.mark.processes
 
@@ -427,7 +427,7 @@ def test_a_watcher_of_a_killed_peer_ends(starter: Peers) -> None:
 def test_a_stopped_peer_is_no_peer(starter: Peers, monkeypatch: pytest.MonkeyPatch) -> None:
     """If a peer accepts the connection but never answers, the command exits after its timeout."""
     peer = starter.start("stopped")
-    monkeypatch.setattr("gossamer.cli._client.TIMEOUT", 0.2)
+    monkeypatch.setattr("gossamer.cli.common.client.TIMEOUT", 0.2)
     peer.signal(signal.SIGSTOP)
     ended = gossamer("members", http=peer.http)
     assert ended.code == 3

@@ -13,8 +13,8 @@ from command_line import LIMIT, gossamer, spawn
 from processes import Peers, eventually, peers_in
 
 from gossamer import PeerConfig, open_peer
-from gossamer.cli._client import read_peer
-from gossamer.cli._failures import NegativeAnswer, UserError
+from gossamer.cli.common.client import read_peer
+from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.gateways import (
     CommandFailed,
     OutputFile,

@@ -12,8 +12,8 @@ from command_line import LIMIT, gossamer, in_terminal, spawn
 from reports import partition_report
 
 from gossamer.cli import main
+from gossamer.cli.common.progress import remaining
 from gossamer.cli.simulate._charts import convergence_curve, over_time, sparkline
-from gossamer.cli.simulate._progress import remaining
 from gossamer.cli.simulate._summary import show_summary
 from gossamer.simulations.report import Reach, ServiceLookups
 

@@ -11,9 +11,9 @@ from click.testing import CliRunner
 from trio.testing import MockClock
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
-from gossamer.cli._gateways import render
-from gossamer.cli._kv import kv
+from gossamer.cli.commands.kv import kv
 from gossamer.cli.exec._running_peer import RunningPeer
+from gossamer.cli.gateways.command import render
 from gossamer.client import Client
 from gossamer.peers.model import Unavailable, format_address
 from gossamer.testing import make_instance

@@ -10,7 +10,7 @@ import pytest
 from command_line import LIMIT, Outcome, gossamer, in_terminal, spawn
 from processes import eventually
 
-from gossamer.cli.simulate._progress import describe
+from gossamer.cli.common.progress import describe
 from gossamer.cli.simulate._sweep_table import Figures
 from gossamer.simulations.sweep import Estimate, SweepProgress
 from gossamer.simulations.sweep._cluster import on_cluster

@@ -17,10 +17,10 @@ from command_line import LIMIT, gossamer
 from processes import GOSSAMER, Peers, eventually
 from rich.console import Console
 
-from gossamer.cli._client import PeerClient, read_peer
-from gossamer.cli._top import split_keys
+from gossamer.cli.common.client import PeerClient, read_peer
 from gossamer.cli.top._mesh import MeshView
 from gossamer.cli.top._screen import Screen
+from gossamer.cli.top.command import split_keys
 
 
 @pytest.fixture

@@ -13,9 +13,10 @@ import click
 import pytest
 from command_line import gossamer, stranger
 
-from gossamer.cli import _lookup, _mesh, main
-from gossamer.cli._failures import harmless
+from gossamer.cli import main
 from gossamer.cli._main import COMMANDS
+from gossamer.cli.commands import lookup, mesh
+from gossamer.cli.common.failures import harmless
 from gossamer.peers.system.inputs import split_authority
 
 # These print no document: they draw, run a program, write a format of their own, or have commands.
@@ -275,7 +276,7 @@ def test_our_own_fault_shows_no_traceback(monkeypatch: pytest.MonkeyPatch) -> No
     def broken(*_: object) -> None:
         raise RuntimeError("first line\nsecond line")
 
-    monkeypatch.setattr(_mesh, "path_of", broken)
+    monkeypatch.setattr(mesh, "path_of", broken)
     ended = gossamer("members")
     assert (ended.code, ended.out) == (1, "")
     assert ended.err.count("\n") == 1
@@ -287,7 +288,7 @@ def test_our_own_fault_shows_no_traceback(monkeypatch: pytest.MonkeyPatch) -> No
 def test_a_lack_of_memory_is_no_fault_of_ours(monkeypatch: pytest.MonkeyPatch) -> None:
     """The error says so in plain words, even if the memory ran out inside a task."""
     for error in (MemoryError(), BaseExceptionGroup("tasks", [MemoryError("3 GiB")])):
-        monkeypatch.setattr(_mesh, "path_of", Mock(side_effect=error))
+        monkeypatch.setattr(mesh, "path_of", Mock(side_effect=error))
         ended = gossamer("members")
         assert ended.code == 1
         assert ended.err.startswith("Error: This command ran out of memory")
@@ -299,7 +300,7 @@ def test_an_interrupt_inside_a_task_is_an_interrupt(monkeypatch: pytest.MonkeyPa
     def interrupted(*_: object) -> None:
         raise BaseExceptionGroup("tasks", [BaseExceptionGroup("inner", [KeyboardInterrupt()])])
 
-    monkeypatch.setattr(_mesh, "path_of", interrupted)
+    monkeypatch.setattr(mesh, "path_of", interrupted)
     assert (gossamer("members").code, gossamer("members").err) == (130, "")
 
 
@@ -416,7 +417,7 @@ def test_a_remark_says_which_text_is_whose_and_is_whole() -> None:
         "output": "first\nsecond " + "x" * 200,
         "override": {"status": "OUT_OF_SERVICE", "by": "b", "reason": "disk swap"},
     }
-    reported, overridden = _lookup.remark(row).split("; ")
+    reported, overridden = lookup.remark(row).split("; ")
     assert reported == f"reports DOWN (first second {'x' * 200})"
     assert overridden == "OUT_OF_SERVICE by b (disk swap)"
-    assert _lookup.remark({"status": "UP", "own_status": "UP"}) == ""
+    assert lookup.remark({"status": "UP", "own_status": "UP"}) == ""

@@ -7,8 +7,8 @@ from canned_peer import canned_peer
 from command_line import gossamer
 from rich.console import Console
 
-from gossamer.cli._client import PeerClient, read_peer
-from gossamer.cli._failures import NegativeAnswer
+from gossamer.cli.common.client import PeerClient, read_peer
+from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.top._mesh import MeshView
 from gossamer.cli.top._screen import Screen
 

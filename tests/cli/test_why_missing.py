@@ -6,7 +6,7 @@ import pytest
 from canned_peer import canned_peer
 from command_line import gossamer
 
-from gossamer.cli._failures import NegativeAnswer, UserError
+from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.peers.model import EventFilter
 
 UNKNOWN = NegativeAnswer("there is no service 'seats-db' here", {"field": "service"})

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from gossamer.cli._client import PeerClient
+from gossamer.cli.common.client import PeerClient
 
 _NOW = datetime.fromisoformat("2026-01-31T12:00:00Z").timestamp()
 

@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ._completion import plain_names, suggest_files
-from ._failures import NegativeAnswer, UserError
-from ._groups import Command
-from ._options import json_option
-from ._output import note, print_json, say
+from gossamer.cli.common.completion import plain_names, suggest_files
+from gossamer.cli.common.failures import NegativeAnswer, UserError
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.options import json_option
+from gossamer.cli.common.output import note, print_json, say
 
 if TYPE_CHECKING:
     from gossamer.simulations import Choice
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 # Any other word after `simulate` is a scenario.
 _PLACES = {
     "from-mesh": "gossamer.cli.simulate._from_mesh:from_mesh",
-    "list": "gossamer.cli._simulate:list_scenarios",
-    "sweep": "gossamer.cli._sweep:sweep",
+    "list": "gossamer.cli.simulate.command:list_scenarios",
+    "sweep": "gossamer.cli.simulate._sweep_command:sweep",
 }
 _RUN = "SCENARIO"
 
@@ -254,7 +254,7 @@ def run(
 
         click.echo(document_text(report.as_json()), nl=False)
     else:
-        from .simulate._summary import show_summary
+        from ._summary import show_summary
 
         show_summary(report, theory=theory, verbose=verbose)
         sys.stdout.flush()
@@ -291,11 +291,10 @@ def _report(
     *,
     quiet: bool,
 ) -> SimulationReport:
+    from gossamer.cli.common.progress import ProgressBar
     from gossamer.simulations import MissingExtra, advise, simulate
     from gossamer.simulations.report import require_plots
     from gossamer.simulations.scenario import ScenarioError, load_scenario
-
-    from .simulate._progress import ProgressBar
 
     try:
         scenario = replace(load_scenario(name, changes, mesh), costs=costs)
@@ -364,7 +363,7 @@ def list_scenarios(as_json: bool) -> None:
             }
         )
         return
-    from .simulate._summary import show_scenarios
+    from ._summary import show_scenarios
 
     show_scenarios(found)
     say("")

@@ -8,15 +8,20 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.completion import suggest_services
+from gossamer.cli.common.failures import NegativeAnswer, UserError
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.missing_service import mistyped_service
+from gossamer.cli.common.options import (
+    named_namespace,
+    namespace_option,
+    not_empty,
+    peer_options,
+    service_argument,
+)
+from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
 from gossamer.peers.system.inputs import path_of
-
-from ._client import PeerAt, PeerClient
-from ._completion import suggest_services
-from ._failures import NegativeAnswer, UserError
-from ._groups import Command
-from ._missing import mistyped_service
-from ._options import named_namespace, namespace_option, not_empty, peer_options, service_argument
-from ._output import Column, Row, moment, natural, note, print_json, say, show
 
 if TYPE_CHECKING:
     from gossamer.peers.model import Canary

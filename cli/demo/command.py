@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ._failures import NegativeAnswer, UserError
-from ._groups import Command
-from ._options import SECONDS, json_option
-from ._output import print_json, say, terminal
+from gossamer.cli.common.failures import NegativeAnswer, UserError
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.options import SECONDS, json_option
+from gossamer.cli.common.output import print_json, say, terminal
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from .demo._mesh import DemoMesh
-    from .demo._screen import DemoScreen
-    from .demo._story import Story
+    from ._mesh import DemoMesh
+    from ._screen import DemoScreen
+    from ._story import Story
 
 # In seconds. Peers take almost one to detect a crash, which a shorter demo would not show.
 LEAST = 3.0
@@ -54,7 +54,7 @@ def demo(seconds: float | None, web: bool, save_svg: str | None, as_json: bool) 
         raise UserError(f"--for must be from {LEAST:g} to {MOST:g} seconds, not {lasts:g}.")
     import trio
 
-    from ._log import configure_logging
+    from gossamer.cli.common.log import configure_logging
 
     # Crashes are part of the show, and warnings about them would garble the screen.
     configure_logging(level="critical")
@@ -78,8 +78,8 @@ def demo(seconds: float | None, web: bool, save_svg: str | None, as_json: bool) 
 async def _serve(seconds: float | None) -> None:
     import trio
 
-    from .demo._mesh import open_demo_mesh
-    from .demo._web import WebShow
+    from ._mesh import open_demo_mesh
+    from ._web import WebShow
 
     async with open_demo_mesh() as mesh:
         address = await WebShow(mesh).begin()
@@ -95,8 +95,8 @@ async def _play(
 ) -> tuple[dict[str, object], list[str]]:
     import trio
 
-    from .demo._mesh import open_demo_mesh
-    from .demo._story import Story
+    from ._mesh import open_demo_mesh
+    from ._story import Story
 
     live = terminal() and not as_json
     async with open_demo_mesh() as mesh:
@@ -104,7 +104,7 @@ async def _play(
         picture: Callable[[str], None] = _ignore
         async with trio.open_nursery() as drawing:
             if live or save_svg:
-                from .demo._screen import DemoScreen  # imports rich
+                from ._screen import DemoScreen  # imports rich
 
                 screen = DemoScreen(mesh, story)
                 picture = partial(_save, screen, save_svg)
@@ -165,7 +165,7 @@ def _summary(mesh: DemoMesh, story: Story) -> tuple[dict[str, object], list[str]
 
 
 def _print_summary(summary: dict[str, Any]) -> None:
-    from .demo._mesh import PROTOCOL
+    from ._mesh import PROTOCOL
 
     lookups, times = summary["lookups"], summary["milliseconds"]
     say("")

@@ -6,15 +6,15 @@ from shutil import get_terminal_size
 
 import click
 
+from gossamer.cli.common.client import PeerAt, PeerClient, with_release
+from gossamer.cli.common.failures import harmless
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.mesh_problems import find_problems
+from gossamer.cli.common.options import peer_options
+from gossamer.cli.common.output import brief, moment, number, print_json, show_pairs, terminal
 from gossamer.peers.system.inputs import Json, path_of
 
-from ._client import PeerAt, PeerClient, with_release
-from ._failures import harmless
-from ._groups import Command
-from ._lookup import clock
-from ._mesh_problems import find_problems
-from ._options import peer_options
-from ._output import brief, moment, number, print_json, show_pairs, terminal
+from .lookup import clock
 
 # The fields that a terminal shows without `--all`. A pipe gets all fields.
 _FIRST = (
@@ -111,7 +111,7 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
         case "uptime", float() | int():
             return [(name, brief(value) if terminal() else str(value))]
         case "reasons", list():
-            from ._run import name_flags
+            from .run import name_flags
 
             return [(f"reason {each['code']}", name_flags(each["text"])) for each in value]
         case "nearly_full", list():

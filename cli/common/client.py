@@ -33,8 +33,8 @@ from gossamer.peers.system.inputs import (
     read_server,
 )
 
-from ._failures import NegativeAnswer, NoPeer, UserError
-from ._output import note
+from .failures import NegativeAnswer, NoPeer, UserError
+from .output import note
 
 if TYPE_CHECKING:
     from http.client import HTTPConnection, HTTPResponse

@@ -7,15 +7,27 @@ import time
 
 import click
 
+from gossamer.cli.common.client import PeerAt, PeerClient, with_release
+from gossamer.cli.common.completion import suggest_members
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError, tidy
+from gossamer.cli.common.groups import Command, CommandGroup
+from gossamer.cli.common.options import Seconds, peer_options
+from gossamer.cli.common.output import (
+    Column,
+    Row,
+    age,
+    brief,
+    natural,
+    note,
+    number,
+    print_json,
+    say,
+    show,
+    terminal,
+)
 from gossamer.peers.system.inputs import Json, path_of
 
-from ._client import PeerAt, PeerClient, with_release
-from ._completion import suggest_members
-from ._failures import NegativeAnswer, NoPeer, UserError, tidy
-from ._groups import Command, CommandGroup
-from ._lookup import PLACE, clock, note_doubt, text, why
-from ._options import Seconds, peer_options
-from ._output import Column, Row, age, brief, natural, note, number, print_json, say, show, terminal
+from .lookup import PLACE, clock, note_doubt, text, why
 
 STATUSES = ("alive", "suspect", "dead", "left")
 
@@ -150,7 +162,7 @@ def ready(peer: PeerAt, as_json: bool) -> None:
     if as_json:
         print_json({"ready": is_ready, "reasons": info["reasons"]})
     if not is_ready:
-        from ._run import name_flags
+        from .run import name_flags
 
         why = "; ".join(name_flags(reason["text"]) for reason in info["reasons"])
         raise NegativeAnswer(f"The peer {info['name']} is not ready: {why or 'it is leaving'}.")

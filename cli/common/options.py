@@ -10,9 +10,9 @@ import click
 
 from gossamer.peers.system.inputs import read_duration, read_server
 
-from ._client import ACCESS, DEFAULT_HTTP, PeerAt, read_peer
-from ._completion import suggest_files, suggest_instances, suggest_services
-from ._failures import UserError
+from .client import ACCESS, DEFAULT_HTTP, PeerAt, read_peer
+from .completion import suggest_files, suggest_instances, suggest_services
+from .failures import UserError
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 

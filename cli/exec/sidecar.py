@@ -6,11 +6,12 @@ from typing import Any
 
 import click
 
-from ._client import read_credentials
-from ._completion import suggest_files
-from ._exec import exec_command
-from ._groups import Command
-from ._xds import read_address
+from gossamer.cli.commands.xds import read_address
+from gossamer.cli.common.client import read_credentials
+from gossamer.cli.common.completion import suggest_files
+from gossamer.cli.common.groups import Command
+
+from .command import exec_command
 
 _CHECKS = ("checks", "check_http", "check_tcp", "check_cmd")
 
@@ -56,7 +57,7 @@ def sidecar(
         raise click.UsageError("Give the port of the command: --port N.")
     if not any(given[each] for each in _CHECKS):
         given["check_tcp"] = True
-    from .exec._proxy import ProxySpec, find_envoy, find_port
+    from ._proxy import ProxySpec, find_envoy, find_port
 
     host, port = read_address(outbound)
     inbound_at = None if inbound is None else read_address(inbound)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
-from ._failures import harmless
+from .failures import harmless
 
 if TYPE_CHECKING:
     from rich.console import Console

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 import click
 
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.options import json_option
+from gossamer.cli.common.output import note, print_json
 from gossamer.peers.system.inputs import split_authority
 
-from ._failures import NegativeAnswer, NoPeer, UserError
-from ._groups import Command
-from ._options import json_option
-from ._output import note, print_json
-from ._simulate import changing_the_scenario, cost_option, model_option, suggest_scenarios
+from .command import changing_the_scenario, cost_option, model_option, suggest_scenarios
 
 if TYPE_CHECKING:
     from gossamer.simulations import Choice
@@ -148,7 +148,7 @@ def sweep(
     if as_json:
         print_json({**table.as_json(), "directory": str(directory)})
     else:
-        from .simulate._sweep_table import show_table
+        from ._sweep_table import show_table
 
         show_table(table, wide=wide)
         note(f"Results are in {directory}.")
@@ -157,10 +157,9 @@ def sweep(
 
 
 def _run(plan: SweepPlan, directory: Path, backend: Backend, *, quiet: bool) -> SweepTable:
+    from gossamer.cli.common.progress import ProgressLine
     from gossamer.simulations import MissingExtra
     from gossamer.simulations.sweep import run_sweep, write_plots
-
-    from .simulate._progress import ProgressLine
 
     with ProgressLine() as line:
         try:

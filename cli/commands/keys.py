@@ -6,14 +6,13 @@ from pathlib import Path
 
 import click
 
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.completion import suggest_files, suggest_key_ids
+from gossamer.cli.common.failures import UserError
+from gossamer.cli.common.groups import Command, CommandGroup
+from gossamer.cli.common.options import json_option, peer_options
+from gossamer.cli.common.output import Column, Row, note, print_json, say, show
 from gossamer.peers.system.inputs import Json, path_of
-
-from ._client import PeerAt, PeerClient
-from ._completion import suggest_files, suggest_key_ids
-from ._failures import UserError
-from ._groups import Command, CommandGroup
-from ._options import json_option, peer_options
-from ._output import Column, Row, note, print_json, say, show
 
 _force = click.option("--force", is_flag=True, help="Do it even if some members are not ready.")
 

@@ -10,12 +10,11 @@ from typing import Any, NamedTuple
 
 import click
 
+from gossamer.cli.common.client import read_credentials
+from gossamer.cli.common.failures import UserError
+from gossamer.cli.common.groups import Command, CommandGroup
+from gossamer.cli.common.options import credential_options
 from gossamer.peers.system.inputs import Credentials
-
-from ._client import read_credentials
-from ._failures import UserError
-from ._groups import Command, CommandGroup
-from ._options import credential_options
 
 _TYPE = "type.googleapis.com/envoy.extensions"
 # Peers leave out services with these full names.

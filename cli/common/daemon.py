@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ._streams import never_wait
+from .streams import never_wait
 
 if TYPE_CHECKING:
     import trio

@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from gossamer.peers.system.inputs import Json, path_of
 
-from ._client import PeerClient
-from ._failures import UserError
-from ._output import natural, number
+from .client import PeerClient
+from .failures import UserError
+from .output import natural, number
 
 # The names in one line; other commands list all of them.
 _NAMED = 5

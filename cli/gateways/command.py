@@ -9,14 +9,20 @@ from typing import TYPE_CHECKING
 
 import click
 
+from gossamer.cli.common.client import PeerAt
+from gossamer.cli.common.completion import suggest_files, suggest_services
+from gossamer.cli.common.failures import UserError
+from gossamer.cli.common.groups import Command, CommandGroup
+from gossamer.cli.common.options import (
+    Seconds,
+    named_namespace,
+    namespace_option,
+    not_empty,
+    pairs,
+    peers_options,
+)
+from gossamer.cli.common.output import note
 from gossamer.peers.system.inputs import split_authority
-
-from ._client import PeerAt
-from ._completion import suggest_files, suggest_services
-from ._failures import UserError
-from ._groups import Command, CommandGroup
-from ._options import Seconds, named_namespace, namespace_option, not_empty, pairs, peers_options
-from ._output import note
 
 if TYPE_CHECKING:
     import trio
@@ -87,15 +93,16 @@ def render(
     if str(out) == "-" and not once:
         raise click.UsageError("Only --once can write to stdout; name a file, or add --once.")
     try:
-        from .gateways._templates import Template, Unfit
+        from ._templates import Template, Unfit
     except ImportError:
         raise UserError("This needs Jinja: pip install 'gossamer[render]'.") from None
 
     import trio
 
-    from ._lasting import run_until_stopped
-    from .gateways import OutputFile, PoolFollowing, Pools
-    from .gateways._keeping import Keeping
+    from gossamer.cli.common.daemon import run_until_stopped
+
+    from . import OutputFile, PoolFollowing, Pools
+    from ._keeping import Keeping
 
     pools = Pools(trusting=allow_empty, namespace=named_namespace(peers[0]))
 
@@ -214,11 +221,11 @@ def sync(
     """
     import trio
 
+    from gossamer.cli.common.daemon import run_until_stopped
     from gossamer.peers.model import BadInput as Refused, Filter, FilterFields
 
-    from ._lasting import run_until_stopped
-    from .gateways import PoolFollowing, Pools
-    from .gateways._haproxy_sync import RuntimeApi, Sync
+    from . import PoolFollowing, Pools
+    from ._haproxy_sync import RuntimeApi, Sync
 
     filters: FilterFields = {"tag": tags, "metadata": metadata, "zone": zone}
     try:
@@ -299,8 +306,9 @@ def agent_check(
     """
     import trio
 
-    from ._lasting import notify_ready, run_until_stopped
-    from .gateways import PoolFollowing, Pools, PoolUncertain, PoolUnknown, answer, read_question
+    from gossamer.cli.common.daemon import notify_ready, run_until_stopped
+
+    from . import PoolFollowing, Pools, PoolUncertain, PoolUnknown, answer, read_question
 
     if which is not None and len(services) > 1:
         raise click.UsageError("--id works with one service only; leave out the others, or --id.")

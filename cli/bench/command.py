@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import click
 
-from ._failures import NegativeAnswer
-from ._groups import CommandGroup
-from ._options import json_option
-from ._output import print_json
+from gossamer.cli.common.failures import NegativeAnswer
+from gossamer.cli.common.groups import CommandGroup
+from gossamer.cli.common.options import json_option
+from gossamer.cli.common.output import print_json
 
 
 @click.group("bench", cls=CommandGroup, short_help="Measure what Gossamer costs on this machine.")
@@ -30,8 +30,7 @@ def cost(as_json: bool) -> None:
     from dataclasses import asdict
 
     from gossamer.cli.bench import BenchFailed, measure_costs
-
-    from .simulate._progress import ProgressBar
+    from gossamer.cli.common.progress import ProgressBar
 
     try:
         with ProgressBar("bench cost", hidden=as_json) as bar:

@@ -13,14 +13,24 @@ from unicodedata import normalize
 
 import click
 
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.completion import suggest_files, suggest_keys
+from gossamer.cli.common.failures import NegativeAnswer, UserError, harmless
+from gossamer.cli.common.groups import CommandGroup
+from gossamer.cli.common.options import SECONDS, not_empty, peer_options, securing_options
+from gossamer.cli.common.output import (
+    Column,
+    Row,
+    moment,
+    natural,
+    note,
+    number,
+    print_json,
+    say,
+    show,
+    terminal,
+)
 from gossamer.peers.system.inputs import ENCRYPTED, BadText, Json, parse_json, path_of
-
-from ._client import PeerAt, PeerClient
-from ._completion import suggest_files, suggest_keys
-from ._failures import NegativeAnswer, UserError, harmless
-from ._groups import CommandGroup
-from ._options import SECONDS, not_empty, peer_options, securing_options
-from ._output import Column, Row, moment, natural, note, number, print_json, say, show, terminal
 
 if TYPE_CHECKING:
     from gossamer.peers import ValueKeys

@@ -15,9 +15,9 @@ from click import ClickException
 
 from gossamer.peers.system.inputs import Json, nearest, path_of
 
-from ._client import PeerClient
-from ._failures import NegativeAnswer
-from ._output import brief
+from .client import PeerClient
+from .failures import NegativeAnswer
+from .output import brief
 
 # By the `why` of an event; docs/history.md lists them.
 _CAUSES = {

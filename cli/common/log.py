@@ -14,8 +14,8 @@ from typing import IO, Any, Literal, NamedTuple
 
 import click
 
-from ._failures import harmless
-from ._streams import Unhurried, sentence_of_gap
+from .failures import harmless
+from .streams import Unhurried, sentence_of_gap
 
 FORMATS = ("text", "json")
 LEVELS = ("debug", "info", "warning", "error", "critical")

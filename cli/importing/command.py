@@ -10,19 +10,18 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.failures import NegativeAnswer, NoPeer, harmless
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.options import Seconds, namespace_option, peer_options
+from gossamer.cli.common.output import note, number, print_json, say
+from gossamer.cli.common.streams import never_wait
 from gossamer.peers.system.inputs import Credentials, path_of
 
-from ._client import PeerAt, PeerClient
-from ._failures import NegativeAnswer, NoPeer, harmless
-from ._groups import Command
-from ._options import Seconds, namespace_option, peer_options
-from ._output import note, number, print_json, say
-from ._streams import never_wait
-
 if TYPE_CHECKING:
-    from .importing import Copies, Key
-    from .importing._follower import ImportEvent, OtherRegistry
-    from .importing._keys import OtherKeys
+    from . import Copies, Key
+    from ._follower import ImportEvent, OtherRegistry
+    from ._keys import OtherKeys
 
 
 # The variables of Consul's own commands.
@@ -91,9 +90,9 @@ def import_command(
     """
     import trio
 
-    from .importing import LEASE, Away
-    from .importing._follower import ImportFollower
-    from .importing._keys import follow_keys
+    from . import LEASE, Away
+    from ._follower import ImportFollower
+    from ._keys import follow_keys
 
     kind = addresses[0].partition("://")[0].partition("+")[0]
     if kind == "nacos" and peer.namespace == "public":  # Nacos' name of the default one
@@ -169,7 +168,7 @@ class _Source(NamedTuple):
 
 
 def _open_eureka(addresses: Sequence[str], client: PeerClient, keep: float) -> _Source:
-    from .importing import Copies, ForeignRegistry, Servers, read_servers
+    from . import Copies, ForeignRegistry, Servers, read_servers
 
     servers = read_servers(addresses)
     mesh = client.get(path_of("info")).get("mesh")
@@ -184,10 +183,10 @@ def _open_consul(
     report: Callable[[ImportEvent], None] | None,
 ) -> _Source:
     """Return a Consul cluster, with its keys if there is a function to `report` their changes."""
-    from .importing._consul import ConsulAgents, ConsulRegistry
-    from .importing._consul_keys import ConsulKeys
-    from .importing._keys import KeyCopies
-    from .importing._several import UntimedCopies
+    from ._consul import ConsulAgents, ConsulRegistry
+    from ._consul_keys import ConsulKeys
+    from ._keys import KeyCopies
+    from ._several import UntimedCopies
 
     access = Credentials(*(os.environ.get(name) for name in _CONSUL_ACCESS))
     agents = ConsulAgents(addresses, access, datacenter, namespace)
@@ -204,10 +203,10 @@ def _open_nacos(
     report: Callable[[ImportEvent], None] | None,
 ) -> _Source:
     """Return a Nacos cluster, as `_open_consul` does."""
-    from .importing._keys import KeyCopies
-    from .importing._nacos import NacosRegistry, NacosServers
-    from .importing._nacos_keys import NacosKeys
-    from .importing._several import UntimedCopies
+    from ._keys import KeyCopies
+    from ._nacos import NacosRegistry, NacosServers
+    from ._nacos_keys import NacosKeys
+    from ._several import UntimedCopies
 
     name, password = (os.environ.get(each, "") for each in ("NACOS_USERNAME", "NACOS_PASSWORD"))
     user = {"username": name, "password": password} if name else None

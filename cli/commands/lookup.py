@@ -8,13 +8,11 @@ from typing import Any
 
 import click
 
-from gossamer.peers.system.inputs import Json, path_of
-
-from ._client import PeerAt, PeerClient
-from ._failures import NegativeAnswer
-from ._groups import Command
-from ._missing import ended_service, explaining, mistyped_service
-from ._options import (
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.failures import NegativeAnswer
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.missing_service import ended_service, explaining, mistyped_service
+from gossamer.cli.common.options import (
     failing_first_option,
     instance_argument,
     namespace_option,
@@ -23,7 +21,8 @@ from ._options import (
     peer_options,
     service_argument,
 )
-from ._output import Column, Row, moment, natural, note, print_json, say, show
+from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
+from gossamer.peers.system.inputs import Json, path_of
 
 
 @click.command(cls=Command, short_help="Show the instances of a service.")
@@ -167,7 +166,7 @@ def address(row: Row) -> str:
 def note_doubt(found: Row) -> None:
     """Print why an answer may be out of date or incomplete."""
     if reasons := found.get("reasons"):
-        from ._run import name_flags
+        from .run import name_flags
 
         # Two codes may have the same text.
         for text in dict.fromkeys(reason["text"] for reason in reasons):

@@ -11,8 +11,8 @@ import click
 
 from gossamer.peers.system.inputs import Json, path_of
 
-from ._client import PeerClient, read_peer
-from ._groups import Command
+from .client import PeerClient, read_peer
+from .groups import Command
 
 
 @click.command(cls=Command, short_help="Print the completion script for your shell.")
@@ -31,7 +31,7 @@ def completion(shell: str) -> None:
     """
     from click.shell_completion import get_completion_class
 
-    from ._main import main
+    from gossamer.cli._main import main
 
     kind = get_completion_class(shell)
     assert kind is not None, f"click has lost its support for {shell}"

@@ -18,15 +18,15 @@ from typing import Self
 
 import click
 
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.completion import suggest_services
+from gossamer.cli.common.failures import NegativeAnswer, UserError, harmless
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.options import namespace_option, not_empty, peer_options
+from gossamer.cli.common.output import STYLES, natural, note, print_json
 from gossamer.peers.system.inputs import Json, path_of
 
-from ._client import PeerAt, PeerClient
-from ._completion import suggest_services
-from ._failures import NegativeAnswer, UserError, harmless
-from ._groups import Command
-from ._lookup import address, remark
-from ._options import namespace_option, not_empty, peer_options
-from ._output import STYLES, natural, note, print_json
+from .lookup import address, remark
 
 # Fields that matter to callers. `updated_at` does not: it changes when an instance repeats its
 # registration.

@@ -6,14 +6,13 @@ import sys
 
 import click
 
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.completion import suggest_every_member, suggest_keys, suggest_services
+from gossamer.cli.common.failures import UserError, harmless
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.options import namespace_option, not_empty, peer_options
+from gossamer.cli.common.output import moment, note, print_json
 from gossamer.peers.system.inputs import Json, path_of
-
-from ._client import PeerAt, PeerClient
-from ._completion import suggest_every_member, suggest_keys, suggest_services
-from ._failures import UserError, harmless
-from ._groups import Command
-from ._options import namespace_option, not_empty, peer_options
-from ._output import moment, note, print_json
 
 KINDS = ("instance", "member", "key", "peer")
 _COMES = {"registered", "found", "joined", "returned", "written", "recovered"}

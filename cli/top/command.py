@@ -10,11 +10,11 @@ from typing import Any, Self
 
 import click
 
-from ._client import PeerAt, PeerClient
-from ._failures import UserError
-from ._groups import Command
-from ._options import failing_first_option, namespace_option, peer_option
-from ._output import console, terminal
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.failures import UserError
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.options import failing_first_option, namespace_option, peer_option
+from gossamer.cli.common.output import console, terminal
 
 # Seconds between two frames if no key is pressed.
 _FRAME = 0.5
@@ -44,8 +44,8 @@ def top(failing_first: bool, peer: PeerAt) -> None:
         )
     from rich.live import Live
 
-    from .top._mesh import MeshView
-    from .top._screen import Screen
+    from ._mesh import MeshView
+    from ._screen import Screen
 
     mesh = MeshView(PeerClient(peer))
     mesh.begin()

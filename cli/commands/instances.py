@@ -9,19 +9,17 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
-from gossamer.peers.system.inputs import Json, path_of
-
-from ._client import PeerAt, PeerClient
-from ._completion import (
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.completion import (
     suggest_every_member,
     suggest_files,
     suggest_instances,
     suggest_services,
 )
-from ._failures import UserError
-from ._groups import Command
-from ._missing import explaining
-from ._options import (
+from gossamer.cli.common.failures import UserError
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.missing_service import explaining
+from gossamer.cli.common.options import (
     SECONDS,
     checks,
     instance_argument,
@@ -33,12 +31,13 @@ from ._options import (
     securing_options,
     service_argument,
 )
-from ._output import note, print_json, say
+from gossamer.cli.common.output import note, print_json, say
+from gossamer.peers.system.inputs import Json, path_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from ._client import PeerAt
+    from gossamer.cli.common.client import PeerAt
 
 
 stamp_option = click.option(
@@ -323,7 +322,7 @@ def status(
     Without arguments, the command shows the state of the peer, as 'gossamer info' does.
     """
     if service is None and not clear:
-        from ._info import show_info
+        from .info import show_info
 
         show_info(PeerClient(peer), as_json=as_json)
         return

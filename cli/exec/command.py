@@ -8,21 +8,28 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ._client import PeerAt
-from ._completion import suggest_files, suggest_services, suggest_words
-from ._failures import UserError
-from ._groups import Command
-from ._instances import register
-from ._log import LEVELS
-from ._options import SECONDS, access_options, checks, pairs, server, service_argument
-from ._run import name_flags, read_settings, run, user_error
-from ._streams import never_wait
+from gossamer.cli.commands.instances import register
+from gossamer.cli.commands.run import name_flags, read_settings, run, user_error
+from gossamer.cli.common.client import PeerAt
+from gossamer.cli.common.completion import suggest_files, suggest_services, suggest_words
+from gossamer.cli.common.failures import UserError
+from gossamer.cli.common.groups import Command
+from gossamer.cli.common.log import LEVELS
+from gossamer.cli.common.options import (
+    SECONDS,
+    access_options,
+    checks,
+    pairs,
+    server,
+    service_argument,
+)
+from gossamer.cli.common.streams import never_wait
 
 if TYPE_CHECKING:
     from gossamer.peers import PeerConfig
     from gossamer.peers.runtime.health import CheckFields
 
-    from .exec._proxy import ProxySpec
+    from ._proxy import ProxySpec
 
 # Options of `gossamer register`.
 _OF_INSTANCE = (
@@ -172,8 +179,8 @@ def exec_command(
     except GossamerError as error:
         raise UserError(str(error)) from error
 
-    from .exec._companion import CommandSpec
-    from .exec._supervisor import supervise
+    from ._companion import CommandSpec
+    from ._supervisor import supervise
 
     if wait is not None and not needs:
         raise click.UsageError("--wait needs --env, which names the services to wait for.")
@@ -253,7 +260,7 @@ def _read_check(
 
 def _own_peer(given: dict[str, Any], *, zone: str | None, with_xds: bool) -> PeerConfig:
     """Return the settings of the new peer, and configure its log."""
-    from ._log import configure_logging
+    from gossamer.cli.common.log import configure_logging
 
     file = given.pop("config")
     given |= {"zone": zone, "http": ("off",)}

@@ -1,0 +1,1 @@
+"""What several commands share: options, the HTTP client, output and errors."""

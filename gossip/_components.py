@@ -5,7 +5,7 @@ A component calls later ones through signals (kernel/_context.py).
 
 from collections.abc import Iterator
 
-from ._listener import Listener
+from ._inbound_datagrams import Listener
 from .admission import Border, EarlierMesh, Gate, Invitations, MeshIds, Orders, Seeds
 from .context import Context, Sequence
 from .dissemination import Dissemination

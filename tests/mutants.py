@@ -34,7 +34,7 @@ class Mutant(NamedTuple):
 MUTANTS = (
     Mutant(
         "a peer does not outrank the claim that it is dead",
-        "gossip/membership/_own_life.py",
+        "gossip/membership/_local_member.py",
         "me.incarnation = update.incarnation + 1",
         "me.incarnation = update.incarnation",
     ),
@@ -46,19 +46,19 @@ MUTANTS = (
     ),
     Mutant(
         "a newcomer gets the name of a living member",
-        "gossip/membership/_claims.py",
+        "gossip/membership/_name_claims.py",
         "return update.epoch == update.born or update.born >= row.born",
         "return False",
     ),
     Mutant(
         "a peer accuses no member that does not answer",
-        "gossip/membership/_verdicts.py",
+        "gossip/membership/_probe_results.py",
         "self._membership.accuse(probe.target, now, refused=refused)",
         "pass",
     ),
     Mutant(
         "a peer that was away misses one change",
-        "gossip/state/_part.py",
+        "gossip/state/_owner_state.py",
         "return tuple(islice(self._log, version - self.floor, None))",
         "return tuple(islice(self._log, version - self.floor + (version > 0), None))",
     ),
@@ -136,7 +136,7 @@ MUTANTS = (
     ),
     Mutant(
         "a host that slept stamps with the time at which it fell asleep",
-        "gossip/context/_clock.py",
+        "gossip/context/_mesh_clock.py",
         "slept = seconds * 1000",
         "slept = 0.0",
     ),
@@ -160,7 +160,7 @@ MUTANTS = (
     ),
     Mutant(
         "a peer with an empty disk restores the instances of its name",
-        "gossip/replication/_own_part.py",
+        "gossip/replication/_local_state.py",
         "None if is_new else (epoch, version)",
         "(epoch, version)",
     ),

@@ -1,9 +1,8 @@
 """Admission: which peers and meshes may meet, by their seeds and mesh ids."""
 
-from ._border import Border as Border, Gate as Gate, Refusal as Refusal, may_read as may_read
+from ._handshake import Border as Border, Gate as Gate, Refusal as Refusal, may_read as may_read
 from ._invitations import SEEDS_FIRST as SEEDS_FIRST, Invitations as Invitations
 from ._mesh_ids import MeshIds as MeshIds, are_strange as are_strange
-from ._orders import Orders as Orders
 from ._seeds import (
     Absence as Absence,
     EarlierMesh as EarlierMesh,
@@ -12,3 +11,4 @@ from ._seeds import (
     Seeds as Seeds,
     as_given as as_given,
 )
+from ._split_orders import Orders as Orders

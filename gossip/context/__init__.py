@@ -1,6 +1,5 @@
 """The state that all components of one peer's protocol share: identity, clock, outbox, health."""
 
-from ._clock import EPOCH_REACH as EPOCH_REACH, Epochs as Epochs, MeshClock as MeshClock
 from ._context import Context as Context, Outbox as Outbox, Root as Root, Signals as Signals
 from ._exchange import (
     FRAME_LIMIT as FRAME_LIMIT,
@@ -11,14 +10,15 @@ from ._exchange import (
     ProbeResult as ProbeResult,
     Purpose as Purpose,
 )
-from ._health import (
+from ._identity import Identity as Identity
+from ._local_health import (
     Isolation as Isolation,
     LocalHealth as LocalHealth,
     ProbeOutcomes as ProbeOutcomes,
     is_mass_loss as is_mass_loss,
 )
-from ._identity import Identity as Identity
-from ._questions import (
+from ._mesh_clock import EPOCH_REACH as EPOCH_REACH, Epochs as Epochs, MeshClock as MeshClock
+from ._pending_acks import (
     Asker as Asker,
     Outcome as Outcome,
     Questions as Questions,

@@ -18,11 +18,11 @@ from gossamer.gossip.state import (
 )
 from gossamer.gossip.util import Counters, GossipConfig, Signal, Timers, frozen
 
-from ._clock import Epochs, MeshClock
 from ._exchange import Exchange, LocalEnd
-from ._health import Isolation, LocalHealth, ProbeOutcomes
 from ._identity import Identity
-from ._questions import Questions, RefusalCounts
+from ._local_health import Isolation, LocalHealth, ProbeOutcomes
+from ._mesh_clock import Epochs, MeshClock
+from ._pending_acks import Questions, RefusalCounts
 
 # The outbox for datagrams.
 

@@ -28,7 +28,7 @@ from gossamer.gossip.util import (
 )
 
 from ._identity import Identity
-from ._questions import RefusalCounts
+from ._pending_acks import RefusalCounts
 
 ProbeResult = Literal["alive", "gone", "silence"]
 """The result of a probe over a stream: the member answered; it is not there; no answer."""

@@ -1,9 +1,10 @@
 """Joining a mesh, healing a partition, and merging or splitting meshes."""
 
-from ._healing import PartitionHealing as PartitionHealing
+from ._join_diagnosis import Search as Search
 from ._joining import Exclusion as Exclusion, Joining as Joining
-from ._merging import Merging as Merging
-from ._partings import (
+from ._mesh_merge import Merging as Merging
+from ._partition_healing import PartitionHealing as PartitionHealing
+from ._split import (
     TOGETHER as TOGETHER,
     CallResult as CallResult,
     Parting as Parting,
@@ -12,4 +13,3 @@ from ._partings import (
     Trouble as Trouble,
     farewell as farewell,
 )
-from ._search import Search as Search

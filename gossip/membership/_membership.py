@@ -3,7 +3,7 @@
 An update wins by its rank: epoch, then `left`, then incarnation, then status (`MemberUpdate.rank`).
 An update from an exchange is second-hand and may be old, so more care is needed.
 If it declares a member dead, this peer only suspects the member, which can then refute.
-Only a death on evidence (_verdicts.py) is accepted directly, unless the member is alive here.
+Only a death on evidence (_probe_results.py) is accepted directly, unless the member is alive here.
 Many accusations in one exchange are first checked with the accused members (`Doubts`).
 """
 
@@ -36,12 +36,12 @@ from gossamer.gossip.state import (
 )
 from gossamer.gossip.util import Metric, measured
 
-from ._introductions import Introductions
-from ._own_life import OwnLife
-from ._planner import ProbePlanner
-from ._removals import Removals, Tombstones
+from ._local_member import OwnLife
+from ._probe_order import ProbePlanner
 from ._statistics import MEMBERS
 from ._suspicions import Doubts, Suspicions
+from ._tombstones import Removals, Tombstones
+from ._unverified_members import Introductions
 
 Channel = Literal["rumor", "exchange", "direct", "met"]
 """How an update arrived.
@@ -195,7 +195,7 @@ class Membership:
             self.suspicions.shorten(name, now)
 
     def declare_dead(self, name: str, epoch: int, now: float) -> None:
-        """Declare a member dead without a suspicion, on evidence (_verdicts.py)."""
+        """Declare a member dead without a suspicion, on evidence (_probe_results.py)."""
         row = self._table.get(name)
         if row is None or not row.status.living or row.epoch != epoch:
             return

@@ -17,7 +17,7 @@ from gossamer.gossip.context import Context
 from gossamer.gossip.state import ConditionChanged, Mark, Member, Reason, read_tail
 from gossamer.gossip.util import BoundedMap
 
-from ._own_life import OwnLife
+from ._local_member import OwnLife
 
 # In seconds.
 _LASTS = 30.0

@@ -4,13 +4,13 @@ Each period has one probe, in up to three steps:
 
 1. The prober pings the target.
 2. After the timeout it asks k relays to ping the target, and opens a stream to it.
-3. At the end of the period it judges the result (_verdicts.py).
+3. At the end of the period it judges the result (_probe_results.py).
 
 A relay that gets no answer sends a nack after 80 % of its time.
 If relays stay silent too, the prober concludes that it is slow itself, and becomes more patient.
 
 If the target's own host reports that the target is gone, the prober does not wait for the timeout.
-It asks relays immediately, and also probes the target's neighbours (_urgent.py).
+It asks relays immediately, and also probes the target's neighbours (_extra_probes.py).
 
 After a failed probe the peer also pings a few random members, to estimate how many are missing.
 It accuses none of them if they stay silent: the result only shows how complete this peer's answers
@@ -35,11 +35,11 @@ from gossamer.gossip.state import (
 )
 from gossamer.gossip.util import BoundedMap, Histogram, Metric, Timer, measured
 
+from ._extra_probes import RecentDeaths, UrgentProbe, UrgentProbes
 from ._membership import Membership
-from ._planner import ProbePlanner
+from ._probe_order import ProbePlanner
+from ._probe_results import ActiveProbe, Verdicts
 from ._statistics import ROUND_TRIP_BOUNDS, ROUND_TRIPS
-from ._urgent import RecentDeaths, UrgentProbe, UrgentProbes
-from ._verdicts import ActiveProbe, Verdicts
 
 # In probe intervals.
 _LATELY = 3.0

@@ -26,7 +26,7 @@ from gossamer.gossip.state import Member, MemberSuspected, MemberUpdate, Status
 from gossamer.gossip.util import Timer
 
 from ._overload import Patience
-from ._planner import ProbePlanner
+from ._probe_order import ProbePlanner
 
 
 class Suspicion:

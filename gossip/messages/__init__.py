@@ -6,7 +6,7 @@ The following is frozen, so that peers of different versions understand each oth
     body       its first four items: source, epoch, messages, updates (_datagrams.py)
     messages   kinds 0 to 10, and the items of each (_datagrams.py)
     updates    kinds 0 to 2, and the items of each (_updates.py); of kind 0, about a member, the
-               first ten; the eleventh is the capabilities (state/_tail.py); every later kind
+               first ten; the eleventh is the capabilities (state/_extensions.py); every later kind
                begins [kind, origin, epoch, number]; its origin counts its numbers upwards, and each
                update replaces all earlier ones of that origin and kind
     entries    kinds 1, 3 and 4, and the items of each (_updates.py); 0 and 2 are not entries,
@@ -15,7 +15,7 @@ The following is frozen, so that peers of different versions understand each oth
     records    see peers/state/registry/_records.py
 
 The items that may be missing behind those of the first version (in pings, acks, OPEN, HELLO and
-the refusal of an epoch, and in the tail of a member: state/_tail.py) keep their places as well.
+the refusal of an epoch, and in the tail of a member: state/_extensions.py) keep their places as well.
 Append new items behind all of them, or give a new form a new kind; a kind is at most 255.
 A peer reads the items that it knows. It treats those behind them as follows:
 

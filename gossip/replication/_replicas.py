@@ -16,9 +16,9 @@ from gossamer.gossip.messages import Delta, Head, encode_dropped, encode_head, e
 from gossamer.gossip.state import Operation, Part, PartChanged, PartDropped, operation_size
 from gossamer.gossip.util import BoundedMap, Metric, measured
 
-from ._own_part import OwnPart, rumor_limit
+from ._local_state import OwnPart, rumor_limit
+from ._reorder_buffer import Gaps, PendingDelta, Unannounced
 from ._statistics import REPLICAS
-from ._waiting import Gaps, PendingDelta, Unannounced
 
 _HEADS_LIMIT = 256
 _REAP_INTERVAL = 10.0

@@ -62,6 +62,20 @@ from ._events import (
     TimeCorrected as TimeCorrected,
     VersionRefused as VersionRefused,
 )
+from ._extensions import (
+    EPOCH_LIMIT as EPOCH_LIMIT,
+    OWN_CAPABILITIES as OWN_CAPABILITIES,
+    OWN_TAIL as OWN_TAIL,
+    TAIL_LIMIT as TAIL_LIMIT,
+    VERSION_LENGTH as VERSION_LENGTH,
+    Capability as Capability,
+    Mark as Mark,
+    MemberTail as MemberTail,
+    read_tail as read_tail,
+    unvouched as unvouched,
+    vouched as vouched,
+    write_tail as write_tail,
+)
 from ._member import (
     INCARNATION_JUMP as INCARNATION_JUMP,
     INCARNATION_LIMIT as INCARNATION_LIMIT,
@@ -75,8 +89,8 @@ from ._member import (
     parse_member_update as parse_member_update,
     update_about as update_about,
 )
-from ._members import MemberTable as MemberTable, fingerprint as fingerprint
-from ._part import (
+from ._member_table import MemberTable as MemberTable, fingerprint as fingerprint
+from ._owner_state import (
     BUCKETS as BUCKETS,
     KEY_LIMIT as KEY_LIMIT,
     VALUE_LIMIT as VALUE_LIMIT,
@@ -87,18 +101,4 @@ from ._part import (
     Store as Store,
     bucket_of as bucket_of,
     operation_size as operation_size,
-)
-from ._tail import (
-    EPOCH_LIMIT as EPOCH_LIMIT,
-    OWN_CAPABILITIES as OWN_CAPABILITIES,
-    OWN_TAIL as OWN_TAIL,
-    TAIL_LIMIT as TAIL_LIMIT,
-    VERSION_LENGTH as VERSION_LENGTH,
-    Capability as Capability,
-    Mark as Mark,
-    MemberTail as MemberTail,
-    read_tail as read_tail,
-    unvouched as unvouched,
-    vouched as vouched,
-    write_tail as write_tail,
 )

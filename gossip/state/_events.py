@@ -11,7 +11,7 @@ from gossamer.gossip.util import slotted
 
 from ._address import Address
 from ._member import Member
-from ._part import Operation
+from ._owner_state import Operation
 
 
 class Parted(NamedTuple):

@@ -12,7 +12,7 @@ store the same ones.
 
     [0, name, epoch, incarnation, status, host, port, zone, nonce, accuser, capabilities, ...]
 
-The first ten items are frozen; the items behind them are the tail (_tail.py).
+The first ten items are frozen; the items behind them are the tail (_extensions.py).
 """
 
 from enum import IntEnum
@@ -34,7 +34,7 @@ from gossamer.gossip.util import (
 )
 
 from ._address import HOST_LIMIT, Address, family_of
-from ._tail import EPOCH_LIMIT, TAIL_LIMIT, Capability, MemberTail, read_tail
+from ._extensions import EPOCH_LIMIT, TAIL_LIMIT, Capability, MemberTail, read_tail
 
 Label = Literal["alive", "suspect", "dead", "left"]
 

@@ -16,8 +16,8 @@ from gossamer.gossip.replication import Replicas
 from gossamer.gossip.state import ConditionChanged, MissingChanged, MissingPart, Reason
 from gossamer.gossip.util import slotted
 
-from ._exchanges import Exchanges
-from ._sync import SyncExchange
+from ._open_exchanges import Exchanges
+from ._push_pull import SyncExchange
 
 _FETCHED_AT_ONCE = 64
 # Limit for the owners whose parts are to be fetched from one peer; roots reveal the others later.

@@ -1,6 +1,6 @@
 """The basis of all other rooms: settings, timers, bounded tables, strict CBOR."""
 
-from ._bounded import BoundedMap as BoundedMap, Places as Places
+from ._bounded_maps import BoundedMap as BoundedMap, Places as Places
 from ._cbor import (
     Malformed as Malformed,
     Unknown as Unknown,
@@ -14,7 +14,6 @@ from ._cbor import (
     text as text,
     whole as whole,
 )
-from ._clock import STAMP_LIMIT as STAMP_LIMIT, HybridClock as HybridClock
 from ._config import (
     NAME_LIMIT as NAME_LIMIT,
     PACKET_LEAST as PACKET_LEAST,
@@ -26,12 +25,18 @@ from ._config import (
     SettingError as SettingError,
     check_name as check_name,
 )
-from ._poison import (
+from ._dataclasses import frozen as frozen, late_dataclass as late_dataclass, slotted as slotted
+from ._formatting import (
+    describe_error as describe_error,
+    describe_time as describe_time,
+    show_value as show_value,
+)
+from ._hybrid_clock import STAMP_LIMIT as STAMP_LIMIT, HybridClock as HybridClock
+from ._quarantine import (
     STRICT as STRICT,
     Poison as Poison,
     SetAside as SetAside,
 )
-from ._slotted import frozen as frozen, late_dataclass as late_dataclass, slotted as slotted
 from ._statistics import (
     PROTOCOL as PROTOCOL,
     Counters as Counters,
@@ -46,8 +51,3 @@ from ._statistics import (
     measured as measured,
 )
 from ._timers import Signal as Signal, Timer as Timer, Timers as Timers
-from ._wording import (
-    describe_error as describe_error,
-    describe_time as describe_time,
-    show_value as show_value,
-)

@@ -3,8 +3,8 @@
 from dataclasses import fields
 from typing import Any, Literal, Self
 
-from ._slotted import late_dataclass
-from ._wording import show_value
+from ._dataclasses import late_dataclass
+from ._formatting import show_value
 
 Profile = Literal["local", "lan", "wan"]
 

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from itertools import accumulate
 
-from ._slotted import late_dataclass
+from ._dataclasses import late_dataclass
 
 
 class Kind(StrEnum):

@@ -155,7 +155,7 @@ def test_exchanges_bring_deltas_and_snapshots_of_the_other_version(
     names: list[str], apart: list[list[str]], keyed: bool
 ) -> None:
     """Peers that missed a few changes, or more than a log has, catch up by an exchange."""
-    short = patch("gossamer.gossip.state._part.LOG_OPERATIONS", 64)
+    short = patch("gossamer.gossip.state._owner_state.LOG_OPERATIONS", 64)
     with short, _mixed(names, apart, keyed=keyed) as mixed:
         mesh = mixed.mesh
         instances = set()

@@ -7,7 +7,7 @@ from registries import Registries
 
 from gossamer.gossip import EarlierMesh, NameTaken
 from gossamer.gossip.messages import Delta, encode_delta
-from gossamer.gossip.replication._waiting import Unannounced
+from gossamer.gossip.replication._reorder_buffer import Unannounced
 from gossamer.simulations import (
     DROP,
     Carrier,

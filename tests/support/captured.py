@@ -154,7 +154,7 @@ def capture(seed: int = 1) -> Captured:
         mesh["p1"].publish(FAMILY, b"of a later family")
         later.tell(mesh["p1"], "of a later kind")
         _live(mesh)
-        with patch("gossamer.gossip.sync._parts._HEADS_AT_ONCE", 1):
+        with patch("gossamer.gossip.sync._state_diff._HEADS_AT_ONCE", 1):
             mesh.add_peers(2)
             mesh.run_for(5.0)
     target = mesh[TARGET].gossip

@@ -38,7 +38,7 @@ from ._view import View
 #
 # Members that were declared dead on evidence do not count: their hosts reported that they are gone.
 # The threshold is the share of members at which the core reports `loss`
-# (gossip/context/_health.py), here of all members.
+# (gossip/context/_local_health.py), here of all members.
 # One lost member is enough if no other one is left.
 #
 # A peer that starts during a partition has lost no member itself. The peer through which it joins

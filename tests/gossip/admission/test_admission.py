@@ -2,7 +2,7 @@
 
 from cores import NOW, context
 
-from gossamer.gossip.sync._exchanges import Admission
+from gossamer.gossip.sync._open_exchanges import Admission
 
 
 def test_places_are_few_and_come_back() -> None:

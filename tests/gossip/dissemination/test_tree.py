@@ -4,7 +4,7 @@ from math import gcd
 import pytest
 from hypothesis import given, strategies as st
 
-from gossamer.gossip.dissemination._spread import children
+from gossamer.gossip.dissemination._broadcast import children
 
 
 def ring_of(n: int) -> list[str]:

@@ -8,7 +8,7 @@ from cores import EPOCH, ROOT, SEAL, Bench, about, address_of
 
 from gossamer.gossip import REFUSAL, MemberFailed, MemberReturned, MemberSuspected, Status, encode
 from gossamer.gossip.context import ProbeExchange
-from gossamer.gossip.membership._verdicts import Evidence
+from gossamer.gossip.membership._probe_results import Evidence
 from gossamer.gossip.messages import Ack, Gone, Nack, NotMe, Ping, PingReq, Relayed, StreamAck
 from gossamer.gossip.state import decode_member_update
 

@@ -3,7 +3,7 @@
 from cores import EPOCH, NOW, about, context
 
 from gossamer.gossip import MemberForgotten, Status
-from gossamer.gossip.membership._removals import Tombstones
+from gossamer.gossip.membership._tombstones import Tombstones
 
 
 def test_a_forgotten_member_leaves_its_last_epoch() -> None:

@@ -11,7 +11,7 @@ from gossamer.gossip.messages import (
 )
 from gossamer.gossip.messages._updates import PIECE_BYTES
 from gossamer.gossip.state import VALUE_LIMIT, Operation, Part, operation_size
-from gossamer.gossip.state._part import LOG_OPERATIONS
+from gossamer.gossip.state._owner_state import LOG_OPERATIONS
 from gossamer.gossip.util import Malformed, Unknown, encode
 
 _operations: st.SearchStrategy[list[Operation]] = st.lists(

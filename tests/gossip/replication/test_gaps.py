@@ -4,7 +4,7 @@ from cores import EPOCH, NOW, context
 
 from gossamer.gossip.context import Outcome
 from gossamer.gossip.messages import Delta
-from gossamer.gossip.replication._waiting import Gaps, PendingDelta
+from gossamer.gossip.replication._reorder_buffer import Gaps, PendingDelta
 
 
 def _waiting(owner: str, since: int, teller: str = "t") -> PendingDelta:

@@ -19,7 +19,7 @@ from gossamer.gossip import (
 from gossamer.gossip.messages import Delta, encode_head
 from gossamer.gossip.messages._updates import HEAD
 from gossamer.gossip.state import PART_RECORDS, Operation
-from gossamer.gossip.state._part import LOG_OPERATIONS
+from gossamer.gossip.state._owner_state import LOG_OPERATIONS
 from gossamer.gossip.util import decode
 
 operations = st.lists(

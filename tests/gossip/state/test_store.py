@@ -11,7 +11,7 @@ from hypothesis.stateful import (
 )
 
 from gossamer.gossip.state import BUCKETS, Store, bucket_of
-from gossamer.gossip.state._part import part_fingerprint
+from gossamer.gossip.state._owner_state import part_fingerprint
 
 # An owner in the same bucket as "0", so that a bucket combines several parts.
 _SHARED = next(

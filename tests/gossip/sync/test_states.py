@@ -26,7 +26,7 @@ from gossamer.gossip.messages import (
 )
 from gossamer.gossip.state import BUCKETS
 from gossamer.gossip.sync import SyncExchange
-from gossamer.gossip.sync._sync import ExchangeState
+from gossamer.gossip.sync._push_pull import ExchangeState
 
 FRAMES: dict[int, list[object]] = {
     StreamProbe.KIND: [StreamProbe.KIND, 7, "me"],

@@ -15,7 +15,7 @@ from hypothesis import given
 from hypothesis.strategies import DataObject, binary, data, integers
 
 from gossamer.gossip import GossipConfig
-from gossamer.gossip.dissemination._spread import children
+from gossamer.gossip.dissemination._broadcast import children
 from gossamer.simulations import MissingExtra, simulate
 from gossamer.simulations.fast import run_fast
 from gossamer.simulations.fast._detection import detect

@@ -8,7 +8,7 @@ import pytest
 from instant_mesh import InstantMesh
 from planted import Planted, PlantedError, collecting
 
-from gossamer.gossip.util._poison import SET_ASIDE_LIMIT
+from gossamer.gossip.util._quarantine import SET_ASIDE_LIMIT
 from gossamer.peers.model import Instance, Registration
 from gossamer.peers.state.registry._changes import Changes
 from gossamer.peers.state.registry._entry import Owner

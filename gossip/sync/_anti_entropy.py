@@ -16,8 +16,8 @@ from gossamer.gossip.replication import Replicas
 from gossamer.gossip.state import Address, Member, Status
 from gossamer.gossip.util import BoundedMap
 
-from ._exchanges import Exchanges
-from ._sync import SyncExchange
+from ._open_exchanges import Exchanges
+from ._push_pull import SyncExchange
 
 # Contacts: pings that are not probes, to members that may have been away, and to seeds.
 #

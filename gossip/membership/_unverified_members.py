@@ -28,7 +28,7 @@ from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import Address, Member, MemberUpdate, encoded_update, update_about
 from gossamer.gossip.util import Places, Timer, slotted
 
-from ._planner import Unverified
+from ._probe_order import Unverified
 
 # One unverified member may be listed for every four verified ones.
 _VERIFIED_FOR_EACH = 4

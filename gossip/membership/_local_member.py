@@ -3,7 +3,7 @@
 It refutes an accusation by raising its incarnation (SWIM, section 4.2).
 A higher incarnation is not enough if an earlier process used this name, or if somebody forged an
 incarnation near the limit; the peer then takes a new epoch.
-If another running process has the same name, _rivalry.py decides which of them keeps it.
+If another running process has the same name, _name_conflict.py decides which of them keeps it.
 An outdated update about this peer is answered with the current one.
 """
 
@@ -22,7 +22,7 @@ from gossamer.gossip.state import (
     unvouched,
 )
 
-from ._rivalry import Rivalry
+from ._name_conflict import Rivalry
 
 # In seconds. A new epoch makes all peers fetch this peer's whole part again.
 _RAISE_INTERVAL = 1.0

@@ -33,7 +33,7 @@ from gossamer.gossip.state import (
 )
 from gossamer.gossip.util import Malformed, Unknown, whole
 
-from ._members import batches
+from ._member_lists import batches
 
 # Above this number of owners, bucket fingerprints are shorter than all heads.
 _HEADS_AT_ONCE = 256

@@ -208,7 +208,7 @@ def test_a_frame_beyond_the_limit_is_not_read() -> None:
 
 def test_what_one_exchange_gives_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """An exchange sends parts up to its budget, smallest first, even if a peer asks repeatedly."""
-    monkeypatch.setattr("gossamer.gossip.sync._parts._GIVEN_BYTES", 10_000)
+    monkeypatch.setattr("gossamer.gossip.sync._state_diff._GIVEN_BYTES", 10_000)
     b = gossip("b")
     for number, size in enumerate((5000, 30, 4000, 3000)):
         _know(b, f"o{number}", EPOCH, [("k", bytes(size))], 100)

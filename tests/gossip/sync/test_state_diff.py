@@ -8,7 +8,7 @@ from gossamer.gossip.dissemination import Dissemination
 from gossamer.gossip.messages import PartEntries, Piece, Want, decode_entry
 from gossamer.gossip.replication import AbsentOwners, OwnPart, Replicas
 from gossamer.gossip.state import BUCKETS, PART_RECORDS
-from gossamer.gossip.sync._parts import Assembly, HeadComparison, PartExchange, parse_heads
+from gossamer.gossip.sync._state_diff import Assembly, HeadComparison, PartExchange, parse_heads
 from gossamer.gossip.util import Malformed, blob
 
 

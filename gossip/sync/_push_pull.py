@@ -52,8 +52,8 @@ from gossamer.gossip.replication import OwnPart, Replicas
 from gossamer.gossip.state import Address, Member, decode_member_update
 from gossamer.gossip.util import Malformed, blob, frozen
 
-from ._members import MemberExchange
-from ._parts import HeadComparison, HeadTable, PartExchange, parse_heads
+from ._member_lists import MemberExchange
+from ._state_diff import HeadComparison, HeadTable, PartExchange, parse_heads
 
 
 class ExchangeState(Enum):

@@ -5,7 +5,12 @@ import pytest
 from hypothesis import given, strategies as st
 
 from gossamer.gossip.state import PART_BYTES, PART_RECORDS, Operation, Part, operation_size
-from gossamer.gossip.state._part import LOG_BYTES, LOG_BYTES_OVER, LOG_OPERATIONS, part_fingerprint
+from gossamer.gossip.state._owner_state import (
+    LOG_BYTES,
+    LOG_BYTES_OVER,
+    LOG_OPERATIONS,
+    part_fingerprint,
+)
 
 _values = st.one_of(st.none(), st.binary(max_size=4))
 _operations: st.SearchStrategy[list[Operation]] = st.lists(

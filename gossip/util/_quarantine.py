@@ -10,10 +10,10 @@ The next version of the record is read again.
 from collections.abc import Callable, Iterable, Iterator
 from typing import ParamSpec, TypeVar
 
-from ._bounded import BoundedMap
-from ._slotted import frozen
+from ._bounded_maps import BoundedMap
+from ._dataclasses import frozen
+from ._formatting import describe_error
 from ._statistics import Kind, Metric, Statistic
-from ._wording import describe_error
 
 SET_ASIDE_LIMIT = 64
 """Limit for the records that are listed by name; all are counted."""

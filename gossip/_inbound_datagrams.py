@@ -6,7 +6,7 @@ If either of them is over, the listener answers with the later one, and acts on 
 
 from typing import assert_never
 
-from ._rates import MISDIRECTED, UNADDRESSED, Rates
+from ._rate_limits import MISDIRECTED, UNADDRESSED, Rates
 from .context import Context, Outcome
 from .dissemination import Dissemination, UnknownUpdates
 from .envelope import Refused

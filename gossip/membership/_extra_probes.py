@@ -20,7 +20,7 @@ from gossamer.gossip.context import Context
 from gossamer.gossip.state import Address, ConditionChanged, Member
 from gossamer.gossip.util import BoundedMap, Timer
 
-from ._planner import ProbePlanner
+from ._probe_order import ProbePlanner
 from ._suspicions import Suspicions
 
 # In probe intervals: how long a death affects the judgement of neighbours.

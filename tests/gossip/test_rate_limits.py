@@ -5,7 +5,7 @@ from typing import Any
 from cores import EPOCH, Bench, about, address_of, datagram, delta
 
 from gossamer.gossip import Address, GossipConfig
-from gossamer.gossip._rates import Rates
+from gossamer.gossip._rate_limits import Rates
 from gossamer.gossip.messages import Ack, Ping
 
 MEMBERS = {("10.0.0.1", 1), ("10.0.0.1", 2), ("2001:db8::1", 1)}

@@ -8,7 +8,7 @@ from gossamer.gossip.messages import Denial, Denied
 from gossamer.gossip.state import Address, Member, format_address
 from gossamer.gossip.util import Places, Signal
 
-from ._sync import UNWELCOME, Knowledge, SyncExchange
+from ._push_pull import UNWELCOME, Knowledge, SyncExchange
 
 # Places for inbound exchanges: a few at a time, and a limited number of items from each host.
 

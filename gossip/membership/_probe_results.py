@@ -32,8 +32,8 @@ from gossamer.gossip.paths import Paths
 from gossamer.gossip.state import Address, ConditionChanged, IsolationChanged, Member
 from gossamer.gossip.util import BoundedMap, Timer, slotted
 
+from ._extra_probes import RecentDeaths, UrgentProbes
 from ._membership import Membership
-from ._urgent import RecentDeaths, UrgentProbes
 
 # Can this be abused, or go wrong?
 #

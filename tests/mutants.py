@@ -118,7 +118,7 @@ MUTANTS = (
     ),
     Mutant(
         "a report of the status that the peer shows is dropped",
-        "peers/state/registry/_memory.py",
+        "peers/state/registry/_tombstones.py",
         "self.repeats.note(RepeatKind.REPORT, subject, now, encode([status, output, *place]))",
         "pass",
     ),
@@ -130,7 +130,7 @@ MUTANTS = (
     ),
     Mutant(
         "a registration in reserve keeps its values",
-        "peers/state/registry/_upkeep.py",
+        "peers/state/registry/_reconcile.py",
         "        mine = self._follow(subject, entry, mine, now)\n",
         "",
     ),
@@ -142,7 +142,7 @@ MUTANTS = (
     ),
     Mutant(
         "an owner returns with its instances from before the cut",
-        "peers/state/registry/_view.py",
+        "peers/state/registry/_conflict_resolution.py",
         "self.returns.hide(name, hidden, now)",
         "pass",
     ),
@@ -154,7 +154,7 @@ MUTANTS = (
     ),
     Mutant(
         "an override for an absent owner ends with its writer's part",
-        "peers/state/registry/_interventions.py",
+        "peers/state/registry/_remote_op_queue.py",
         "self._inherit(writer, now)",
         "pass",
     ),

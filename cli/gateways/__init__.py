@@ -1,6 +1,5 @@
 """Keeps gateways up to date: their pools of instances, configuration files, HAProxy's servers."""
 
-from ._following import PoolFollowing as PoolFollowing
 from ._haproxy import (
     HaproxyServer as HaproxyServer,
     answer as answer,
@@ -23,3 +22,4 @@ from ._pools import (
     is_newcomer as is_newcomer,
     lend_weights as lend_weights,
 )
+from ._service_watch import PoolFollowing as PoolFollowing

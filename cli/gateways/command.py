@@ -102,7 +102,7 @@ def render(
     from gossamer.cli.common.daemon import run_until_stopped
 
     from . import OutputFile, PoolFollowing, Pools
-    from ._keeping import Keeping
+    from ._render_loop import Keeping
 
     pools = Pools(trusting=allow_empty, namespace=named_namespace(peers[0]))
 

@@ -28,8 +28,8 @@ from gossamer.peers.system.http import HttpError
 from gossamer.peers.system.inputs import Credentials, query_of
 
 from ._entries import ForeignEntry, Key
-from ._registry import Away
-from ._several import Apis, WholeListing, ask_all
+from ._eureka import Away
+from ._polling import Apis, WholeListing, ask_all
 
 # In seconds: how long an agent waits for a change, and by how much its answer may be late.
 _WAIT = 30

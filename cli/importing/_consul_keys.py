@@ -7,7 +7,7 @@ from base64 import b64decode
 from gossamer.peers.fronts.consul.codec import value_type
 
 from ._consul import ConsulAgents
-from ._keys import ForeignValue, KeyCopies
+from ._key_copies import ForeignValue, KeyCopies
 
 
 class ConsulKeys:

@@ -18,8 +18,8 @@ from gossamer.peers.runtime.sources import Api, ApiStream, Refusal, Unanswered
 from gossamer.peers.system.inputs import Credentials, Json, query_of
 
 from ._entries import ForeignEntry, Key
-from ._registry import Away
-from ._several import Apis, WholeListing, ask_all
+from ._eureka import Away
+from ._polling import Apis, WholeListing, ask_all
 
 # In seconds: how late an answer may be.
 _LATE = 15.0

@@ -10,7 +10,7 @@ from gossamer.peers.fronts.nacos.codec import content_type_of, setting_key
 from gossamer.peers.runtime.sources import ApiStream, Refusal
 from gossamer.peers.system.inputs import Json, query_of
 
-from ._keys import ForeignValue, KeyCopies
+from ._key_copies import ForeignValue, KeyCopies
 from ._nacos import WHOLE, NacosServers
 
 _WORD, _LINE = "\x02", "\x01"

@@ -21,7 +21,7 @@ from gossamer.peers.system.inputs import Credentials, path_of
 if TYPE_CHECKING:
     from . import Copies, Key
     from ._follower import ImportEvent, OtherRegistry
-    from ._keys import OtherKeys
+    from ._key_copies import OtherKeys
 
 
 # The variables of Consul's own commands.
@@ -92,7 +92,7 @@ def import_command(
 
     from . import LEASE, Away
     from ._follower import ImportFollower
-    from ._keys import follow_keys
+    from ._key_copies import follow_keys
 
     kind = addresses[0].partition("://")[0].partition("+")[0]
     if kind == "nacos" and peer.namespace == "public":  # Nacos' name of the default one
@@ -185,8 +185,8 @@ def _open_consul(
     """Return a Consul cluster, with its keys if there is a function to `report` their changes."""
     from ._consul import ConsulAgents, ConsulRegistry
     from ._consul_keys import ConsulKeys
-    from ._keys import KeyCopies
-    from ._several import UntimedCopies
+    from ._key_copies import KeyCopies
+    from ._polling import UntimedCopies
 
     access = Credentials(*(os.environ.get(name) for name in _CONSUL_ACCESS))
     agents = ConsulAgents(addresses, access, datacenter, namespace)
@@ -203,10 +203,10 @@ def _open_nacos(
     report: Callable[[ImportEvent], None] | None,
 ) -> _Source:
     """Return a Nacos cluster, as `_open_consul` does."""
-    from ._keys import KeyCopies
+    from ._key_copies import KeyCopies
     from ._nacos import NacosRegistry, NacosServers
     from ._nacos_keys import NacosKeys
-    from ._several import UntimedCopies
+    from ._polling import UntimedCopies
 
     name, password = (os.environ.get(each, "") for each in ("NACOS_USERNAME", "NACOS_PASSWORD"))
     user = {"username": name, "password": password} if name else None

@@ -28,7 +28,7 @@ from gossamer.cli.importing import (
     read_servers,
 )
 from gossamer.cli.importing._consul import Answer, ConsulRegistry
-from gossamer.cli.importing._several import UntimedCopies
+from gossamer.cli.importing._polling import UntimedCopies
 
 FIRST, SECOND, FOURTH = (f"192.0.2.{number}:orders:8080" for number in (1, 2, 4))
 PAYMENTS = "192.0.2.3:payments:8080"

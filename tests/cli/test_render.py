@@ -22,10 +22,10 @@ from gossamer.cli.gateways import (
     Pools,
     PoolUncertain,
     TextRefused,
-    _isolated,
+    _limited_process,
     _templates,
 )
-from gossamer.cli.gateways._keeping import Keeping
+from gossamer.cli.gateways._render_loop import Keeping
 from gossamer.cli.gateways._templates import Template, Unfit
 from gossamer.peers.model import Instance, Lookup, Reason, format_address
 from gossamer.testing import make_instance
@@ -391,7 +391,7 @@ async def test_a_template_has_a_limit_of_time(
     template: Path, monkeypatch: pytest.MonkeyPatch, text: str
 ) -> None:
     """Jinja computes the power while it reads the file."""
-    monkeypatch.setattr(_isolated, "SECONDS", 0.2)
+    monkeypatch.setattr(_limited_process, "SECONDS", 0.2)
     await trio.Path(template).write_text(text)
     with pytest.raises(Unfit, match=r"it takes over 0\.2 s"):
         await run_template(template)
@@ -414,7 +414,7 @@ async def test_a_running_template_can_be_cancelled(template: Path) -> None:
     with trio.move_on_after(0.05) as waiting:
         await made.isolated(Pools())
     assert waiting.cancelled_caught
-    assert trio.current_time() - waiting.deadline < _isolated.SECONDS / 2
+    assert trio.current_time() - waiting.deadline < _limited_process.SECONDS / 2
 
 
 @pytest.mark.processes

@@ -19,7 +19,7 @@ from needed import only_all
 from processes import Peers, eventually
 
 from gossamer.cli.gateways import OutputFile, PoolFollowing, Pools
-from gossamer.cli.gateways._keeping import Keeping
+from gossamer.cli.gateways._render_loop import Keeping
 from gossamer.cli.gateways._templates import Template
 from gossamer.peers.model import Lookup
 from gossamer.testing import make_instance

@@ -216,7 +216,7 @@ async def test_a_peer_that_was_cut_off_neither_ends_it_nor_takes_it_down(
     async def fail(*_: object) -> str:
         raise CheckFailed("no route")
 
-    monkeypatch.setattr("gossamer.peers.runtime.health._portable._Confined.run", fail)
+    monkeypatch.setattr("gossamer.peers.runtime.health._permanent_checks._Confined.run", fail)
     one, two, three = await town.start_many(3)
     one.register("db", **DB, checks=[{"tcp": True, "deregister_after": 5}])
     await until(lambda: status(three) == "UP", 2)

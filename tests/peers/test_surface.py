@@ -48,7 +48,9 @@ def test_every_form_has_every_method_of_a_peer(form: type[PeerMethods]) -> None:
     """A new method of `Peer` needs one line in `PeerMethods`; then all forms have it."""
     expected = public(Peer) - OF_FRONTS | {"config"}
     missing = sorted(expected - public(form))
-    assert not missing, f"peers/sdk/embedding/_surface.py needs a line in PeerMethods for {missing}"
+    assert not missing, (
+        f"peers/sdk/embedding/_peer_methods.py needs a line in PeerMethods for {missing}"
+    )
     assert public(form) - expected == BESIDES[form]
 
 

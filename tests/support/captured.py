@@ -18,13 +18,13 @@ from gossamer.gossip import Address, Exchange, Gossip, GossipConfig, decode, enc
 from gossamer.gossip.envelope import ChecksumSeal, Refused
 from gossamer.peers.model import Override
 from gossamer.peers.state.registry import instance_key
-from gossamer.peers.state.registry._intervention import (
+from gossamer.peers.state.registry._record_format import Record, encode_record, intervention_key
+from gossamer.peers.state.registry._remote_op_format import (
     Intervention,
     InterventionKind,
     encode_intervention,
     report_tail,
 )
-from gossamer.peers.state.registry._records import Record, encode_record, intervention_key
 from gossamer.simulations import Block, Mesh
 
 SEAL = ChecksumSeal("default")

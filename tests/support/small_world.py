@@ -43,7 +43,7 @@ from gossamer.gossip import (
 )
 from gossamer.peers import NotFound, Registration
 from gossamer.peers.state.registry import Outdated, OwnChange
-from gossamer.peers.state.registry._reading import SLICE
+from gossamer.peers.state.registry._record_reader import SLICE
 from gossamer.simulations import (
     Carrier,
     Duplication,

@@ -19,7 +19,7 @@ from typing import Any
 
 import pytest
 
-from gossamer.peers.runtime.peer._lags import TOLERANCE_VARIABLE
+from gossamer.peers.runtime.peer._loop_lag import TOLERANCE_VARIABLE
 
 _SLOW = {"extras", "long", "processes", "sockets"}
 _REAL_TIME = {"processes", "sockets"}

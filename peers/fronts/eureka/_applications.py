@@ -24,7 +24,7 @@ import trio
 from gossamer.peers.model import Instance, NotFound, Unavailable
 from gossamer.peers.model.api import Catalog, unguarded
 
-from ._forms import Action, Form
+from ._encodings import Action, Form
 from ._instances import INT_MOST, vip_addresses
 
 # As on Eureka's server: six times the interval of the clients.

@@ -6,7 +6,7 @@ from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import HttpError, Request, Response
 
 from ._applications import Applications
-from ._forms import read_form
+from ._encodings import read_form
 from ._reads import EurekaReads
 from ._writes import Writes
 

@@ -25,8 +25,8 @@ from gossamer.peers.system.http import (
     json_response,
 )
 
+from ._errors import log_refusal, refusing
 from ._instances import vip_addresses
-from ._refusals import log_refusal, refusing
 
 if TYPE_CHECKING:
     from ._handlers import Handlers

@@ -26,7 +26,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._applications import Applications, Change, Shown, Subject, write_hashcode
-from ._forms import FORMS, Form, Frame, read_form, takes_gzip
+from ._encodings import FORMS, Form, Frame, read_form, takes_gzip
 
 Kind = Literal["apps", "delta", "app", "vip", "svip"]
 

@@ -16,7 +16,8 @@ from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import HttpError, Request, Response, current_caller, shorten
 
 from ._applications import Applications
-from ._forms import read_body, read_query
+from ._encodings import read_body, read_query
+from ._errors import log_refusal
 from ._instances import (
     LONG_MOST,
     Document,
@@ -27,7 +28,6 @@ from ._instances import (
     read_status,
     sent_ip,
 )
-from ._refusals import log_refusal
 
 # A client that stops sends `DOWN` and cancels at the same time, and `DOWN` may arrive last.
 LATE = 30.0

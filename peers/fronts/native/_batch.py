@@ -35,7 +35,7 @@ from gossamer.peers.system.http import (
     shorten,
 )
 
-from ._registrations import RegistrationJson, read_registration
+from ._instance_routes import RegistrationJson, read_registration
 from ._shared import NAMESPACE, as_http, error_document
 
 # More would delay the peer's other work for too long.

@@ -25,12 +25,12 @@ from gossamer.peers.system.http import (
 )
 
 from ._batch import Batch
+from ._encryption_routes import KeyRoutes
 from ._events import EventRoutes
-from ._key_routes import KeyRoutes
-from ._operations import Operations
-from ._registrations import Registrations
+from ._instance_routes import Registrations
+from ._operator_routes import Operations
+from ._read_routes import Views
 from ._shared import NativeLimits, as_http, error_document, in_namespace
-from ._views import Views
 
 
 class NativeMount:

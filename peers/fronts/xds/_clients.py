@@ -28,7 +28,6 @@ from gossamer.peers.model import ALL_NAMESPACES, one_namespace, split_name
 from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import EVERYTHING, HttpError, shorten
 
-from ._doubts import Doubts
 from ._requests import (
     CANARY,
     LOOK_AGAIN,
@@ -51,6 +50,7 @@ from ._resources import (
     Resource,
     Resources,
 )
+from ._restart_grace import Doubts
 
 # Clients create a cluster before they ask for its endpoints.
 KINDS: Final = (CLUSTER, ENDPOINTS, LISTENER, ROUTE)

@@ -12,9 +12,9 @@ from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import HttpError, shorten
 
 from ._clients import DeltaXdsClient, Followers, XdsClient
-from ._doubts import Doubts
 from ._requests import no_request
 from ._resources import CLUSTER, ENDPOINTS, ROUTE, Resources
+from ._restart_grace import Doubts
 
 _log = logging.getLogger("gossamer.xds")
 

@@ -11,7 +11,7 @@ from typing import Final
 from gossamer.peers.model import one_name
 from gossamer.peers.system.http import Caller, HttpError
 
-from ._pace import Pace
+from ._pacing import Pace
 
 CANARY: Final = "//canary"
 """The end of the name of a canary's cluster. No service can have such a name."""

@@ -39,7 +39,7 @@ from gossamer.peers.model import Canary, Instance, Lookup, Traffic, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 
 from ._conflicts import as_host, can_be_cluster, one_per_address, rank, report, why_no_host
-from ._pace import Pace
+from ._pacing import Pace
 from ._requests import CANARY, cluster_for_grpc, service_of
 
 _TYPE: Final = "type.googleapis.com/"

@@ -15,7 +15,27 @@ from gossamer.gossip import (
     measured as measured,
 )
 
-from ._catalog import (
+from ._fields import (
+    DeregisterFields as DeregisterFields,
+    EndFields as EndFields,
+    OverrideFields as OverrideFields,
+    PutAllFields as PutAllFields,
+    PutFields as PutFields,
+    StatusFields as StatusFields,
+    ValueFields as ValueFields,
+)
+from ._namespaced import unguarded as unguarded, within as within
+from ._operations import (
+    KEY_VALUES as KEY_VALUES,
+    MESH_KEYS as MESH_KEYS,
+    PEER as PEER,
+    WATCH as WATCH,
+    Operation as Operation,
+    Operations as Operations,
+    Runs as Runs,
+    Subject as Subject,
+)
+from ._protocols import (
     Catalog as Catalog,
     ChangedKeys as ChangedKeys,
     Changing as Changing,
@@ -30,23 +50,3 @@ from ._catalog import (
     Source as Source,
     register_lasting as register_lasting,
 )
-from ._fields import (
-    DeregisterFields as DeregisterFields,
-    EndFields as EndFields,
-    OverrideFields as OverrideFields,
-    PutAllFields as PutAllFields,
-    PutFields as PutFields,
-    StatusFields as StatusFields,
-    ValueFields as ValueFields,
-)
-from ._operations import (
-    KEY_VALUES as KEY_VALUES,
-    MESH_KEYS as MESH_KEYS,
-    PEER as PEER,
-    WATCH as WATCH,
-    Operation as Operation,
-    Operations as Operations,
-    Runs as Runs,
-    Subject as Subject,
-)
-from ._within import unguarded as unguarded, within as within

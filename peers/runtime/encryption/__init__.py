@@ -8,5 +8,5 @@ from ._key_file import (
     write_key_file as write_key_file,
 )
 from ._key_report import KeyActions as KeyActions
-from ._keys import Keys as Keys
+from ._key_rotation import Keys as Keys
 from ._value_keys import ValueKeys as ValueKeys

@@ -12,7 +12,7 @@ from ._key_file import StrPath, read_key_file
 from ._key_records import KeyRecord
 
 if TYPE_CHECKING:
-    from ._keys import Keys
+    from ._key_rotation import Keys
 
 Known = Sequence[tuple[str, KeyRecord | None]]
 """The other members, and the key record of each."""

@@ -8,15 +8,7 @@ from gossamer.peers.model import (
     ServiceFields as ServiceFields,
 )
 
-from ._check import CheckFailed as CheckFailed, CheckWarning as CheckWarning
-from ._checks import CHECKS as CHECKS, Checks as Checks, KeptDefinitions as KeptDefinitions
-from ._course import (
-    Chart as Chart,
-    CheckedInstance as CheckedInstance,
-    CheckVerdict as CheckVerdict,
-    follow as follow,
-    gravest as gravest,
-)
+from ._base import CheckFailed as CheckFailed, CheckWarning as CheckWarning
 from ._definition import (
     as_check as as_check,
     read_check as read_check,
@@ -34,4 +26,12 @@ from ._kinds import (
     TtlCheck as TtlCheck,
     UdpCheck as UdpCheck,
 )
-from ._portable import read_portable as read_portable
+from ._permanent_checks import read_portable as read_portable
+from ._runner import (
+    Chart as Chart,
+    CheckedInstance as CheckedInstance,
+    CheckVerdict as CheckVerdict,
+    follow as follow,
+    gravest as gravest,
+)
+from ._scheduler import CHECKS as CHECKS, Checks as Checks, KeptDefinitions as KeptDefinitions

@@ -31,7 +31,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.inputs import nearest
 
-from ._check import Place
+from ._base import Place
 from ._function import FunctionCheck, is_generator
 from ._grpc import GrpcCheck
 from ._http import HttpCheck

@@ -19,7 +19,7 @@ import trio
 
 from gossamer.peers.model import CheckTarget
 
-from ._check import CheckFailed, describe
+from ._base import CheckFailed, describe
 
 if TYPE_CHECKING:
     import asyncio

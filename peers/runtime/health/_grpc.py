@@ -11,7 +11,7 @@ import trio
 
 from gossamer.peers.model import BadInput, CheckTarget, check_text
 
-from ._check import CheckFailed, Place, authority, show
+from ._base import CheckFailed, Place, authority, show
 from ._kinds import connect, encrypt
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ import trio
 from gossamer.gossip import show_value
 from gossamer.peers.model import BadInput, CheckTarget, check_text, check_unicode, numeric
 
-from ._check import CheckFailed, CheckWarning, Place, authority
+from ._base import CheckFailed, CheckWarning, Place, authority
 from ._kinds import connect, encrypt
 
 # The characters of methods and of names of headers (RFC 9110, 5.6.2).
@@ -48,13 +48,13 @@ class HttpCheck(Place):
             raise BadInput("method", f"method must be such as GET, not {show_value(self.method)}")
         _check_headers(self.headers)
         check_unicode("body", self.body)
-        from ._request import make_request  # h11 takes 10 ms, which other peers can save
+        from ._http_request import make_request  # h11 takes 10 ms, which other peers can save
 
         make_request(self.method, self.path, "localhost", self.headers, self.body)
 
     async def run(self, target: CheckTarget) -> str:
         """Send the request, and return the status and the beginning of the body."""
-        from ._request import make_request, send_request
+        from ._http_request import make_request, send_request
 
         address, port = self.of(target)
         host = authority(address, port, tls=self.tls)

@@ -25,7 +25,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.files import read_file
 
-from ._check import CheckFailed, CheckWarning, Place, show
+from ._base import CheckFailed, CheckWarning, Place, show
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

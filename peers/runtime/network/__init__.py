@@ -1,5 +1,6 @@
 """Sockets, streams, routes and seed names."""
 
+from ._dns_lookups import find_addresses as find_addresses
 from ._frames import converse as converse
 from ._network import (
     Endpoint as Endpoint,
@@ -13,4 +14,3 @@ from ._own_address import (
     refuse_loopback as refuse_loopback,
 )
 from ._seeds import SeedAddresses as SeedAddresses
-from ._services import find_addresses as find_addresses

@@ -26,8 +26,8 @@ from gossamer.peers.system.process import (
     open_socket,
 )
 
+from ._dns_lookups import find_services
 from ._interfaces import host_addresses, watch_addresses
-from ._services import find_services
 
 # ICMP errors of a UDP socket, with the address that each error is about (Linux).
 #

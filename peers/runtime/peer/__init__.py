@@ -1,8 +1,13 @@
 """A running peer: how it starts, drives the protocol and the registry on trio, and ends."""
 
 from ._driver import Brake as Brake
+from ._fronts_and_sources import (
+    FRONTS as FRONTS,
+    http_front as http_front,
+    warn_of_strangers as warn_of_strangers,
+)
 from ._key_values import KeyValues as KeyValues
-from ._life import Life as Life
+from ._lifecycle import Life as Life
 from ._observers import (
     WithdrawalLog as WithdrawalLog,
     epoch_file as epoch_file,
@@ -16,12 +21,7 @@ from ._open import (
     runs_trio as runs_trio,
 )
 from ._peer import Peer as Peer
-from ._serving import (
-    FRONTS as FRONTS,
-    http_front as http_front,
-    warn_of_strangers as warn_of_strangers,
-)
-from ._watch import (
+from ._watches import (
     EventWatch as EventWatch,
     Following as Following,
     KeyWatch as KeyWatch,

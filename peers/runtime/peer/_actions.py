@@ -33,10 +33,10 @@ from gossamer.peers.model.api import Changing, DeregisterFields, Operator, Overr
 from gossamer.peers.state.registry import Registry, bare
 from gossamer.peers.system.log import logger
 
-from ._late_checks import LateChecks
-from ._life import Life
-from ._parting import part
-from ._securing import Drains, wait_for_holders
+from ._durability import Drains, wait_for_holders
+from ._lazy_checks import LateChecks
+from ._lifecycle import Life
+from ._split import part
 
 # Which members an operator may have the mesh forget, and why others not.
 

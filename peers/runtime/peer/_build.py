@@ -37,9 +37,11 @@ from gossamer.peers.system.process import Supervisor
 
 from ._address_watch import AddressWatch
 from ._driver import Brake
-from ._late_checks import LateChecks
-from ._late_store import LateStore
-from ._life import Life
+from ._fronts_and_sources import bind_error, check_fronts, is_taken
+from ._instance_addresses import HostNameWatch
+from ._lazy_checks import LateChecks
+from ._lazy_store import LateStore
+from ._lifecycle import Life
 from ._observers import (
     SupervisedPoison,
     WithdrawalLog,
@@ -49,10 +51,8 @@ from ._observers import (
     mesh_file,
     nearly_full,
 )
-from ._own_instances import HostNameWatch
-from ._parting import parting_orders
 from ._peer import Fronts, Peer
-from ._serving import bind_error, check_fronts, is_taken
+from ._split import parting_orders
 from ._traffic_rules import TrafficRules
 
 if TYPE_CHECKING:

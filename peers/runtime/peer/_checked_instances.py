@@ -7,7 +7,7 @@ from gossamer.peers.model import CheckState, Instance, KnownStatus, Lookup
 from gossamer.peers.runtime.health import gravest
 from gossamer.peers.state.registry import Registry
 
-from ._life import Life
+from ._lifecycle import Life
 
 
 class CheckedInstances:

@@ -34,8 +34,8 @@ from gossamer.gossip import (
 from gossamer.peers.runtime.network import Endpoint, converse
 from gossamer.peers.system.process import spare_descriptors
 
-from ._lags import Pulse
-from ._report import DRIVER
+from ._info import DRIVER
+from ._loop_lag import Pulse
 
 
 class Brake:

@@ -11,8 +11,8 @@ from gossamer.gossip import Reason
 from gossamer.peers.model import KeyValue, check_arguments, spelled_out
 from gossamer.peers.model.api import KeyValueAccess, PutAllFields, PutFields
 
-from ._life import Life
-from ._watch import KeyWatch, Watches
+from ._lifecycle import Life
+from ._watches import KeyWatch, Watches
 
 if TYPE_CHECKING:
     from gossamer.peers.state.kv import KeyValueStore

@@ -36,10 +36,10 @@ from gossamer.peers.model.api import Reading
 from gossamer.peers.state.history import EventLog, Reader
 from gossamer.peers.state.registry import DegradedAnswers, Registry
 
-from ._lags import Pulse
-from ._life import Life
-from ._report import DEGRADED, LOOKUPS
-from ._watch import EventWatch, Watch, Watches
+from ._info import DEGRADED, LOOKUPS
+from ._lifecycle import Life
+from ._loop_lag import Pulse
+from ._watches import EventWatch, Watch, Watches
 
 if TYPE_CHECKING:
     from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName

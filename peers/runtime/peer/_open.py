@@ -22,8 +22,8 @@ from gossamer.peers.system.process import describe_fault
 
 from ._build import Parts, build_peer
 from ._driver import Brake
+from ._fronts_and_sources import make_sources, serve_fronts, serve_sources
 from ._peer import Fronts, Peer
-from ._serving import make_sources, serve_fronts, serve_sources
 
 
 @asynccontextmanager

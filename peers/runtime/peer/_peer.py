@@ -26,13 +26,13 @@ from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.process import when_forked
 
 from ._actions import Actions
+from ._durability import hand_over, securing
+from ._info import KEYS, each_member, identity, report
 from ._key_values import KeyValues
-from ._late_checks import LateChecks
-from ._late_store import LateStore
-from ._life import Life
+from ._lazy_checks import LateChecks
+from ._lazy_store import LateStore
+from ._lifecycle import Life
 from ._lookups import Lookups
-from ._report import KEYS, each_member, identity, report
-from ._securing import hand_over, securing
 from ._traffic_rules import TrafficRules
 
 if TYPE_CHECKING:

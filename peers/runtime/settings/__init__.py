@@ -9,7 +9,7 @@ from ._config import (
     read_toml as read_toml,
     read_variables as read_variables,
 )
-from ._fields import (
+from ._validation import (
     ADDRESS_LIMIT as ADDRESS_LIMIT,
     Seed as Seed,
     SeedKind as SeedKind,

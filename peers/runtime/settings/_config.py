@@ -34,7 +34,8 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.inputs import at_home, split_addresses
 
-from ._fields import (
+from ._toml import place_of, read_table, unknown_key
+from ._validation import (
     GOSSIP_PORT,
     PATHS,
     DefaultName,
@@ -48,7 +49,6 @@ from ._fields import (
     read_recursor,
     served_at,
 )
-from ._toml import place_of, read_table, unknown_key
 from ._variables import name_variables, read_fields, read_variable, split_list
 
 # The peer tries all seeds again and again, so their number is limited.

@@ -7,9 +7,7 @@ from ._data_directory import (
     kept_sign as kept_sign,
     read_mesh_ids as read_mesh_ids,
 )
-from ._disk_writer import DiskWriter as DiskWriter
-from ._extra_parts import Definitions as Definitions
-from ._file import (
+from ._database import (
     KeptPart as KeptPart,
     PartChange as PartChange,
     RegistryFile as RegistryFile,
@@ -17,5 +15,7 @@ from ._file import (
     Unusable as Unusable,
     WriteBatch as WriteBatch,
 )
+from ._disk_writer import DiskWriter as DiskWriter
+from ._extra_parts import Definitions as Definitions
 from ._opening import EarlierLife as EarlierLife, Worker as Worker, open_file as open_file
 from ._restored_mesh import RestoredMesh as RestoredMesh

@@ -36,6 +36,8 @@ from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import Supervisor, when_forked
 
 from ._data_directory import DataDirectory
+from ._database import PartChange, WriteBatch
+from ._downgrade_copy import KeptFile, marked_parts, renew_offers
 from ._extra_parts import (
     CHECKS,
     DEPARTED,
@@ -48,8 +50,6 @@ from ._extra_parts import (
     UnplacedKeys,
     departed,
 )
-from ._file import PartChange, WriteBatch
-from ._kept_file import KeptFile, marked_parts, renew_offers
 from ._opening import EarlierLife, open_file, places_of, set_mesh_aside, set_unread_aside
 from ._restored_mesh import Layers
 

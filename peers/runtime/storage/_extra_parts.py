@@ -21,7 +21,7 @@ from gossamer.peers.model import format_mesh_id, one_name
 from gossamer.peers.state.registry import KEY_VALUES, Repeats, family_of, instance_key, parse_key
 
 from ._data_directory import read_mesh_ids
-from ._file import StoredState
+from ._database import StoredState
 
 # No name of a peer has a line feed.
 CHECKS = "\nchecks"

@@ -25,8 +25,7 @@ from gossamer.peers.model import ConfigError
 from gossamer.peers.system.log import logger
 
 from ._data_directory import DataDirectory, kept_mesh, kept_sign
-from ._extra_parts import DEPARTED, UNPLACED, key_records, mesh_of, unplaced_age
-from ._file import (
+from ._database import (
     NAME,
     RegistryFile,
     StoredState,
@@ -36,7 +35,8 @@ from ._file import (
     numbered,
     set_aside,
 )
-from ._kept_file import KEPT_NAME, KeptFile, renew_offers, with_dropped
+from ._downgrade_copy import KEPT_NAME, KeptFile, renew_offers, with_dropped
+from ._extra_parts import DEPARTED, UNPLACED, key_records, mesh_of, unplaced_age
 from ._restored_mesh import RestoredMesh
 
 T = TypeVar("T")

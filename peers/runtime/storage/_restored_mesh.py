@@ -29,7 +29,7 @@ from gossamer.gossip import (
 )
 from gossamer.peers.state.registry import Remembered, RememberedPart, SharedClock
 
-from ._file import KeptPart, StoredState
+from ._database import KeptPart, StoredState
 
 V = TypeVar("V")
 

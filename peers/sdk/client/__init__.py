@@ -12,16 +12,16 @@ if TYPE_CHECKING:
     from ._attachment import (
         AttachedWatch as AttachedWatch,
     )
-    from ._attempts import (
-        AccessDenied as AccessDenied,
-        NoAnswer as NoAnswer,
-        Unreachable as Unreachable,
-    )
     from ._clients import (
         AsyncClient as AsyncClient,
         AsyncClientKeyValues as AsyncClientKeyValues,
         Client as Client,
         ClientKeyValues as ClientKeyValues,
+    )
+    from ._failover import (
+        AccessDenied as AccessDenied,
+        NoAnswer as NoAnswer,
+        Unreachable as Unreachable,
     )
     from ._watches import (
         AsyncClientEventWatch as AsyncClientEventWatch,
@@ -36,7 +36,7 @@ else:
     _HOMES = {
         "_attached": "AsyncAttachedPeer AttachedKeyValues AttachedPeer attach",
         "_attachment": "AttachedWatch",
-        "_attempts": "AccessDenied NoAnswer Unreachable",
+        "_failover": "AccessDenied NoAnswer Unreachable",
         "_clients": "AsyncClient AsyncClientKeyValues Client ClientKeyValues",
         "_watches": (
             "AsyncClientEventWatch AsyncClientKeyWatch AsyncClientWatch ClientEventWatch "
@@ -52,7 +52,7 @@ else:
         from importlib import import_module
 
         if _LAZY[name] in {"_clients", "_watches"}:
-            from gossamer.peers.sdk.contrib.calls import needs_extra
+            from gossamer.peers.sdk.contrib.service_calls import needs_extra
 
             with needs_extra("gossamer.client", "httpx"):
                 import_module("httpx")

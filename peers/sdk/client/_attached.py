@@ -53,14 +53,14 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import Condition
 from gossamer.peers.system.inputs import Credentials, Events, Json, clean_token
 
-from . import _key_questions as key_questions, _questions as questions
+from . import _kv_requests as key_questions, _requests as questions
 from ._attachment import AttachedWatch, Attachment, seconds, stopped
-from ._attempts import AccessDenied, NoAnswer, Peers, Unreachable, refusal
+from ._blocking_http import Access, why
+from ._failover import AccessDenied, NoAnswer, Peers, Unreachable, refusal
 from ._leases import TTL, Lease, read_plan, registration, running_loop
-from ._link import EarlierRelease, log
-from ._questions import Question
+from ._peer_connection import EarlierRelease, log
 from ._replica import Topic, lasting
-from ._wire import Access, why
+from ._requests import Question
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -18,12 +18,12 @@ from weakref import WeakSet
 
 from gossamer.peers.model import BadInput, Reason, Unavailable, WaitTimeout
 
-from ._attempts import AccessDenied, NoAnswer, Peers, Unreachable, read_reply
+from ._blocking_http import Access, Connection, why
+from ._failover import AccessDenied, NoAnswer, Peers, Unreachable, read_reply
 from ._leases import Leases, running_loop
-from ._link import EarlierRelease, Link
-from ._questions import Question, Result
+from ._peer_connection import EarlierRelease, Link
 from ._replica import Replica, Topic
-from ._wire import Access, Connection, why
+from ._requests import Question, Result
 
 Found = TypeVar("Found")
 

@@ -24,9 +24,9 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import Changing, KeyValueAccess, Operator, Reading
 from gossamer.peers.system.inputs import Credentials, Json, Server, clean_token
 
-from . import _key_questions as key_questions, _questions as questions
-from ._attempts import Failure, Peers, failure_of, reply_of, request_of
-from ._questions import Question, Reply
+from . import _kv_requests as key_questions, _requests as questions
+from ._failover import Failure, Peers, failure_of, reply_of, request_of
+from ._requests import Question, Reply
 from ._watches import (
     AsyncClientEventWatch,
     AsyncClientFollowing,

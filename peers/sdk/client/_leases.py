@@ -37,11 +37,11 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.inputs import Json
 
-from . import _questions as questions
-from ._attempts import refusal
-from ._link import CATCH_UP, Link, log
-from ._questions import Question, Result
+from . import _requests as questions
+from ._failover import refusal
+from ._peer_connection import CATCH_UP, Link, log
 from ._replica import Replica, Topic
+from ._requests import Question, Result
 
 TTL = 10.0
 """The lease of a registration without `ttl`, in seconds."""

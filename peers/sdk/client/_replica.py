@@ -31,7 +31,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.inputs import Json
 
-from ._attempts import refusal
+from ._failover import refusal
 
 TOPICS_MOST = 4096
 """As many as a peer accepts from one client."""

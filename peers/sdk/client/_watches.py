@@ -11,9 +11,9 @@ import httpx
 from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
 from gossamer.peers.system.inputs import Events, Json, Server
 
-from ._attempts import Failure, Peers, failure_of, reply_of, request_of
-from ._key_questions import value_of
-from ._questions import Question, Reply
+from ._failover import Failure, Peers, failure_of, reply_of, request_of
+from ._kv_requests import value_of
+from ._requests import Question, Reply
 
 Found = TypeVar("Found")
 

@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 from gossamer.peers.balancing.balancer import Finder
 from gossamer.peers.model import GossamerError, Instance
 
-from .calls import Attempts, Balancing, FailureKind, ServiceCalls, needs_extra
+from .service_calls import Attempts, Balancing, FailureKind, ServiceCalls, needs_extra
 
 with needs_extra("gossamer.contrib.aiohttp", "aiohttp"):
     import aiohttp

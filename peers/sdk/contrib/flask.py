@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Unpack
 from gossamer.peers.model import ServiceFields
 from gossamer.peers.runtime.settings import PeerConfig
 
-from .calls import needs_extra
+from .service_calls import needs_extra
 from .serving import Attached, ServedApplication, when_serving
 
 if TYPE_CHECKING:

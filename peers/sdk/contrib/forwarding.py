@@ -31,7 +31,7 @@ from gossamer.peers.model import (
 )
 
 if TYPE_CHECKING:
-    from .link import KeeperLink
+    from .keeper_link import KeeperLink
 
 # In seconds.
 _PAUSE = 0.005

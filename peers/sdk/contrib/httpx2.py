@@ -4,7 +4,7 @@ from typing import Unpack
 
 from gossamer.peers.balancing.balancer import Finder
 
-from .calls import Balancing, ServiceCalls, needs_extra
+from .service_calls import Balancing, ServiceCalls, needs_extra
 from .transports import AsyncTransport, SyncTransport
 
 with needs_extra("gossamer.contrib.httpx2", "httpx2"):

@@ -18,7 +18,14 @@ from urllib.parse import urlsplit
 from gossamer.peers.balancing.balancer import Finder
 from gossamer.peers.model import GossamerError
 
-from .calls import Attempts, Balancing, FailureKind, ServiceCalls, kind_of_break, needs_extra
+from .service_calls import (
+    Attempts,
+    Balancing,
+    FailureKind,
+    ServiceCalls,
+    kind_of_break,
+    needs_extra,
+)
 
 with needs_extra("gossamer.contrib.requests", "requests"):
     import requests

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     # An attached program needs no trio.
     from gossamer.peers.sdk.embedding import ThreadedPeer
 
-    from .link import KeeperLink
+    from .keeper_link import KeeperLink
 
 # Seconds between two attempts to connect to a new server, at first and after `_PATIENCE`.
 _PAUSE = 0.05
@@ -88,32 +88,32 @@ class Listing:
         self.link: KeeperLink | None = None
         """The connection to the keeper; None if this process registers the instance itself."""
         if self._master is not None and not fields.get("permanent"):
-            from . import link
+            from . import keeper_link
 
             try:
-                self.link = link.KeeperLink(peer, self._master, service, fields, grace)
-            except link.NoKeeper as why:
+                self.link = keeper_link.KeeperLink(peer, self._master, service, fields, grace)
+            except keeper_link.NoKeeper as why:
                 self._do_without(why)
 
     def register(self) -> None:
         """Register the server; with a `link`, this waits for the keeper."""
         if self.link is not None:
-            from .link import NoKeeper
+            from .keeper_link import NoKeeper
 
             try:
                 self.link.open()
             except NoKeeper as why:
                 self._do_without(why)
-        peer, link = self._peer, self.link
-        if link is None:
+        peer, keeper_link = self._peer, self.link
+        if keeper_link is None:
             self._instance = announce(peer, self._service, self._fields)
         else:
-            forward_drain(peer, link)
+            forward_drain(peer, keeper_link)
         if isinstance(peer, Attached):
             return
-        if link is not None:
-            forward_to_owner(peer, link)
-            accept_former_id(peer, self._service, partial(link.call, "find"))
+        if keeper_link is not None:
+            forward_to_owner(peer, keeper_link)
+            accept_former_id(peer, self._service, partial(keeper_link.call, "find"))
             return
         accept_former_id(peer, self._service, lambda: self._instance)
         fields = self._fields.copy()

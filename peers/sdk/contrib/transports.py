@@ -10,7 +10,7 @@ from typing import Any
 
 from gossamer.peers.model import GossamerError
 
-from .calls import Attempts, FailureKind, ServiceCalls, kind_of_break
+from .service_calls import Attempts, FailureKind, ServiceCalls, kind_of_break
 
 
 class _Transport:

@@ -11,7 +11,8 @@ from ._blocking import (
     run_in_thread as run_in_thread,
     start_peer as start_peer,
 )
-from ._methods import (
+from ._peer_methods import PeerMethods as PeerMethods
+from ._proxies import (
     Awaits as Awaits,
     Blocks as Blocks,
     Calls as Calls,
@@ -19,5 +20,4 @@ from ._methods import (
     Shows as Shows,
     Waits as Waits,
 )
-from ._surface import PeerMethods as PeerMethods
 from ._thread import PeerThread as PeerThread, close_when_reloading as close_when_reloading

@@ -21,10 +21,10 @@ from gossamer.peers.runtime.network import Network
 from gossamer.peers.runtime.peer import Peer, refuse_trio
 from gossamer.peers.runtime.settings import PeerConfig
 
-from ._bridge import Bridge
-from ._methods import Blocks
-from ._surface import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
+from ._peer_methods import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
+from ._proxies import Blocks
 from ._thread import Held, PeerThread, close_when_reloading, peer_thread
+from ._thread_bridge import Bridge
 
 
 class _ThreadedFollowing(WatchMethods[Found], Blocks):

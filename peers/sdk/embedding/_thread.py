@@ -19,7 +19,7 @@ from gossamer.peers.runtime.peer import Peer, open_peer, require_threads
 from gossamer.peers.runtime.settings import PeerConfig, check_config
 from gossamer.peers.system.log import log_thread
 
-from ._bridge import Bridge
+from ._thread_bridge import Bridge
 
 Held = TypeVar("Held")
 

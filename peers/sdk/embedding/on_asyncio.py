@@ -21,10 +21,10 @@ from gossamer.peers.runtime.network import Network
 from gossamer.peers.runtime.peer import runs_trio
 from gossamer.peers.runtime.settings import PeerConfig
 
-from ._bridge import Bridge
-from ._methods import Awaits
-from ._surface import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
+from ._peer_methods import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
+from ._proxies import Awaits
 from ._thread import Held, PeerThread, peer_thread
+from ._thread_bridge import Bridge
 
 
 class _AsyncioFollowing(WatchMethods[Found], Awaits):

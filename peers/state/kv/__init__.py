@@ -15,5 +15,5 @@ From `put` to the wire, and from a received record to `get`:
     _eviction    makes room in a full part; deletions are then packed (_packed)
 """
 
+from ._record_format import FAMILY as FAMILY, records_tied_to_namespace as records_tied_to_namespace
 from ._store import FAMILIES as FAMILIES, KeyValueStore as KeyValueStore
-from ._writes import FAMILY as FAMILY, records_tied_to_namespace as records_tied_to_namespace

@@ -15,7 +15,7 @@ from math import inf
 from gossamer.peers.model import missing, one_name
 from gossamer.peers.state.registry import Deadlines, Registry, Subscription
 
-from ._writes import Write
+from ._record_format import Write
 
 # In seconds. A peer that has just started has not read all parts yet.
 _LOOK_EVERY = 60.0

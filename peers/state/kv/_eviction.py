@@ -19,11 +19,11 @@ from gossamer.gossip import Capability, Part, Reason, Room, Status
 from gossamer.peers.model import RegistryConfig
 from gossamer.peers.state.registry import KINDS, Replication, family_of, room_limit, used_room
 
+from ._chunks import piece_key
 from ._keyspace import Keyspace
 from ._merge import Writes, conflicts
-from ._packed import pack
-from ._pieces import piece_key
-from ._writes import FAMILY, Write, record_key, split_record_key
+from ._packed_tombstones import pack
+from ._record_format import FAMILY, Write, record_key, split_record_key
 
 
 class Core(Replication, Protocol):

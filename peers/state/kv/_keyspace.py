@@ -16,11 +16,11 @@ from gossamer.gossip import STRICT, Poison
 from gossamer.peers.model import KeyValue, one_name
 from gossamer.peers.state.registry import Deadlines, family_of
 
+from ._chunks import PIECES, PieceStore, piece_key
 from ._ephemeral import EphemeralKeys
 from ._merge import Writes, conflicts, merge, next_change, remaining, shown
-from ._packed import PACKED, PackedDeletions
-from ._pieces import PIECES, PieceStore, piece_key
-from ._writes import KEPT_CONFLICTS_MOST, Write, record_key, split_record_key
+from ._packed_tombstones import PACKED, PackedDeletions
+from ._record_format import KEPT_CONFLICTS_MOST, Write, record_key, split_record_key
 
 # The latest changes, which answer whether a value has changed since an index.
 _CHANGES = 4096

@@ -18,7 +18,7 @@ So a peer that was away for less than two days cannot revive a deleted key.
 
 from collections.abc import Iterable
 
-from ._writes import Write
+from ._record_format import Write
 
 HISTORY = 10
 """The number of writes that are kept for each key."""

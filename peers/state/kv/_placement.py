@@ -14,7 +14,7 @@ value. So if a peer confirmed a write as durable, its own disk has the whole val
 Earlier values and deletions are evicted when their peer has no room (`Eviction`).
 Another peer takes them if it has enough free room. If no part has such a record any more, all
 peers forget it.
-A peer with many deletions packs them into one record: see `_packed.py`.
+A peer with many deletions packs them into one record: see `_packed_tombstones.py`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -25,12 +25,12 @@ from math import inf
 from gossamer.gossip import RecordTooLarge, Room, Status
 from gossamer.peers.state.registry import KEY_VALUES, Deadlines, Remembered, family_of
 
+from ._chunks import piece_key
+from ._disk_notices import KeyDoubts
 from ._eviction import Core, Eviction, RecordAges
 from ._keyspace import Keyspace
-from ._notices import KeyDoubts
-from ._packed import PACKED
-from ._pieces import piece_key
-from ._writes import FAMILY, split_record_key
+from ._packed_tombstones import PACKED
+from ._record_format import FAMILY, split_record_key
 
 # The number of records that are checked in one turn, which takes 2 ms.
 SLICE = 100

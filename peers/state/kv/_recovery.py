@@ -2,7 +2,7 @@
 
 The disk has this peer's own records, and copies of the other peers' records. Own records are
 published at once. A copy counts here, and `Placement` publishes it if no other peer does.
-Until then, a notice tells the others that they may lack keys (`_notices.py`).
+Until then, a notice tells the others that they may lack keys (`_disk_notices.py`).
 
 A deletion is remembered for two days, and the rules for a long absence follow from that:
 
@@ -24,15 +24,14 @@ from gossamer.gossip import PreviousLife
 from gossamer.peers.model import DEFAULT_TYPE, Unavailable, release_of
 from gossamer.peers.state.registry import KEY_VALUES, RecordRefused, RecordUnknown, family_of
 
+from ._chunks import PIECES, check_piece, piece_key
+from ._disk_notices import Notices
 from ._eviction import Core
 from ._keyspace import Keyspace
 from ._merge import END_REMEMBERED_MS
-from ._notices import Notices
-from ._packed import PACKED, pack, read_packed
-from ._pieces import PIECES, check_piece, piece_key
+from ._packed_tombstones import PACKED, pack, read_packed
 from ._placement import Placement
-from ._writer import Writer
-from ._writes import (
+from ._record_format import (
     FAMILY,
     Write,
     make_context,
@@ -41,6 +40,7 @@ from ._writes import (
     record_key,
     split_record_key,
 )
+from ._writer import Writer
 
 # Records that are handled in one turn, which takes 2 ms.
 SLICE = 100

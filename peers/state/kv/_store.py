@@ -46,18 +46,26 @@ from gossamer.peers.state.registry import (
     family_of,
 )
 
+from ._chunks import PIECES, check_piece
+from ._disk_notices import Notices
 from ._ephemeral import EphemeralKeys
 from ._eviction import Core, RoomWarnings
 from ._keyspace import Keyspace, KeySubscription
 from ._merge import shown
-from ._notices import Notices
-from ._packed import PACKED
-from ._pieces import PIECES, check_piece
+from ._noop_deletions import RepeatedDeletions
+from ._packed_tombstones import PACKED
 from ._placement import Placement
+from ._record_format import (
+    Draft,
+    Write,
+    draft,
+    read_write,
+    record_key,
+    split_record_key,
+    with_content,
+)
 from ._recovery import FormerWrites
-from ._repeated import RepeatedDeletions
 from ._writer import Writer
-from ._writes import Draft, Write, draft, read_write, record_key, split_record_key, with_content
 
 FAMILIES = (*KEY_VALUES, KEY_NOTICE)
 """The families of the records that the store reads."""

@@ -20,13 +20,13 @@ from gossamer.peers.state.registry import (
     room_limit,
 )
 
+from ._chunks import PIECE_BYTES, cut, piece_key
 from ._ephemeral import EphemeralKeys
 from ._eviction import Core, spread
 from ._keyspace import Keyspace
 from ._merge import Writes
-from ._pieces import PIECE_BYTES, cut, piece_key
 from ._placement import Placement
-from ._writes import (
+from ._record_format import (
     Draft,
     Write,
     make_context,

@@ -32,10 +32,34 @@ When other things change:
     _statistics     lists the metrics
 """
 
-from ._changes import InstanceChange as InstanceChange, Subscription as Subscription
-from ._finding import check_stamp as check_stamp
+from ._change_notifier import InstanceChange as InstanceChange, Subscription as Subscription
+from ._downgrade import (
+    is_of_later_version as is_of_later_version,
+    last_renewed_at as last_renewed_at,
+)
+from ._lookup_index import DegradedAnswers as DegradedAnswers, bare as bare
+from ._noop_decisions import Repeat as Repeat, RepeatKind as RepeatKind, Repeats as Repeats
 from ._permanent import Permanents as Permanents
-from ._records import (
+from ._quota import (
+    KEY_NOTICE as KEY_NOTICE,
+    KEY_VALUES as KEY_VALUES,
+    KINDS as KINDS,
+    VALUES as VALUES,
+    check_growth as check_growth,
+    raising_unavailable as raising_unavailable,
+    reserved_room as reserved_room,
+    room_limit as room_limit,
+    used_room as used_room,
+)
+from ._reconcile import (
+    Contested as Contested,
+    Lapsed as Lapsed,
+    NotRestored as NotRestored,
+    Outdated as Outdated,
+    OwnChange as OwnChange,
+    Withdrawn as Withdrawn,
+)
+from ._record_format import (
     FORM as FORM,
     INSTANCES as INSTANCES,
     KEYS_RECORD as KEYS_RECORD,
@@ -50,7 +74,6 @@ from ._records import (
     read_whole as read_whole,
 )
 from ._registry import Registry as Registry
-from ._repeats import Repeat as Repeat, RepeatKind as RepeatKind, Repeats as Repeats
 from ._replication import (
     Deadlines as Deadlines,
     Remembered as Remembered,
@@ -60,27 +83,4 @@ from ._replication import (
     Stamps as Stamps,
     written_at as written_at,
 )
-from ._room import (
-    KEY_NOTICE as KEY_NOTICE,
-    KEY_VALUES as KEY_VALUES,
-    KINDS as KINDS,
-    VALUES as VALUES,
-    check_growth as check_growth,
-    raising_unavailable as raising_unavailable,
-    reserved_room as reserved_room,
-    room_limit as room_limit,
-    used_room as used_room,
-)
-from ._services import DegradedAnswers as DegradedAnswers, bare as bare
-from ._upkeep import (
-    Contested as Contested,
-    Lapsed as Lapsed,
-    NotRestored as NotRestored,
-    Outdated as Outdated,
-    OwnChange as OwnChange,
-    Withdrawn as Withdrawn,
-)
-from ._versions import (
-    is_of_later_version as is_of_later_version,
-    last_renewed_at as last_renewed_at,
-)
+from ._resolve import check_stamp as check_stamp

@@ -20,18 +20,18 @@ from gossamer.peers.model import (
     clean_output,
 )
 
+from ._conflict_resolution import View
 from ._entry import NO_DECISION, Decision, Entry
-from ._intervention import InterventionKind, removal_tail, report_tail
-from ._interventions import Interventions
+from ._extensions import TailTooLarge, write_tail
 from ._leases import ForwardedHeartbeats
-from ._memory import Memory
+from ._noop_decisions import RepeatKind
 from ._own_records import OwnRecords, renewed
-from ._records import ANY_PEER, Record, StatusReport, Subject, held_from, located
+from ._record_format import ANY_PEER, Record, StatusReport, Subject, held_from, located
 from ._registration import with_portable_checks
-from ._repeats import RepeatKind
+from ._remote_op_format import InterventionKind, removal_tail, report_tail
+from ._remote_op_queue import Interventions
 from ._replication import Replication, Stamps
-from ._tail import TailTooLarge, write_tail
-from ._view import View
+from ._tombstones import Memory
 
 
 class InstanceActions:

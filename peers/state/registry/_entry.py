@@ -13,8 +13,8 @@ from typing import Protocol, TypeVar
 from gossamer.gossip import Member, Status, frozen, slotted
 from gossamer.peers.model import Instance, Override, one_name
 
-from ._intervention import Intervention, InterventionKind
-from ._records import Place, Record, StatusReport, Subject
+from ._record_format import Place, Record, StatusReport, Subject
+from ._remote_op_format import Intervention, InterventionKind
 from ._replication import Remembered
 
 # An owner vouches for its part while it is alive or suspect in the life that wrote the part.

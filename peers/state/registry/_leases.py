@@ -23,9 +23,9 @@ from math import inf
 
 from gossamer.gossip import MARK_SIZE, BoundedMap, RenewalsHeard
 
-from ._records import Subject
+from ._conflict_resolution import View
+from ._record_format import Subject
 from ._replication import Deadlines, Remembered, Replication
-from ._view import View
 
 _TICK_EVERY = 1.0
 _STALL = 1.0

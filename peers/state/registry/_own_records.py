@@ -13,15 +13,15 @@ from gossamer.peers.model import (
     split_name,
 )
 
+from ._conflict_resolution import View
 from ._entry import Decision
+from ._extensions import TailTooLarge, read_tail, write_tail
 from ._leases import Leases
+from ._overrides import corrected_override
+from ._quota import check_growth, raising_unavailable, reserved_room
 from ._readiness import Readiness
-from ._records import Record, Subject, encode_record, instance_key, located
+from ._record_format import Record, Subject, encode_record, instance_key, located
 from ._replication import Replication, corrected_moment, corrected_stamp
-from ._room import check_growth, raising_unavailable, reserved_room
-from ._showing import corrected_override
-from ._tail import TailTooLarge, read_tail, write_tail
-from ._view import View
 
 
 class HostNames:

@@ -26,11 +26,12 @@ from gossamer.gossip import RecordTooLarge
 from gossamer.peers.model import Instance, RegistryConfig, Unavailable
 
 from ._actions import adopted, decided, reported
+from ._conflict_resolution import View
 from ._entry import Entry
-from ._intervention import decode_intervention
-from ._memory import Memory
+from ._extensions import write_tail
 from ._own_records import OwnRecords
-from ._records import (
+from ._reconcile import Notify, Outdated
+from ._record_format import (
     ANY_PEER,
     INSTANCES,
     INTERVENTIONS,
@@ -45,10 +46,9 @@ from ._records import (
     may_be_permanent,
     parse_key,
 )
+from ._remote_op_format import decode_intervention
 from ._replication import Deadlines, Remembered, Replication
-from ._tail import write_tail
-from ._upkeep import Notify, Outdated
-from ._view import View
+from ._tombstones import Memory
 
 # In seconds. The first peer waits for `_FIRST`; the second, the next two, the next four and so on
 # each wait one `_STEP` longer.

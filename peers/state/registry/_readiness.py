@@ -20,8 +20,8 @@ from math import inf
 
 from gossamer.gossip import Member, Reason
 
+from ._conflict_resolution import View
 from ._replication import Replication
-from ._view import View
 
 # In seconds: how long after a cut its records may still arrive, and how long any backlog may last.
 _AFTER_CUT = 10.0

@@ -40,9 +40,9 @@ from gossamer.peers.model import (
     split_name,
 )
 
-from ._records import Record, Subject, encode_record
-from ._showing import dated_override
-from ._tail import TailTooLarge, write_tail
+from ._extensions import TailTooLarge, write_tail
+from ._overrides import dated_override
+from ._record_format import Record, Subject, encode_record
 
 
 def read_registration(

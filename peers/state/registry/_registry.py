@@ -31,15 +31,15 @@ from gossamer.peers.model import (
     split_name,
 )
 
-from ._changes import Subscription
-from ._finding import check_stamp
-from ._records import MAINTENANCE, Family, Subject
+from ._change_notifier import Subscription
+from ._lookup_index import Snapshot
+from ._quota import raising_unavailable
+from ._reconcile import Notify
+from ._record_format import MAINTENANCE, Family, Subject
 from ._registration import read_override, read_registration
 from ._replication import Replication
-from ._room import raising_unavailable
-from ._services import Snapshot
+from ._resolve import check_stamp
 from ._statistics import registry_metrics
-from ._upkeep import Notify
 from ._wiring import RegistryObjects, handle_event, run_due, update_reasons
 
 

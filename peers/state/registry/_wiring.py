@@ -29,25 +29,25 @@ from gossamer.gossip import (
 from gossamer.peers.model import RegistryConfig
 
 from ._actions import InstanceActions
-from ._changes import Changes, Subscriptions
-from ._finding import InstanceFinder
-from ._former_life import FormerLife
-from ._interventions import Interventions
+from ._change_notifier import Changes, Subscriptions
+from ._conflict_resolution import View
 from ._leases import ForwardedHeartbeats
-from ._losses import Acceptances, Losses, SuspectedCut
-from ._memory import Memory
+from ._mass_loss import Acceptances, Losses, SuspectedCut
+from ._noop_decisions import Repeat, RepeatKind
+from ._overrides import Maintenances
 from ._own_records import DefaultAddress, OwnRecords
 from ._permanent import Permanents
-from ._preservation import Preservation
 from ._readiness import Readiness
-from ._reading import Arrivals
-from ._records import ACCEPTANCES, REPEATS, Family, intervention_key, report_key
-from ._repeats import Repeat, RepeatKind
+from ._reconcile import Notify, Upkeep
+from ._record_format import ACCEPTANCES, REPEATS, Family, intervention_key, report_key
+from ._record_reader import Arrivals
+from ._recovery import FormerLife
+from ._remote_op_queue import Interventions
 from ._replication import Remembered, Replication, Stamps
-from ._showing import Maintenances
+from ._resolve import InstanceFinder
+from ._self_preservation import Preservation
 from ._statistics import Counting
-from ._upkeep import Notify, Upkeep
-from ._view import View
+from ._tombstones import Memory
 
 
 class RegistryObjects:

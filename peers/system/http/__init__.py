@@ -1,6 +1,5 @@
 """A small HTTP/1.1 server on trio and h11, without any code for the registry."""
 
-from ._admission import is_local as is_local
 from ._callers import (
     EVERYTHING as EVERYTHING,
     HERE as HERE,
@@ -54,6 +53,8 @@ from ._parsing import (
     read_flag as read_flag,
     read_object as read_object,
 )
+from ._request_checks import is_local as is_local
+from ._response_cache import SharedAnswers as SharedAnswers
 from ._router import (
     Contract as Contract,
     Parameter as Parameter,
@@ -64,5 +65,4 @@ from ._router import (
     reading_named as reading_named,
 )
 from ._server import HttpFront as HttpFront, HttpServer as HttpServer
-from ._shared_answers import SharedAnswers as SharedAnswers
 from ._tls import TlsStream as TlsStream

@@ -1,6 +1,6 @@
 """One client's connection: it reads requests and writes answers, one after the other.
 
-h11 has the grammar and the state machine of HTTP/1.1, except for plain requests (`_plain.py`); this
+h11 has the grammar and the state machine of HTTP/1.1, except for plain requests (`_fast_path.py`); this
 file adds what h11 leaves to its user: bytes, time and size.
 
 Time. One cancel scope spans the connection, and its deadline moves with the conversation.
@@ -30,13 +30,13 @@ import trio
 
 from gossamer.peers.system.process import at_once
 
-from ._admission import RequestAdmission, unpack
-from ._answering import Answering, RefusalWords
 from ._callers import AccessControl, RemoteEnd
+from ._fast_path import PlainRequest, read_plain
 from ._limits import HttpLimits, OpenConnections
 from ._messages import Answer, Handler, HttpError, Pending, Request, Response, Streamed
 from ._mounts import Site
-from ._plain import PlainRequest, read_plain
+from ._request_checks import RequestAdmission, unpack
+from ._response_writer import Answering, RefusalWords
 from ._sockets import receive, send_at_once
 from ._statistics import Counts
 from ._tls import TlsStream

@@ -7,7 +7,7 @@ from ._process import (
     collect_rarely as collect_rarely,
     when_forked as when_forked,
 )
-from ._shortage import (
+from ._resource_shortage import (
     RAISE as RAISE,
     PatientListener as PatientListener,
     at_once as at_once,

@@ -26,8 +26,8 @@ from gossamer.peers.fronts.nacos.server._grpc_payload import (
 )
 from gossamer.peers.model import KV_VALUE_BYTES
 from gossamer.peers.system.http import HttpError
+from gossamer.peers.system.http._fast_path import read_plain
 from gossamer.peers.system.http._parsing import parse_json, parse_query, parse_target
-from gossamer.peers.system.http._plain import read_plain
 
 CASES = int(os.environ.get("GOSSAMER_FUZZ_CASES", "100")) // 4
 SEED = os.environ.get("SEED", "1")

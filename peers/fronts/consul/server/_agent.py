@@ -34,6 +34,7 @@ from gossamer.peers.system.http import (
     shorten,
 )
 
+from ._catalog import check_joined
 from ._ids import OWN_MOST, Ids, may_change
 from ._mapping import (
     DATACENTER,
@@ -51,7 +52,6 @@ from ._mapping import (
     sum_up,
 )
 from ._nodes import Nodes
-from ._reads import check_joined
 from ._requests import Steps, done, read_body, read_fields_of, read_flag, read_query
 
 _CODES = {"passing": 200, "warning": 429, "critical": 503, "maintenance": 503}

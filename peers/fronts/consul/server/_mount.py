@@ -42,12 +42,12 @@ from gossamer.peers.system.http import (
 )
 
 from ._agent import Agent, Maintenance
+from ._catalog import Reads, show_index
 from ._ids import Ids
-from ._keys import WHY_NO_LOCKS, DeleteUnseen, Keys
+from ._kv import WHY_NO_LOCKS, DeleteUnseen, Keys
 from ._lists import Lists
 from ._mapping import DATACENTER
 from ._nodes import Nodes
-from ._reads import Reads, show_index
 from ._requests import in_slices, read_namespaces
 
 _STATUSES: tuple[tuple[type[GossamerError], int], ...] = (

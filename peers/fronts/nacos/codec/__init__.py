@@ -1,5 +1,12 @@
 """Nacos' names, fields and texts, which its front and the import share."""
 
+from ._config_keys import (
+    SETTINGS as SETTINGS,
+    content_type_of as content_type_of,
+    setting_key as setting_key,
+    split_key as split_key,
+    type_of as type_of,
+)
 from ._instances import (
     JSON_LENGTH as JSON_LENGTH,
     holder_of as holder_of,
@@ -18,11 +25,4 @@ from ._names import (
     refused as refused,
     registry_name as registry_name,
     split_name as split_name,
-)
-from ._settings import (
-    SETTINGS as SETTINGS,
-    content_type_of as content_type_of,
-    setting_key as setting_key,
-    split_key as split_key,
-    type_of as type_of,
 )

@@ -11,14 +11,14 @@ from gossamer.peers.system.grpc import GrpcHost, GrpcLimits
 from gossamer.peers.system.http import AccessControl, HttpFront
 from gossamer.peers.system.process import Supervisor, open_listeners
 
+from ._config_store import Settings
 from ._grpc_clients import Clients
 from ._grpc_payload import MESSAGE_BYTES
 from ._grpc_requests import Requests
 from ._login import NacosAccess
 from ._mount import NacosMount
 from ._naming import Naming
-from ._services import Services
-from ._settings import Settings
+from ._protect_thresholds import Services
 
 # Clients add it to the port of HTTP, which is all that they are told.
 _ABOVE = 1000

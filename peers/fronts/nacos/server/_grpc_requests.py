@@ -10,13 +10,13 @@ from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.grpc import GrpcCall
 from gossamer.peers.system.http import HttpError, current_caller, shorten
 
-from ._configurations import check_kept
+from ._config_routes import check_kept
+from ._config_store import Settings
 from ._grpc_clients import Client, Clients, Followed, Right, Unregistered, connection_id
 from ._grpc_payload import SMALL_BYTES, Malformed, Oversized, read_envelope, write_payload
 from ._naming import Naming, Service
 from ._pacing import Pacer, take_turn
 from ._requests import agreed_namespace, read_clusters, read_service, reading
-from ._settings import Settings
 
 Fields = Mapping[str, Any]
 Answer = dict[str, object]

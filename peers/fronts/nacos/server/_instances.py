@@ -16,7 +16,7 @@ from gossamer.peers.model import BadInput, NotFound
 from gossamer.peers.system.http import HttpError, Request
 
 from ._naming import Naming
-from ._push import Pushes
+from ._protect_thresholds import Services
 from ._requests import (
     Fields,
     need,
@@ -26,7 +26,7 @@ from ._requests import (
     read_number,
     read_service,
 )
-from ._services import Services
+from ._udp_push import Pushes
 
 _TAKEN, _UNKNOWN = 10200, 20404
 # Nacos' own range; gRPC has none.

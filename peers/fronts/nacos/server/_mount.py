@@ -22,11 +22,12 @@ from gossamer.peers.system.http import (
     reading,
 )
 
-from ._configurations import ConfigurationRequests
+from ._config_routes import ConfigurationRequests
+from ._config_store import Settings
 from ._instances import InstanceRequests
 from ._login import NacosAccess
 from ._naming import Naming
-from ._push import Pushes
+from ._protect_thresholds import Services
 from ._requests import (
     NAMESPACE,
     Fields,
@@ -36,8 +37,7 @@ from ._requests import (
     read_fields,
     wrapped,
 )
-from ._services import Services
-from ._settings import Settings
+from ._udp_push import Pushes
 
 _HEALTH = {
     "/v1/console/health": "OK",

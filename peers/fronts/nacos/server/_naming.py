@@ -36,7 +36,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import BoundedMap, Catalog, register_lasting
 
-from ._lives import Lives
+from ._ephemeral_instances import Lives
 from ._subscribers import Subscribers
 
 # In seconds.

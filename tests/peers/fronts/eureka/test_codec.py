@@ -9,7 +9,7 @@ from eureka import as_xml, instance
 from hypothesis import given, strategies as st
 
 from gossamer.peers.fronts.eureka import read_instance
-from gossamer.peers.fronts.eureka._forms import FORMS, parse_xml, write_xml
+from gossamer.peers.fronts.eureka._encodings import FORMS, parse_xml, write_xml
 from gossamer.peers.fronts.eureka._instances import clean, pack, unpack
 from gossamer.testing import make_instance
 

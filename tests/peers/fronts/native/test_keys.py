@@ -12,7 +12,7 @@ from whole_peers import Town, alive, open_town, until
 
 from gossamer.gossip import PLAIN
 from gossamer.peers import Conflict, Peer, read_key_file, write_key_file
-from gossamer.peers.fronts.native._key_routes import _read
+from gossamer.peers.fronts.native._encryption_routes import _read
 from gossamer.peers.model import KeysInUse
 from gossamer.peers.system.http import HttpError, Request
 

@@ -89,7 +89,7 @@ async def test_services_are_listed_in_slices(
         return to_json(summary)
 
     monkeypatch.setattr(ServiceSummary, "to_json", counting)
-    monkeypatch.setattr("gossamer.peers.fronts.native._views._SERVICES", 2)
+    monkeypatch.setattr("gossamer.peers.fronts.native._read_routes._SERVICES", 2)
     async with sampling(lambda: len(encoded)) as seen:
         for _ in range(2):
             found = (await wire.get("/v1/services")).json

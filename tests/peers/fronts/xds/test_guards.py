@@ -16,8 +16,8 @@ from whole_peers import open_town
 from xds_streams import CLUSTER, ENDPOINTS, LISTENER, ROUTE, XdsStream, discovering, places, read
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.xds import _pace, _requests
-from gossamer.peers.runtime.peer._serving import http_front
+from gossamer.peers.fronts.xds import _pacing, _requests
+from gossamer.peers.runtime.peer._fronts_and_sources import http_front
 
 pytestmark = pytest.mark.extras
 
@@ -290,7 +290,7 @@ async def test_a_large_answer_takes_many_passes(
     autojump_clock: MockClock, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Here each step takes a millisecond; a small request is answered meanwhile."""
-    monkeypatch.setattr(_pace, "perf_counter", count(step=0.001).__next__)
+    monkeypatch.setattr(_pacing, "perf_counter", count(step=0.001).__next__)
     large, small = connect(), connect()
     await large.say(CLUSTER, *map(str, range(500)))
     await small.ask(CLUSTER, "orders")

@@ -26,7 +26,7 @@ from gossamer.peers.runtime.health import (
     UdpCheck,
     read_check,
 )
-from gossamer.peers.runtime.health._check import authority
+from gossamer.peers.runtime.health._base import authority
 
 LIMIT = 60.0
 

@@ -16,7 +16,7 @@ from whole_peers import wall
 
 from gossamer import Lookup, Peer, PeerConfig, open_peer
 from gossamer.balance import Balancer
-from gossamer.peers.runtime.peer._lags import LagWatch, _present
+from gossamer.peers.runtime.peer._loop_lag import LagWatch, _present
 from gossamer.simulations import open_memory_network
 
 # In seconds, from the profile `lan`.

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from gossamer import BadInput, PeerConfig
-from gossamer.peers.sdk.client._attempts import Peers
+from gossamer.peers.sdk.client._failover import Peers
 
 _TWO = ["a:1,[::1]:2", "a:1 [::1]:2", " a:1, [::1]:2,", "a:1\n[::1]:2"]
 

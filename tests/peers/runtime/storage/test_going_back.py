@@ -14,7 +14,7 @@ from gossamer.peers.runtime.storage import (
     WriteBatch,
     open_file,
 )
-from gossamer.peers.runtime.storage._file import NAME
+from gossamer.peers.runtime.storage._database import NAME
 from gossamer.peers.runtime.storage._opening import offer_newer
 
 

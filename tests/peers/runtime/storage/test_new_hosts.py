@@ -9,7 +9,7 @@ from whole_peers import Town, open_town, status, until
 
 from gossamer.peers import Peer
 from gossamer.peers.model import Registration
-from gossamer.peers.runtime.storage._file import NAME, companions
+from gossamer.peers.runtime.storage._database import NAME, companions
 
 PLAIN = Registration(service="orders", id="plain", port=1, source="http")
 LEASED = Registration(service="orders", id="leased", port=2, source="http", ttl=60)

@@ -28,7 +28,7 @@ from gossamer.balance import Balancer
 from gossamer.client import AccessDenied, AsyncAttachedPeer, Unreachable, attach
 from gossamer.peers.fronts.native import _follow
 from gossamer.peers.model import Sample
-from gossamer.peers.sdk.client import _link, _replica
+from gossamer.peers.sdk.client import _peer_connection, _replica
 
 pytestmark = pytest.mark.sockets
 
@@ -547,7 +547,7 @@ def test_a_peer_follows_a_limited_number_of_names(program, monkeypatch):
 
 def test_it_works_where_the_stream_cannot_be_interrupted(start, stack, monkeypatch):
     monkeypatch.setattr(_follow._Wake, "interrupt", lambda _: None)  # as behind a proxy
-    monkeypatch.setattr(_link, "_INTERRUPT", 0.01)
+    monkeypatch.setattr(_peer_connection, "_INTERRUPT", 0.01)
     program = stack.enter_context(attach(http(start()), first_wait=20))
     assert not program.lookup("orders").degraded
     program.register("orders", port=80)

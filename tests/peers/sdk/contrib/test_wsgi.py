@@ -23,7 +23,7 @@ from web_servers import documented, free_port, servers_in
 from gossamer import PeerConfig, ThreadedPeer
 from gossamer.contrib.django import register as django_register
 from gossamer.contrib.flask import register
-from gossamer.peers.sdk.contrib import link, serving
+from gossamer.peers.sdk.contrib import keeper_link, serving
 
 pytestmark = pytest.mark.extras
 
@@ -133,8 +133,8 @@ def test_a_worker_acts_on_the_instance_of_its_server(peer: ThreadedPeer, tmp_pat
 
 def test_a_peer_with_one_port_gets_no_keeper() -> None:
     """A firewall may block every other port."""
-    with pytest.raises(link.NoKeeper, match="one port"):
-        link._settings(PeerConfig(bind="0.0.0.0:7941"))
+    with pytest.raises(keeper_link.NoKeeper, match="one port"):
+        keeper_link._settings(PeerConfig(bind="0.0.0.0:7941"))
 
 
 def test_the_id_follows_the_address(peer: ThreadedPeer) -> None:

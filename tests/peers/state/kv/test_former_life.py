@@ -7,7 +7,7 @@ from instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import PreviousLife
 from gossamer.peers.state.kv._merge import END_REMEMBERED_MS
-from gossamer.peers.state.kv._packed import pack
+from gossamer.peers.state.kv._packed_tombstones import pack
 
 DAYS = END_REMEMBERED_MS / 1000
 

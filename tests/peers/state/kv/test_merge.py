@@ -18,7 +18,7 @@ from gossamer.peers.state.kv._merge import (
     remaining,
     shown,
 )
-from gossamer.peers.state.kv._writes import Write, make_context, make_write
+from gossamer.peers.state.kv._record_format import Write, make_context, make_write
 
 T0 = 1_700_000_000_000
 

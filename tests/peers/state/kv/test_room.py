@@ -10,7 +10,7 @@ from instant_mesh import UNIX, InstantMesh, InstantPeer
 from seeds import trial_seeds
 
 from gossamer.peers.model import TEXT_TYPE, Unavailable
-from gossamer.peers.state.kv._writes import make_write, record_key
+from gossamer.peers.state.kv._record_format import make_write, record_key
 from gossamer.peers.state.registry import reserved_room, used_room
 
 LIMIT = 400

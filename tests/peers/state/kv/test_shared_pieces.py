@@ -4,7 +4,7 @@ import pytest
 from instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import PreviousLife
-from gossamer.peers.state.kv._pieces import PIECES
+from gossamer.peers.state.kv._chunks import PIECES
 from gossamer.peers.state.registry import family_of
 
 LARGE = b"large" * 20_000

@@ -15,8 +15,8 @@ from gossamer.peers.model import (
     Unavailable,
 )
 from gossamer.peers.state.kv import FAMILY
-from gossamer.peers.state.kv._pieces import PIECE_BYTES, PIECES, cut, piece_key
-from gossamer.peers.state.kv._writes import make_write, record_key
+from gossamer.peers.state.kv._chunks import PIECE_BYTES, PIECES, cut, piece_key
+from gossamer.peers.state.kv._record_format import make_write, record_key
 from gossamer.peers.state.registry import family_of
 
 

@@ -6,8 +6,8 @@ import pytest
 from gossamer.gossip import Member, Status
 from gossamer.peers.model import Override
 from gossamer.peers.state.registry._entry import NO_DECISION, Decision, Entry, Owner, Standing
-from gossamer.peers.state.registry._intervention import Intervention, InterventionKind
-from gossamer.peers.state.registry._records import Record
+from gossamer.peers.state.registry._record_format import Record
+from gossamer.peers.state.registry._remote_op_format import Intervention, InterventionKind
 
 DOWN = Override("DOWN", None, "x", None)
 STARTING = Override("STARTING", None, "y", None)

@@ -6,7 +6,7 @@ from instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import encode
 from gossamer.peers.state.registry import RecordRefused
-from gossamer.peers.state.registry._intervention import (
+from gossamer.peers.state.registry._remote_op_format import (
     Intervention,
     InterventionKind,
     encode_intervention,

@@ -14,12 +14,12 @@ from gossamer.peers import RegistryConfig
 from gossamer.peers.model import ConfigError, Override
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.registry._entry import Entry
-from gossamer.peers.state.registry._intervention import (
+from gossamer.peers.state.registry._record_format import Record, encode_record
+from gossamer.peers.state.registry._remote_op_format import (
     Intervention,
     InterventionKind,
     encode_intervention,
 )
-from gossamer.peers.state.registry._records import Record, encode_record
 
 MOMENT = 1_700_000_000_000
 KEY = "i\norders\none"

@@ -10,16 +10,16 @@ from planted import Planted, PlantedError, collecting
 
 from gossamer.gossip.util._quarantine import SET_ASIDE_LIMIT
 from gossamer.peers.model import Instance, Registration
-from gossamer.peers.state.registry._changes import Changes
+from gossamer.peers.state.registry._change_notifier import Changes
+from gossamer.peers.state.registry._conflict_resolution import View
 from gossamer.peers.state.registry._entry import Owner
-from gossamer.peers.state.registry._losses import SuspectedCut
-from gossamer.peers.state.registry._preservation import Preservation
-from gossamer.peers.state.registry._reading import SLICE
-from gossamer.peers.state.registry._records import Record, decode_record
-from gossamer.peers.state.registry._services import Services
-from gossamer.peers.state.registry._showing import show
-from gossamer.peers.state.registry._upkeep import Upkeep
-from gossamer.peers.state.registry._view import View
+from gossamer.peers.state.registry._lookup_index import Services
+from gossamer.peers.state.registry._mass_loss import SuspectedCut
+from gossamer.peers.state.registry._overrides import show
+from gossamer.peers.state.registry._reconcile import Upkeep
+from gossamer.peers.state.registry._record_format import Record, decode_record
+from gossamer.peers.state.registry._record_reader import SLICE
+from gossamer.peers.state.registry._self_preservation import Preservation
 
 Step = Callable[[InstantMesh], object]
 
@@ -123,7 +123,7 @@ def _codes(mesh: InstantMesh, service: str) -> list[str]:
 def _publish(mesh: InstantMesh, service: str, id: str, port: int) -> None:
     """Register an instance at a peer. The other peers fail on the port `BAD`."""
     mesh["a"].registry.register(Registration(service=service, id=id, port=port), mesh.now)
-    with patch("gossamer.peers.state.registry._reading.decode_record", _decode):
+    with patch("gossamer.peers.state.registry._record_reader.decode_record", _decode):
         mesh.spread()
 
 
@@ -193,7 +193,7 @@ def test_many_records_that_come_at_once_are_shown_but_for_one() -> None:
         wanted = Registration(service="orders", id=str(number), port=port)
         mesh["a"].registry.register(wanted, mesh.now)
     with (
-        patch("gossamer.peers.state.registry._reading.decode_record", _decode),
+        patch("gossamer.peers.state.registry._record_reader.decode_record", _decode),
         patch.object(Services, "show_all", side_effect=PlantedError("planted")),
     ):
         mesh.run(1)
@@ -323,7 +323,7 @@ def test_a_restart_loses_only_the_record_that_fails() -> None:
     mesh["a"].register("bad", port=BAD, ttl=60)
     mesh["a"].register("good", ttl=60)
     mesh.kill("a")
-    with patch("gossamer.peers.state.registry._former_life.decode_record", _decode):
+    with patch("gossamer.peers.state.registry._recovery.decode_record", _decode):
         mesh.start("a")
     assert [each.key for each in told] == ["i\norders\nbad"]
     assert mesh["a"].ids() == mesh["b"].ids() == ["good"]
@@ -342,7 +342,7 @@ def test_an_instance_that_fails_after_its_owner_died_hides_no_other() -> None:
             raise PlantedError("planted")
         return show(subject, *rest)
 
-    with patch("gossamer.peers.state.registry._view.show", fail):
+    with patch("gossamer.peers.state.registry._conflict_resolution.show", fail):
         mesh.run(20)
     assert [(each.id, each.verified) for each in mesh["b"].registry.lookup("orders")] == [
         ("good", False)

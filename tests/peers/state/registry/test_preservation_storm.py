@@ -3,7 +3,7 @@ import random
 import pytest
 
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.registry._preservation import Preservation
+from gossamer.peers.state.registry._self_preservation import Preservation
 
 
 def step(preservation: Preservation, kind: float, name: str, now: float) -> None:

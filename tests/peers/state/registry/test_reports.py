@@ -9,7 +9,7 @@ from instant_mesh import InstantMesh, InstantPeer
 from gossamer.gossip import encode
 from gossamer.peers.model import TAIL_BYTES, BadInput, Instance, NotFound, Registration
 from gossamer.peers.state.registry import Registry
-from gossamer.peers.state.registry._records import decode_record, encode_record
+from gossamer.peers.state.registry._record_format import decode_record, encode_record
 
 
 def report(peer: InstantPeer, status: str, output: str | None = None) -> Instance:

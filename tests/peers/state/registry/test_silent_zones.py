@@ -6,7 +6,7 @@ from trio.testing import MockClock
 from whole_peers import alive, ids, open_town, status, until
 
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.registry._preservation import Preservation
+from gossamer.peers.state.registry._self_preservation import Preservation
 
 CONFIG = RegistryConfig()
 EDGE = ["edge-1", "edge-2", "edge-3"]

@@ -9,14 +9,14 @@ from hypothesis import given, strategies as st
 from gossamer.peers.model import ConfigError, Override, RegistryConfig
 from gossamer.peers.state.registry import RecordRefused
 from gossamer.peers.state.registry._entry import Entry, Owner
-from gossamer.peers.state.registry._intervention import (
+from gossamer.peers.state.registry._record_format import Subject, intervention_key, report_key
+from gossamer.peers.state.registry._record_reader import InterventionRecords
+from gossamer.peers.state.registry._remote_op_format import (
     Intervention,
     InterventionKind,
     encode_intervention,
     report_tail,
 )
-from gossamer.peers.state.registry._reading import InterventionRecords
-from gossamer.peers.state.registry._records import Subject, intervention_key, report_key
 
 SUBJECT = ("orders", "one")
 DOWN = Override("DOWN", None, "x", None)

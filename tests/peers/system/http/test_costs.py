@@ -11,7 +11,7 @@ from capped import time_capped
 from gossamer.peers.model import numeric, one_name
 from gossamer.peers.system.http import HttpError, SharedAnswers
 from gossamer.peers.system.http._parsing import JSON_VALUES, parse_json
-from gossamer.peers.system.http._shared_answers import ONCE_BYTES
+from gossamer.peers.system.http._response_cache import ONCE_BYTES
 
 
 @pytest.mark.parametrize("value", [b"{}", b"10", b'"a"', b'"\\\\"'])

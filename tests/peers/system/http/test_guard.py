@@ -4,7 +4,7 @@ import pytest
 from http_wire import SomeApi, open_lab
 
 from gossamer.peers.system.http import HttpError, RemoteEnd, Request, Response, Route, is_local
-from gossamer.peers.system.http._admission import check_origin
+from gossamer.peers.system.http._request_checks import check_origin
 
 
 def check(method: str, *, loopback: bool = True, encrypted: bool = False, **headers: str) -> int:

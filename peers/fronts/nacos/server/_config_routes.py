@@ -1,0 +1,272 @@
+"""Requests about configurations, with those that are held until one changes."""
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from email.utils import formatdate
+from fnmatch import translate
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+import trio
+
+from gossamer.peers.fronts.nacos.codec import check_length, setting_key
+from gossamer.peers.model import BadInput, NotFound, show_moment
+from gossamer.peers.system.http import (
+    HttpError,
+    Pending,
+    Request,
+    Response,
+    encode_json,
+)
+
+from ._config_store import Past, Setting, Settings
+from ._pacing import Pacer
+from ._requests import Fields, agreed_namespace, need, read_namespace, read_number
+
+# In seconds: the shortest and the longest time for which a request is held, and by how much the
+# answer comes earlier than the client expects it.
+_HELD_LEAST, _HELD_MOST, _EARLIER = 10.0, 600.0, 0.5
+# Java's client divides its configurations into requests of 3,000.
+_LISTENED_MOST = 10_000
+_WORD, _LINE = "\x02", "\x01"
+# What marks a text for some clients alone.
+_FOR_SOME = ("betaIps", "beta", "tag")
+
+T = TypeVar("T")
+Place = tuple[str, str, str]
+"""Tenant, group and name of a configuration."""
+
+
+def check_kept(fields: Mapping[str, object]) -> None:
+    """Raise `BadInput` if a request is about something that a peer cannot keep."""
+    if any(fields.get(name) for name in _FOR_SOME):
+        raise BadInput(
+            "betaIps", "a text for some clients alone is not possible here: publish it for all"
+        )
+    if fields.get("encryptedDataKey"):
+        raise BadInput("encryptedDataKey", "a peer does not keep keys of encrypted texts")
+
+
+class ConfigurationRequests:
+    """The handlers below `/cs`."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+
+    def get(self, _: Request, fields: Fields) -> object:
+        """Return a configuration, or search for some."""
+        if "search" in fields:
+            return Pending(partial(self._search, fields), abandoned=False)
+        place = _read_place(fields)
+        found = self._settings.get(*place)
+        if found is None:
+            raise NotFound("config data not exist")
+        if fields.get("show") == "all":
+            return _describe(place, found)
+        headers = (
+            (b"Config-Type", found.type.encode()),
+            (b"Content-MD5", found.md5.encode()),
+            (b"Encrypted-Data-Key", b""),
+            (b"Last-Modified", formatdate(found.modified_ms / 1000, usegmt=True).encode()),
+        )
+        return Response(200, found.content.encode(), b"text/plain;charset=UTF-8", headers)
+
+    def get_described(self, _: Request, fields: Fields) -> object:
+        """Return a configuration, as version 3 does."""
+        found = self._settings.get(*_read_place(fields))
+        if found is None:
+            document = {"code": 20004, "message": "resource not found", "data": None}
+            raise HttpError(200, "config data not exist", document=document)
+        return {
+            "resultCode": 200,
+            "errorCode": 0,
+            "content": found.content,
+            "encryptedDataKey": "",
+            "contentType": found.type,
+            "md5": found.md5,
+            "lastModified": found.modified_ms,
+            "beta": False,
+            "success": True,
+        }
+
+    async def _search(self, fields: Fields) -> Response:
+        tenant, pacer = read_namespace(fields), Pacer()
+        is_group, is_name = (_matcher(fields, name) for name in ("group", "dataId"))
+        places = []
+        for group, name in self._settings.names(tenant):
+            if is_group(group) and is_name(name):
+                places.append((tenant, group, name))
+            await pacer.step()
+        frame, shown = _page(fields, places)
+        items = []
+        for place in shown:
+            with suppress(BadInput):  # a key of another program, which no client could ask for
+                if found := self._settings.get(*place):
+                    items.append(encode_json(_describe(place, found)))
+            await pacer.step()
+        return Response(200, b'%b,"pageItems":[%b]}' % (encode_json(frame)[:-1], b",".join(items)))
+
+    def publish(self, request: Request, fields: Fields) -> bool:
+        """Write a configuration."""
+        check_kept(fields)
+        check_kept({name: request.header(name.lower().encode()) for name in _FOR_SOME})
+        cas = (request.header(b"casmd5") or b"").decode("latin-1")
+        self._settings.publish(
+            *_read_place(fields),
+            fields.get("content", ""),
+            type=fields.get("type", ""),
+            cas_md5=cas or fields.get("casMd5", ""),
+        )
+        return True
+
+    def remove(self, _: Request, fields: Fields) -> bool:
+        """Remove a configuration; it is no error if there is none."""
+        check_kept(fields)  # the end of a text for some clients must not remove that of all
+        self._settings.remove(*_read_place(fields))
+        return True
+
+    def history(self, _: Request, fields: Fields) -> object:
+        """Return the last texts of a configuration, with those that lost to another writer."""
+        place = _read_place(fields)
+        past = enumerate(self._settings.past(*place))
+        found = [_show_past(place, number, each) for number, each in past]
+        if "nid" not in fields:
+            frame, shown = _page(fields, found)
+            return {
+                **frame,
+                "pageItems": [{**each, "content": None, "md5": None} for each in shown],
+            }
+        number = read_number(fields, "nid")
+        if number >= len(found):
+            raise NotFound("there is no such text in the history")
+        return found[number]
+
+    # Waiting for changes
+
+    def listen(self, request: Request, fields: Fields) -> object:
+        """Return which configurations differ from what the client has, as soon as one does."""
+        if "Listening-Configs" not in fields:
+            raise BadInput("Listening-Configs", "invalid probeModify")
+        text = fields["Listening-Configs"]
+        if text.count(_LINE) + (not text.endswith(_LINE)) > _LISTENED_MOST:
+            raise BadInput(
+                "Listening-Configs",
+                f"a request may listen to {_LISTENED_MOST} configurations; divide it into several",
+            )
+        wait, held = request.header(b"long-pulling-timeout"), 0.0
+        if wait is not None and request.header(b"long-pulling-timeout-no-hangup") != b"true":
+            seconds = int(wait[:9]) / 1000 - _EARLIER if wait.isdigit() else _HELD_LEAST
+            held = min(max(seconds, _HELD_LEAST), _HELD_MOST)
+        return Pending(partial(self._wait, text, read_namespace(fields), held), abandoned=held > 0)
+
+    async def _wait(self, text: str, namespace: str, seconds: float) -> Response:
+        until, known = trio.current_time() + seconds, await _read_known(text, namespace)
+        news = trio.Event()
+        ends = []
+
+        def wake() -> None:
+            news.set()
+
+        try:
+            pacer = Pacer()
+            for each in known if seconds else ():
+                ends.append(self._settings.subscribe(*each.place, wake))
+                await pacer.step()
+            while not (changed := await self._changed(known)) and trio.current_time() < until:
+                with trio.move_on_at(until):
+                    await news.wait()
+                news = trio.Event()
+        finally:
+            for end in ends:
+                end()
+        return _show_changed(changed)
+
+    async def _changed(self, known: "list[_Known]") -> "list[_Known]":
+        """Return those that differ; raises 401 or 403 if the caller may not read one."""
+        changed, pacer = [], Pacer()
+        for each in known:
+            if self._settings.digest(*each.place) != each.md5:
+                changed.append(each)
+            await pacer.step()
+        return changed
+
+
+class _Known(NamedTuple):
+    """A configuration as a client has it."""
+
+    place: Place
+    md5: str
+    name: str
+    """The name that the client expects in the answer."""
+
+
+async def _read_known(text: str, namespace: str) -> list[_Known]:
+    known, pacer = [], Pacer()
+    for line in text.split(_LINE):
+        words = line.split(_WORD, 4)
+        if len(words) >= 3:
+            data_id, group, digest, tenant = (*words, "")[:4]
+            # The answer has a tenant only if the client wrote one, else it finds no match.
+            name = _WORD.join((data_id, group, *([tenant] if tenant else []))) + _LINE
+            place = agreed_namespace((tenant,), namespace), group, data_id
+            known.append(_Known(place, digest, name))
+        await pacer.step()
+    return known
+
+
+def _show_changed(changed: list[_Known]) -> Response:
+    text = "".join(each.name for each in changed)
+    for each in (_WORD, _LINE, ":"):  # names have nothing else to escape, and `quote` is slow
+        text = text.replace(each, f"%{ord(each):02X}")
+    return Response(200, f"{text}\n".encode() if text else b"", b"text/plain;charset=UTF-8")
+
+
+def _matcher(fields: Fields, name: str) -> Callable[[str], object]:
+    # `fnmatchcase` would keep 32,768 patterns of clients.
+    return re.compile(translate(check_length(name, fields.get(name) or "*"))).match
+
+
+def _read_place(fields: Fields) -> Place:
+    # Version 3 has another word for the group.
+    group = "groupName" if "groupName" in fields else "group"
+    return read_namespace(fields), need(fields, group), need(fields, "dataId")
+
+
+def _page(fields: Fields, items: Sequence[T]) -> tuple[dict[str, int], Sequence[T]]:
+    """Return the numbers of the page that the client asks for, and its items."""
+    page, size = read_number(fields, "pageNo", 1), read_number(fields, "pageSize", 100)
+    frame = {
+        "totalCount": len(items),
+        "pageNumber": page,
+        "pagesAvailable": -(-len(items) // max(size, 1)),
+    }
+    return frame, items[max(page - 1, 0) * size :][:size]
+
+
+def _describe(place: Place, found: Setting) -> dict[str, object]:
+    tenant, group, data_id = place
+    return {
+        "id": setting_key(*place),
+        "dataId": data_id,
+        "group": group,
+        "content": found.content,
+        "md5": found.md5,
+        "encryptedDataKey": "",
+        "tenant": tenant,
+        "appName": "",
+        "type": found.type,
+    }
+
+
+def _show_past(place: Place, number: int, past: Past) -> dict[str, object]:
+    written = show_moment(past.setting.modified_ms / 1000)
+    return {
+        **_describe(place, past.setting),
+        "id": str(number),
+        "srcUser": past.by,
+        # Nacos' own letters are I, U and D; a conflict is a text that lost to another writer.
+        "opType": "conflict" if past.is_conflict else "D" if past.is_deleted else "U",
+        "createdTime": written,
+        "lastModifiedTime": written,
+    }

@@ -1,0 +1,334 @@
+"""Read-only routes: the peer itself, its members, its services."""
+
+import re
+from collections.abc import Generator, Hashable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from itertools import islice
+from typing import Annotated
+
+import trio
+
+from gossamer.peers.model import (
+    BadInput,
+    DoubtJson,
+    Filter,
+    FilterFields,
+    InfoJson,
+    Instance,
+    Lookup,
+    LookupJson,
+    MemberInfo,
+    MemberJson,
+    Reason,
+    SummaryJson,
+    full_name,
+    missing,
+    show_reasons,
+)
+from gossamer.peers.model.api import Catalog, Operator
+from gossamer.peers.system.http import (
+    Answer,
+    Contract,
+    Headers,
+    HttpError,
+    NamespaceNames,
+    Parameter,
+    Pending,
+    Query,
+    Request,
+    Response,
+    Route,
+    SharedAnswers,
+    Streamed,
+    current_caller,
+    encode_json,
+    json_response,
+    read_flag,
+    reading_any,
+    reading_named,
+    shorten,
+)
+
+from ._lookup_json import AnswerCache, EncodedLookup, Pace, send_events, wait_for_change
+from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter
+
+_WHOLE = re.compile(r"[0-9]{1,19}", re.ASCII)
+_ANY_NAMESPACE = NAMESPACE._replace(says="It changes nothing: all have the same members.")
+# Each key of the metadata is a parameter of its own, such as `meta.team`.
+_METADATA = "meta."
+_FILTERS = (
+    Parameter(
+        "tag", "A tag that each instance must have, or with '!': must not have.", repeated=True
+    ),
+    Parameter(_METADATA, "A value that the metadata must have, or with '!': must not have."),
+    Parameter("zone", "Return only instances of this zone."),
+    Parameter("near", "The zone whose instances come first."),
+)
+_ALL = Parameter("all", "Whether to include instances that are not UP.", bool)
+_INDEX = Parameter(
+    "index",
+    "The X-Gossamer-Index of an earlier answer: wait until the state differs from it.",
+    Annotated[int, ("minimum", 0), ("maximum", 10**19 - 1)],
+)
+# Members that are encoded in one slice, which takes less than 1 ms.
+_MEMBERS = 100
+# The same for services, in 5 ms.
+_SERVICES = 500
+
+
+class MembersJson(DoubtJson):
+    """All members in the peer's records, and why the list may be out of date."""
+
+    members: list[MemberJson]
+
+
+class ServicesJson(DoubtJson):
+    """All services in the peer's records, and why some may be missing."""
+
+    services: list[SummaryJson]
+    unverified: dict[str, int]
+    """Services with instances that are `UP` but unverified, and how many of these each has."""
+
+
+@dataclass(frozen=True, slots=True)
+class EncodedList:
+    """The services of a namespace as JSON, with the state that they belong to."""
+
+    index: int
+    reasons: tuple[Reason, ...]
+    body: bytes
+
+    @property
+    def size(self) -> int:
+        """The bytes that it takes."""
+        return len(self.body)
+
+
+class Views:
+    """The routes that only read."""
+
+    def __init__(self, catalog: Catalog, operator: Operator, limits: NativeLimits) -> None:
+        self._catalog = catalog
+        self._operator = operator
+        self._limits = limits
+        self._answers = AnswerCache(set_aside=self._set_aside)
+        self._pace = Pace(catalog)
+        self._lists = SharedAnswers[Hashable, EncodedList](answers=64, size=8 * 1024 * 1024)
+
+    def routes(self) -> list[Route]:
+        """Return the routes."""
+        return [
+            Route("GET", "/v1/info", self._info, Contract(answer=InfoJson), scope=reading_any),
+            Route(
+                "GET",
+                "/v1/members",
+                self._members,
+                Contract(query=(_ANY_NAMESPACE,), answer=MembersJson),
+                scope=reading_named,
+                namespace=NamespaceNames(query=(NAMESPACE.name,), allows_all=True),
+            ),
+            Route(
+                "GET",
+                "/v1/services",
+                self._services,
+                Contract(
+                    query=(wait_parameter(self._limits.wait), _INDEX, NAMESPACE),
+                    answer=ServicesJson,
+                ),
+                namespace=OF_LISTS,
+            ),
+            Route(
+                "GET",
+                "/v1/services/{service}",
+                self._lookup,
+                Contract(
+                    query=(*_FILTERS, _ALL, wait_parameter(self._limits.wait), _INDEX),
+                    answer=LookupJson,
+                    refusals={404: "The service has no instance."},
+                ),
+            ),
+            Route(
+                "GET",
+                "/v1/watch",
+                self._watch,
+                Contract(
+                    query=(Parameter("service", "The only service to follow."), _ALL, NAMESPACE),
+                    answer=str,
+                    content_type="text/event-stream",
+                ),
+                namespace=OF_LISTS,
+            ),
+        ]
+
+    def _info(self, _: Request) -> Response:
+        """Return the state of the peer, and its view of the mesh."""
+        return json_response(self._operator.info().to_json())
+
+    def _members(self, _: Request) -> Answer:
+        """Return all members, the peer included."""
+
+        async def encode() -> Response:
+            members = []
+            for number, each in enumerate(self._catalog.each_member(), 1):
+                try:
+                    members.append(encode_json(each.to_json()))
+                except Exception as error:  # noqa: BLE001 - one member must not hide the others
+                    self._set_aside(each, error)
+                if number % _MEMBERS == 0:
+                    await trio.lowlevel.checkpoint()
+            doubt = encode_json(show_reasons(self._catalog.condition().reasons))
+            return Response(200, b'%b,"members":[%b]}' % (doubt[:-1], b",".join(members)))
+
+        return Pending(encode, abandoned=False)
+
+    def _set_aside(self, what: Instance | MemberInfo, error: Exception) -> None:
+        self._catalog.set_aside(what, error, by="http")
+
+    def _services(self, request: Request) -> Answer:
+        """Return every service that has an instance.
+
+        With `wait` and `index` it answers as soon as any instance has changed.
+        """
+        index = _read_index(request.arguments)
+        wait = read_wait(request.arguments, self._limits.wait)
+        namespace = request.namespace
+        every = f"{namespace}/" if namespace else None
+
+        # Callers with other scopes see other namespaces.
+        key = namespace, current_caller().scopes if namespace else None
+
+        def is_new(index: int, kept: EncodedList) -> bool:
+            return kept.index >= index and kept.reasons == self._catalog.condition().reasons
+
+        async def encode() -> Response:
+            is_enough = partial(is_new, self._catalog.index(every))
+            make = partial(self._list, namespace, every)
+            return _respond(await self._lists.wait(key, is_enough, make))
+
+        async def poll() -> Response:
+            with trio.move_on_after(wait):
+                await self._catalog.changed(every, index or 0)
+            await self._pace.keep(every, self._catalog.index(every))
+            return await encode()
+
+        if wait and index is not None:
+            return Pending(poll, abandoned=True)
+        kept = self._lists.find(key, partial(is_new, self._catalog.index(every)))
+        return Pending(encode, abandoned=False) if kept is None else _respond(kept)
+
+    def _list(self, namespace: str, every: str | None) -> Generator[None, None, EncodedList]:
+        """Encode the services as they are now, in slices."""
+        index, reasons = self._catalog.index(every), self._catalog.condition().reasons
+        services = self._catalog.each_service(namespace or None)
+        pieces = []
+        # A separate field: clients of earlier versions reject unknown fields in a summary.
+        unverified: dict[str, int] = {}
+        while found := list(islice(services, _SERVICES)):
+            pieces.append(encode_json([each.to_json() for each in found])[1:-1])
+            unverified |= {each.name: each.unverified for each in found if each.unverified}
+            if len(found) == _SERVICES:
+                yield
+        body = b'%b,"services":[%b],"unverified":%b}' % (
+            encode_json(show_reasons(reasons))[:-1],
+            b",".join(pieces),
+            encode_json(unverified),
+        )
+        return EncodedList(index, reasons, body)
+
+    def _lookup(self, request: Request) -> Answer:
+        """Return the instances of a service.
+
+        With `wait` and `index` it answers as soon as the service has changed.
+        """
+        query = request.arguments
+        service = request.parameters["service"]
+        every = read_flag(query, "all")
+        look_up = partial(self._catalog.lookup, service, all=every, **_read_filters(query))
+        index = _read_index(query)
+        wait = read_wait(query, self._limits.wait)
+        found = look_up()  # also before a wait: the registry checks the filters
+        key = (service, found.filter, every)
+
+        async def encode() -> Response:
+            self._check_known(look_up())
+            return _respond(await self._answers.wait(key, look_up))
+
+        async def poll() -> Response:
+            await wait_for_change(self._catalog, service, index, wait)
+            if self._catalog.knows(service):
+                await self._pace.keep(service, self._catalog.index(service))
+            return await encode()
+
+        if wait:
+            return Pending(poll, abandoned=True)
+        self._check_known(found)
+        answer = self._answers.at_once(key, found)
+        return Pending(encode, abandoned=False) if answer is None else _respond(answer)
+
+    def _check_known(self, found: Lookup) -> None:
+        """Raise 404 for a service without any instance."""
+        if not self._catalog.knows(found.service):
+            error = missing(found.service, reasons=found.reasons, meant=found.meant)
+            headers = _index_header(found.index)
+            raise HttpError(404, str(error), error.field, headers, found.to_json())
+
+    def _watch(self, request: Request) -> Streamed:
+        """Send each state of a service, or of all, as server-sent events."""
+        service = request.arguments.get("service")
+        if service == "":
+            raise HttpError(400, "service must not be empty; leave it out for all.", "service")
+        if request.namespace and "/" not in (service or ""):
+            service = full_name(service, request.namespace) if service else f"{request.namespace}/"
+        encode = partial(self._encode, read_flag(request.arguments, "all"))
+        write = partial(
+            send_events, self._catalog, service, self._limits.keep_alive, encode, self._pace
+        )
+        # Otherwise a proxy may hold the answer back until its end, which never comes.
+        headers = ((b"Cache-Control", b"no-store"), (b"X-Accel-Buffering", b"no"))
+        return Streamed(b"text/event-stream; charset=utf-8", write, headers)
+
+    async def _encode(self, every: bool, found: Lookup) -> tuple[int, bytes]:
+        """Return the event for a state, or for a later one, with its index."""
+        look_up = partial(self._catalog.lookup, found.service, all=every)
+        answer = await self._answers.wait((found.service, found.filter, every), look_up)
+        return answer.index, answer.event
+
+
+def _read_filters(query: Query) -> FilterFields:
+    """Return the filters of a query; forms in browsers send empty values for unused ones.
+
+    An empty value of the metadata is a filter, however.
+    """
+    filters: FilterFields = {}
+    if tags := [tag for tag in query.every("tag") if tag]:
+        filters["tag"] = tags
+    if zone := query.get("zone"):
+        filters["zone"] = zone
+    if near := query.get("near"):
+        filters["near"] = near
+    if metadata := query.under(_METADATA):
+        filters["metadata"] = metadata
+        for key, value in metadata.items():
+            try:
+                Filter.read(metadata={key: value})
+            except BadInput as error:
+                raise HttpError(400, str(error), _METADATA + shorten(key)) from error
+    return filters
+
+
+def _read_index(query: Mapping[str, str]) -> int | None:
+    given = query.get("index")
+    if given is None:
+        return None
+    if not _WHOLE.fullmatch(given):
+        raise HttpError(400, "index must be the number from X-Gossamer-Index.", "index")
+    return int(given)
+
+
+def _respond(answer: EncodedLookup | EncodedList) -> Response:
+    return Response(200, answer.body, headers=_index_header(answer.index))
+
+
+def _index_header(index: int) -> Headers:
+    return ((b"X-Gossamer-Index", b"%d" % index),)

@@ -1,0 +1,183 @@
+"""Identifies the caller of an HTTP request by token or certificate, with the scopes it has."""
+
+import binascii
+import re
+import ssl
+from base64 import b64decode
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from os import PathLike
+from pathlib import Path
+from typing import TYPE_CHECKING, cast
+from urllib.parse import unquote_to_bytes
+
+import trio
+
+from gossamer.peers.model import ConfigError, Registration
+from gossamer.peers.model.api import Catalog, KeyValueAccess, Operator
+from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.system.http import (
+    EVERYTHING,
+    Caller,
+    HttpError,
+    RemoteEnd,
+    Request,
+    Scopes,
+    shorten,
+)
+
+from ._authorization import GuardedCatalog, GuardedKeyValues, GuardedOperator
+from ._token_file import Watched, read_certificates, read_tokens
+
+if TYPE_CHECKING:
+    from gossamer.peers.runtime.settings import PeerConfig
+
+_PEM = re.compile(rb"-----BEGIN [A-Z0-9 ]*CERTIFICATE-----([^-]*)-----END")
+
+
+class Gatekeeper:
+    """The access control of one peer's HTTP interface."""
+
+    def __init__(self, config: "PeerConfig", *, token_parameter: str = "") -> None:
+        """Read the files of tokens and certificates; raises `ConfigError` for a damaged one.
+
+        `token_parameter` is a parameter of queries that may have the token; it wins over headers.
+        """
+        self._token_parameter = token_parameter
+        self._peer = peer = str(config.name)
+        self._tokens = None
+        if (tokens := _path(config.http_token_file)) is not None:
+            self._tokens = Watched([tokens], partial(read_tokens, tokens), peer=peer)
+        self._needs_certificate = config.http_client_ca is not None
+        self._encryption = None
+        self._authorities = frozenset[bytes]()
+        self._connections: dict[trio.CancelScope, Callable[[], bool]] = {}
+        certificate, key = _path(config.http_cert), _path(config.http_key)
+        if certificate is not None and key is not None:
+            authority = _path(config.http_client_ca)
+            read = partial(self._read_encryption, certificate, key, authority)
+            files = [each for each in (certificate, key, authority) if each is not None]
+            self._encryption = Watched(files, read, peer=peer)
+
+    def identify(self, request: Request, client: RemoteEnd) -> Caller:
+        """Return the caller of a request; raise 401 for an unknown token."""
+        names = client.certificate()
+        if names:
+            self.encryption()  # a changed file of authorities may end this connection
+        # It must not look like the name of a token.
+        certificate = f"certificate {_printable(names[0])}" if names else None
+        if self._tokens is None:
+            if self._needs_certificate and certificate is None:
+                raise HttpError(
+                    403,
+                    "This needs a client certificate that the peer trusts; connect with one.",
+                    "certificate",
+                )
+            return Caller(certificate, EVERYTHING, client.address, self._peer)
+        tokens = self._tokens.get()
+        authorization = request.header(b"authorization")
+        if not authorization and (secret := request.header(b"x-consul-token")):
+            authorization = b"Bearer " + secret
+        if self._token_parameter and (secret := _in_query(request.query, self._token_parameter)):
+            authorization = b"Bearer " + secret
+        if authorization:
+            given = _credentials(authorization)
+            token = None if given is None else tokens.find(*given)
+            if token is None:
+                raise Caller(None, Scopes(), client.address, self._peer).refuse(
+                    "The peer does not know this token; look into its token file."
+                )
+        else:
+            token = tokens.certified(names)
+        if token is None:
+            return Caller(certificate, tokens.anonymous, client.address, self._peer)
+        return Caller(token.name, token.scopes, client.address, self._peer)
+
+    def encryption(self, protocol: str = "http/1.1") -> ssl.SSLContext | None:
+        """Return how the next connection is encrypted, for gRPC with `h2`; None for plain text."""
+        return None if self._encryption is None else self._encryption.get()[protocol]
+
+    @contextmanager
+    def while_trusted(
+        self, connection: trio.CancelScope, is_certified: Callable[[], bool]
+    ) -> Iterator[None]:
+        """Cancel a connection that `is_certified` when an authority of clients is removed."""
+        self._connections[connection] = is_certified
+        try:
+            yield
+        finally:
+            del self._connections[connection]
+
+    def guard(
+        self, catalog: Catalog, other_names: Callable[[Registration], Iterable[str]]
+    ) -> Catalog:
+        """Return a catalog that checks the caller's scopes, and logs changes."""
+        return cast(Catalog, GuardedCatalog(catalog, other_names, self._peer))
+
+    def guard_operator(self, operator: Operator) -> Operator:
+        """Return the peer's operations for its operators, checked and logged in the same way."""
+        return cast(Operator, GuardedOperator(operator, self._peer))
+
+    def guard_keys(self, kv: KeyValueAccess) -> KeyValueAccess:
+        """Return the key-value store, checked and logged in the same way."""
+        return cast(KeyValueAccess, GuardedKeyValues(kv, self._peer))
+
+    def reload(self) -> None:
+        """Read the files again; a damaged one changes nothing, and is named in the log."""
+        for watched in (self._tokens, self._encryption):
+            if watched is not None:
+                watched.reload()
+
+    def _read_encryption(
+        self, certificate: Path, key: Path, authority: Path | None
+    ) -> dict[str, ssl.SSLContext]:
+        protocols = ("http/1.1", "h2")
+        contexts = {each: read_certificates(certificate, key, authority) for each in protocols}
+        contexts["h2"].set_alpn_protocols(["h2"])
+        before, self._authorities = self._authorities, _read_authorities(authority)
+        if before - self._authorities:
+            # Python does not say which authority has signed a certificate, so all such connections
+            # end. Clients that are still trusted connect again.
+            for connection, is_certified in self._connections.items():
+                if is_certified():
+                    connection.cancel()
+        return contexts
+
+
+def _read_authorities(path: Path | None) -> frozenset[bytes]:
+    try:
+        found = _PEM.findall(b"" if path is None else path.read_bytes())
+    except OSError as error:
+        sentence = f"http_client_ca {path} cannot be read ({error.strerror})"
+        raise ConfigError("http_client_ca", sentence) from None
+    return frozenset(b"".join(each.split()) for each in found)
+
+
+def _printable(name: str) -> str:
+    return shorten("".join(each if each.isprintable() else "?" for each in name))
+
+
+def _path(given: str | PathLike[str] | None) -> Path | None:
+    # The process may change its working directory.
+    return None if given is None else Path(given).absolute()
+
+
+def _in_query(query: str, name: str) -> bytes:
+    _, _, rest = f"&{query}".partition(f"&{name}=")
+    return unquote_to_bytes(rest.partition("&")[0]) if rest else b""
+
+
+def _credentials(authorization: bytes) -> tuple[bytes, str | None] | None:
+    """Return a token, and the name that is given with it; None if there is no token."""
+    scheme, _, value = authorization.strip().partition(b" ")
+    value = value.strip()
+    if scheme.lower() == b"bearer":
+        return value, None
+    if scheme.lower() != b"basic":
+        return None
+    try:
+        name, colon, secret = b64decode(value, validate=True).partition(b":")
+    except binascii.Error:
+        return None
+    return (secret, name.decode("utf-8", "replace") or None) if colon else None

@@ -1,0 +1,62 @@
+"""Sends the request of a health check over HTTP, and reads the beginning of the answer."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import NamedTuple
+
+import h11
+import trio
+
+from gossamer.peers.model import BadInput
+from gossamer.peers.system.http_client import HttpExchange
+
+from ._base import CheckFailed
+
+# In bytes and seconds: the part of an answer's body that becomes the output.
+_BODY_MOST = 4096
+_BODY_TIME = 0.5
+
+
+class CheckAnswer(NamedTuple):
+    """The answer of a service."""
+
+    status: int
+    reason: str
+    body: str
+    """Its beginning."""
+
+
+def make_request(
+    method: str, path: str, host: str, headers: Mapping[str, str], body: str
+) -> h11.Request:
+    """Return the request; raises `BadInput` if it cannot be sent."""
+    given = {name.lower(): value.strip() for name, value in headers.items()}
+    usual = {"host": host, "user-agent": "gossamer", "accept": "*/*", "connection": "close"}
+    if body:
+        usual["content-length"] = str(len(body.encode()))
+    try:
+        return h11.Request(method=method, target=path, headers=list({**usual, **given}.items()))
+    except h11.LocalProtocolError as error:
+        raise BadInput("check", f"this HTTP request cannot be sent: {error}") from None
+
+
+async def send_request(stream: trio.abc.Stream, request: h11.Request, body: str) -> CheckAnswer:
+    """Return the answer; raises `CheckFailed` with the reason if there is no valid one."""
+    exchange = HttpExchange(stream)
+    try:
+        await exchange.send(request, body.encode())
+        await exchange.receive_head()
+    except (trio.BrokenResourceError, h11.RemoteProtocolError) as error:
+        raise CheckFailed(str(error.__cause__ or error)) from None
+    return CheckAnswer(exchange.status, exchange.reason, await _receive_beginning(exchange))
+
+
+async def _receive_beginning(exchange: HttpExchange) -> str:
+    """Return the beginning of the body; an error in it does not change the result of the check."""
+    body = b""
+    left = trio.current_effective_deadline() - trio.current_time()
+    broken = (trio.BrokenResourceError, h11.RemoteProtocolError)
+    with trio.move_on_after(min(_BODY_TIME, left / 2)), suppress(*broken):
+        while len(body) < _BODY_MOST and (piece := await exchange.receive()):
+            body += piece
+    return body[:_BODY_MOST].decode(errors="replace").strip()

@@ -1,0 +1,176 @@
+"""The checks of permanent instances, which travel in the record and run at whichever peer has it.
+
+Every peer can read such a check, and any peer may run it, also one whose operator never saw the
+request. So a check moves only if it has no secret, and only reads from the instance itself:
+
+- It is a check by TCP, by gRPC, or by HTTP with `GET` or `HEAD`, without headers or body.
+- It goes to the address of the instance.
+- That address is not link-local, since clouds serve credentials there. It is a loopback address
+  only if the peer itself has one: then the whole mesh is on one host.
+
+A peer that reads checks from a record trusts none of this. It applies the rules again, and before
+each run also to the address that the name resolves to; it then connects to exactly that address.
+"""
+
+import json
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field, fields, replace
+from typing import Any
+
+from gossamer.peers.model import (
+    CHECK_COUNT,
+    CHECK_NAME_LENGTH,
+    SECONDS_MOST,
+    BadInput,
+    CheckTarget,
+    Plan,
+    check_seconds,
+    check_text,
+    clean_address,
+    is_loopback,
+    leads_elsewhere,
+    numeric,
+)
+
+from ._base import CheckFailed, Place
+from ._definition import INTERVAL_LEAST, READING
+from ._grpc import GrpcCheck
+from ._http import HttpCheck
+from ._kinds import TcpCheck, reason
+
+Resolve = Callable[[str], Awaitable[Sequence[str]]]
+"""Returns the IP addresses of a host name; raises `OSError`."""
+
+_KINDS: dict[str, type[TcpCheck | HttpCheck | GrpcCheck]] = {
+    "tcp": TcpCheck,
+    "http": HttpCheck,
+    "grpc": GrpcCheck,
+}
+# The results of the checks need room in the tail of the record too.
+_BYTES_MOST = 1024
+
+
+def write_portable(plans: Sequence[Plan], address: str, ip: str | None, home: str) -> str:
+    """Return the checks of an instance as its record has them; `home` is this peer's IP address.
+
+    Raises `BadInput` with the name of a check that cannot move.
+    """
+    address = clean_address(address)
+    literal = numeric(address) or (numeric(ip) if isinstance(ip, str) else None)
+    if f".{address.lower()}".endswith(".localhost"):
+        literal = "127.0.0.1"
+    for plan in plans:
+        why = _obstacle(plan.check, address) or (literal and _refusal(literal, home))
+        if why:
+            raise BadInput(
+                "checks",
+                f"the check {plan.name!r} cannot move to another peer, since {why}: change the"
+                " check, or leave out permanent",
+            )
+    text = _document(plans)
+    if len(text) > _BYTES_MOST:
+        raise BadInput(
+            "checks",
+            f"the checks of a permanent instance have {len(text)} bytes, and the limit is"
+            f" {_BYTES_MOST}: use fewer checks, or shorter paths",
+        )
+    return text
+
+
+def is_written_as(plans: Sequence[Plan], text: str) -> bool:
+    """Whether `write_portable` made this text of these checks."""
+    return all(type(each.check) in _KINDS.values() for each in plans) and _document(plans) == text
+
+
+def read_portable(text: str, resolve: Resolve, home: Callable[[], str]) -> tuple[Plan, ...]:
+    """Return the checks in a record, which any peer may have written; raises `BadInput`."""
+    try:
+        plans = [_read(*each) for each in json.loads(text)[:CHECK_COUNT]]
+    except BadInput:
+        raise
+    except (ValueError, TypeError, LookupError, RecursionError):
+        raise BadInput("checks", "this version cannot read them") from None
+    return tuple(replace(each, check=_Confined(each.check, resolve, home)) for each in plans)
+
+
+def _obstacle(check: Any, address: str | None) -> str:
+    """Return why a check cannot move; empty if it can."""
+    if type(check) not in _KINDS.values():
+        return "it is not a check by TCP, gRPC or HTTP"
+    if check.address is not None and (address is None or _host(check.address) != _host(address)):
+        return f"it goes to {check.address}, which is not the address of the instance"
+    if isinstance(check, HttpCheck):
+        if check.method not in READING:
+            return f"its method is {check.method}, not GET or HEAD"
+        if check.headers:
+            return "it has a password or headers, which all peers could read"
+        if check.body:
+            return "it has a body"
+    return ""
+
+
+def _host(address: str) -> str:
+    return numeric(address) or address.lower()
+
+
+def _refusal(ip: str, home: str) -> str:
+    """Return why a peer at `home` does not contact an IP address; empty if it does."""
+    literal = numeric(ip)
+    if literal is not None and is_loopback(literal):
+        return "" if is_loopback(home) else f"{ip} is a loopback address, and the mesh has others"
+    if literal is None or not leads_elsewhere(literal):
+        return f"{ip} is a link-local address, or that of no host"
+    return ""
+
+
+# Each check is a list: its kind, the fields of its class, and those of its plan. Fields with their
+# defaults are left out, so their names and defaults are frozen.
+def _document(plans: Sequence[Plan]) -> str:
+    written = [
+        (name, _changed(each.check, kind(), "address"), _changed(each, _USUAL, "check"))
+        for each in plans
+        for name, kind in _KINDS.items()
+        if type(each.check) is kind
+    ]
+    return json.dumps(written, separators=(",", ":")) if written else ""
+
+
+_USUAL = Plan(check=TcpCheck())
+
+
+def _changed(given: Any, usual: Place | Plan, without: str) -> dict[str, object]:
+    values = {each.name: getattr(given, each.name) for each in fields(given)}
+    del values[without]
+    return {name: value for name, value in values.items() if value != getattr(usual, name)}
+
+
+def _read(kind: str, of_check: dict[str, Any], of_plan: dict[str, Any]) -> Plan:
+    plan = Plan(check=_KINDS[kind](**of_check), **of_plan)
+    check_text("name", plan.name, CHECK_NAME_LENGTH)
+    if plan.deregister_after is not None:
+        check_seconds("deregister_after", plan.deregister_after, INTERVAL_LEAST, SECONDS_MOST)
+    if why := _obstacle(plan.check, None):
+        raise BadInput("checks", f"the check {plan.name!r} is refused, since {why}")
+    return replace(plan, every=max(plan.every, INTERVAL_LEAST))
+
+
+@dataclass(frozen=True, slots=True)
+class _Confined:
+    """Runs a check only against an IP address that the rules allow."""
+
+    check: Any
+    resolve: Resolve = field(compare=False)
+    home: Callable[[], str] = field(compare=False)
+
+    async def run(self, target: CheckTarget) -> str:
+        literal, home = numeric(target.address) or target.ip, self.home()
+        try:
+            found = [literal] if literal else await self.resolve(target.address)
+        except OSError as error:
+            raise CheckFailed(f"{target.address} does not resolve: {reason(error)}") from None
+        allowed = [each for each in found if not _refusal(each, home)]
+        if not allowed:
+            why = _refusal(found[0], home) if found else "it has no address"
+            raise CheckFailed(f"this peer does not contact {target.address}: {why}")
+        ip = min(allowed, key=lambda each: (":" in each) != (":" in home))
+        return str(await self.check.run(target._replace(ip=ip)))

@@ -1,0 +1,430 @@
+"""All checks of the instances of one peer."""
+
+import json
+import random
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple, Protocol
+
+import trio
+
+from gossamer.gossip import Kind, Metric, Statistic, family, measured
+from gossamer.peers.model import (
+    CHECK_COUNT,
+    UNNAMED,
+    BadInput,
+    Check,
+    CheckRun,
+    CheckState,
+    CheckStatus,
+    CheckTarget,
+    GossamerError,
+    Instance,
+    InstanceStatus,
+    Known,
+    KnownStatus,
+    Lookup,
+    NotFound,
+    Plan,
+    Registration,
+    full_name,
+    one_name,
+    shorten,
+    split_name,
+)
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import Supervisor
+
+from ._definition import read_checks, write_checks
+from ._function import FunctionCheck
+from ._kinds import CommandCheck, TtlCheck
+from ._permanent_checks import Resolve, is_written_as, read_portable, write_portable
+from ._runner import Chart, CheckCourse, CheckResult, gravest
+
+
+class KeptDefinitions(Protocol):
+    """Keeps the definitions of checks on this peer's disk, for its next life.
+
+    Only this room reads these documents, and later versions have to read them too.
+    A definition ends with its instance, and is written together with it: `peer.secure` waits for
+    both.
+    """
+
+    returned: Callable[[], object]
+    """Called when instances return after the start, with their definitions."""
+
+    @property
+    def found(self) -> Mapping[tuple[str, str], bytes]:
+        """The kept definitions, by service and id of the instance.
+
+        After a restart, these are the definitions of the instances that have returned.
+        """
+        ...
+
+    def keep(self, service: str, id: str, document: bytes | None) -> None:
+        """Keep a document for an instance of this peer, instead of the earlier one; None ends it.
+
+        Call this after the registration; documents for other instances are ignored.
+        """
+        ...
+
+
+CHECKS: tuple[Statistic, ...] = (
+    Statistic(
+        "checks",
+        "gossamer_checks",
+        Kind.GAUGE,
+        "checks",
+        "Health checks of this peer's instances.",
+    ),
+    Statistic(
+        "checks_critical",
+        "gossamer_checks_critical",
+        Kind.GAUGE,
+        "checks",
+        "Health checks of this peer's instances that fail.",
+    ),
+    *family(
+        "gossamer_check_runs_total",
+        Kind.COUNTER,
+        "runs",
+        "Runs of health checks, by their results.",
+        "result",
+        {"checks_passed": "passed", "checks_warned": "warned", "checks_failed": "failed"},
+    ),
+)
+
+
+# The number of checks that run at the same time. Most wait for an answer, and each may have a file
+# descriptor. If a thousand instances hang for the usual 2 s, these are enough to probe all of them
+# every 10 s.
+_AT_ONCE = 256
+# In characters: the part of an output that the log shows.
+_LOGGED = 200
+
+_Subject = tuple[str, str]
+
+
+class CheckOwner(Known, Protocol):
+    """The peer that has registered the instances."""
+
+    @property
+    def name(self) -> str:
+        """Its name in the mesh."""
+        ...
+
+    @property
+    def host(self) -> str:
+        """Its own IP address."""
+        ...
+
+    def find(self, service: str, id: str) -> Instance:
+        """Return an instance that this peer has registered; raises `NotFound`."""
+        ...
+
+    def report(
+        self, service: str, id: str, status: KnownStatus, checks: Sequence[CheckState]
+    ) -> None:
+        """Set an instance's own status and the states of its checks; raises `GossamerError`."""
+        ...
+
+    def deregister(self, service: str, id: str) -> None:
+        """End an instance that this peer has registered; raises `GossamerError`."""
+        ...
+
+    def may_end(self, service: str, id: str) -> bool:
+        """Whether checks may end an instance; not if others may still reach a permanent one."""
+        ...
+
+
+class Checks:
+    """Runs the checks of this peer's instances, and reports the resulting status.
+
+    They end with the instance, and with the peer.
+    """
+
+    def __init__(
+        self,
+        owner: CheckOwner,
+        rng: random.Random,
+        nursery: trio.Nursery,
+        *,
+        allow_scripts: bool = False,
+        kept: KeptDefinitions | None = None,
+        supervisor: Supervisor | None = None,
+    ) -> None:
+        """Checks run in `nursery`; the kept ones begin immediately.
+
+        `allow_scripts` applies to definitions; a `CommandCheck` of the program always runs.
+
+        `kept` stores definitions for the next life; None for a peer without a data directory.
+        """
+        self._owner = owner
+        self._rng = rng
+        self._allow_scripts = allow_scripts
+        self._kept = kept
+        self._supervisor = supervisor or Supervisor(owner.name)
+        self._turns = trio.CapacityLimiter(_AT_ONCE)
+        self._nursery = nursery
+        self._wards: dict[_Subject, _Ward] = {}
+        self._counts = {"checks_passed": 0, "checks_warned": 0, "checks_failed": 0}
+        if kept is not None:
+            kept.returned = self.resume
+            self.resume()
+
+    def read(self, wanted: Registration, others: Sequence[Plan] = ()) -> tuple[Plan, ...]:
+        """Return the checks that a registration defines beside `others`; raises `BadInput`."""
+        plans = read_checks(wanted.checks)
+        if len(plans) + len(others) > CHECK_COUNT:
+            raise BadInput("checks", f"an instance has at most {CHECK_COUNT} checks")
+        for number, plan in enumerate(plans):
+            if plan.name in {each.name for each in others}:
+                raise BadInput(
+                    f"checks[{number}].name",
+                    f"the check of the program has the name {plan.name!r}: choose another",
+                )
+            # For a permanent instance, `make_portable` refuses scripts with a better remedy.
+            may_run = self._allow_scripts or wanted.permanent is True
+            if isinstance(plan.check, CommandCheck) and not may_run:
+                raise BadInput(
+                    f"checks[{number}].script",
+                    "this peer runs no scripts: start it with the setting allow_scripts, or use"
+                    " another check",
+                )
+        return plans
+
+    def make_portable(self, wanted: Registration, plans: Sequence[Plan]) -> str:
+        """Return the checks of a permanent instance for its record; raises `BadInput`."""
+        host = self._owner.host
+        address = host if wanted.address is None else wanted.address
+        return write_portable(plans, address, wanted.ip, host)
+
+    def take_over(self, instance: Instance, text: str, resolve: Resolve) -> None:
+        """Run the checks in the record of a permanent instance, unless they run already."""
+        subject = instance.service, instance.id
+        ward = self._wards.get(subject)
+        if ward is not None and ward.chart.patient.target[:2] == (instance.address, instance.port):
+            plans = [each.course.plan for each in ward.running.values()]
+            if is_written_as(plans, text):
+                return  # they were registered here
+        self.end(*subject)
+        if self._kept is not None:
+            self._kept.keep(*subject, None)
+        try:
+            self.begin(instance, read_portable(text, resolve, lambda: self._owner.host))
+        except BadInput as error:
+            logger.warning(
+                "instance %s of %s keeps its status, since this peer cannot run its checks: %s",
+                *(instance.id, instance.service, error),
+                extra={"peer": self._owner.name, "event": "Check", "about": subject},
+            )
+
+    def keep(self, instance: Instance, wanted: Registration, plans: Sequence[Plan]) -> None:
+        """Keep the checks that a registration defines, so that they run again after a restart."""
+        if self._kept is not None and not wanted.is_change:
+            document = write_checks(wanted.checks, plans) if wanted.checks else None
+            self._kept.keep(instance.service, instance.id, document)
+
+    def resume(self) -> None:
+        """Run the kept checks that do not run yet."""
+        found = {} if self._kept is None else self._kept.found
+        for (service, name), document in found.items():
+            try:
+                self.begin(self._owner.find(service, name), read_checks(json.loads(document)))
+            # A later version may have written the document.
+            except (GossamerError, ValueError) as error:
+                extra = {"peer": self._owner.name, "event": "Check", "about": (service, name)}
+                logger.warning(
+                    "instance %s of %s has no health checks until it registers again: %s",
+                    *(name, service, error),
+                    extra=extra,
+                )
+
+    def begin(self, instance: Instance, plans: Sequence[Plan]) -> None:
+        """Run these checks of an instance from now on, in place of the earlier ones.
+
+        A check that stays the same continues. One that has changed keeps its status until its own
+        results decide.
+        """
+        subject = instance.service, instance.id
+        ward = self._wards.get(subject)
+        if ward is not None and ward.chart.patient.target[:2] != (instance.address, instance.port):
+            self.end(*subject)  # another instance has the id
+            ward = None
+        if ward is None:
+            ward = _Ward(Chart(_OwnInstance(self._owner, instance), instance.checks), {})
+            self._wards[subject] = ward
+        before = dict(ward.running)
+        for name, earlier in before.items():
+            if earlier.course.plan not in plans:
+                earlier.scope.cancel()
+                del ward.running[name]
+                if name not in {each.name for each in plans}:
+                    ward.chart.forget(name)
+        for plan in plans:
+            if plan.name in ward.running:
+                continue
+            if plan.name in before:
+                _hand_over(before[plan.name].course.plan.check, plan.check)
+            course = CheckCourse(
+                plan, ward.chart, turns=self._turns, rng=self._rng, note=self._count
+            )
+            ward.running[plan.name] = running = _Running(course, trio.CancelScope())
+            self._nursery.start_soon(self._follow, subject, running)
+
+    def runs(self, service: str, id: str) -> tuple[CheckRun, ...]:
+        """Return the results of the last runs; none if this peer runs no check of the instance."""
+        ward = self._wards.get((one_name(service), one_name(id)))
+        return () if ward is None else tuple(each.course.last for each in ward.running.values())
+
+    def hear(self, service: str, id: str, name: str, status: CheckStatus, output: str) -> None:
+        """Record a reported result for a check with a `ttl`; raises `NotFound`."""
+        ward = self._wards.get((one_name(service), one_name(id)))
+        running = None if ward is None else ward.running.get(name)
+        if running is None:
+            whose = f"check {shorten(name)!r} of instance {shorten(id)!r} of {shorten(service)!r}"
+            remedy = (
+                "report to the peer at which it is registered"
+                if ward is None
+                else f"it has {', '.join(ward.running)}"
+            )
+            raise NotFound(f"this peer runs no {whose}: {remedy}", field="check")
+        if not isinstance(running.course.plan.check, TtlCheck):
+            raise BadInput(
+                "check", f"the check {name!r} runs by itself: only a check with ttl takes reports"
+            )
+        running.course.hear(status, output)
+
+    def end(self, service: str, id: str) -> None:
+        """End the checks of an instance, if it has any."""
+        ward = self._wards.pop((one_name(service), one_name(id)), None)
+        if ward is not None:
+            for running in ward.running.values():
+                running.scope.cancel()
+
+    def end_if_gone(self, service: str, id: str) -> None:
+        """End the checks of an instance if it is no longer this peer's."""
+        ward = self._wards.get((one_name(service), one_name(id)))
+        if ward is not None and ward.chart.patient.status() is None:
+            self.end(service, id)
+
+    def end_all(self) -> None:
+        """End all checks."""
+        for subject in list(self._wards):
+            self.end(*subject)
+
+    def metrics(self) -> Iterator[Metric]:
+        """Return the numbers of checks and of their results."""
+        running = sum(len(each.running) for each in self._wards.values())
+        critical = sum(each.chart.critical for each in self._wards.values())
+        counts = {"checks": running, "checks_critical": critical, **self._counts}
+        yield from measured(CHECKS, counts)
+
+    async def _follow(self, subject: _Subject, running: "_Running") -> None:
+        with running.scope:
+            run = partial(running.course.run, crowd=len(self._wards))
+            while await self._supervisor.keep("checks", run):
+                if self._owner.may_end(*subject):
+                    self._deregister(subject, running.course.plan)
+                    break
+                await trio.sleep(running.course.plan.every)
+            self.end(*subject)
+
+    def _deregister(self, subject: _Subject, plan: Plan) -> None:
+        service, name = subject
+        extra = {"peer": self._owner.name, "event": "Check", "about": subject}
+        try:
+            self._owner.deregister(service, name)
+        except GossamerError as error:
+            logger.warning("cannot deregister %s of %s: %s", name, service, error, extra=extra)
+        else:
+            logger.warning(
+                "deregistered instance %s of %s: its check %s has been critical for %g s",
+                *(name, service, plan.name, plan.deregister_after),
+                extra=extra,
+            )
+
+    def _count(self, result: CheckResult) -> None:
+        self._counts[_COUNTED[result.status]] += 1
+
+
+_COUNTED = {"passing": "checks_passed", "warning": "checks_warned", "critical": "checks_failed"}
+
+
+# Two functions for one instance never run at once, also if the first one does not return.
+def _hand_over(earlier: Check, later: Check) -> None:
+    if isinstance(earlier, FunctionCheck) and isinstance(later, FunctionCheck):
+        later.succeed(earlier)
+
+
+class _KnownIn(NamedTuple):
+    """The registry for the checks of a namespace, where an alias means a service of that one."""
+
+    known: Known
+    namespace: str
+
+    def lookup(self, service: str) -> Lookup:
+        return self.known.lookup(full_name(service, self.namespace))
+
+    def look_at(self, service: str, id: str) -> Instance | None:
+        return self.known.look_at(full_name(service, self.namespace), id)
+
+
+class _OwnInstance:
+    """An instance that this peer has registered."""
+
+    def __init__(self, owner: CheckOwner, instance: Instance) -> None:
+        self._owner = owner
+        self._service, self._id = instance.service, instance.id
+        self.target = self._place(instance)
+
+    def status(self) -> InstanceStatus | None:
+        """Return what the service has said last; None if this peer does not have it any more."""
+        try:
+            found = self._owner.find(self._service, self._id)
+        except NotFound:
+            return None
+        # It may have moved, with its peer or by its name.
+        self.target = self._place(found)
+        return found.own_status
+
+    def _place(self, instance: Instance) -> CheckTarget:
+        # A host whose address is translated may not reach itself there, and knows its own names.
+        ip = None if instance.ip == self._owner.host else instance.ip
+        namespace, _ = split_name(instance.service)
+        known = _KnownIn(self._owner, namespace) if namespace else self._owner
+        return CheckTarget(instance.address, instance.port, known, ip)
+
+    async def report(self, status: KnownStatus, checks: Sequence[CheckState]) -> None:
+        """Set the status; if this peer refuses that, its log says why."""
+        what = f"instance {self._id} of {self._service}"
+        extra = {"peer": self._owner.name, "event": "Check", "about": (self._service, self._id)}
+        before, decisive = self.status(), gravest(checks)
+        try:
+            self._owner.report(self._service, self._id, status, checks)
+        except GossamerError as error:
+            logger.warning(
+                "%s cannot be %s, as its check says: %s", what, status, error, extra=extra
+            )
+            return
+        said = f": {decisive.output.splitlines()[0][:_LOGGED]}" if decisive.output else ""
+        name = "" if decisive.name == UNNAMED else f" {decisive.name}"
+        log = logger.info if decisive.status == "passing" else logger.warning
+        if before != status:
+            log("%s is %s, as its check%s says%s", what, status, name, said, extra=extra)
+        else:
+            log("check%s of %s is %s%s", name, what, decisive.status, said, extra=extra)
+
+
+class _Running(NamedTuple):
+    """A check that runs."""
+
+    course: CheckCourse
+    scope: trio.CancelScope
+
+
+class _Ward(NamedTuple):
+    """An instance with its checks, by their names."""
+
+    chart: Chart
+    running: dict[str, _Running]

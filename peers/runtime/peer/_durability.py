@@ -1,0 +1,254 @@
+"""Waits until a peer's changes are safe on its disk or at other peers, and drains instances."""
+
+import sys
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+
+import trio
+
+from gossamer.gossip import Gossip
+from gossamer.peers.model import (
+    BadInput,
+    Conflict,
+    Instance,
+    NotFound,
+    RegistryConfig,
+    TooLarge,
+    Unavailable,
+    check_grace,
+)
+from gossamer.peers.state.registry import Registry, check_stamp
+from gossamer.peers.system.log import logger
+
+from ._lazy_checks import LateChecks
+from ._lifecycle import Life
+
+# In seconds. A member that dies sends no datagram that would end the wait.
+_LOOK_AGAIN = 0.25
+
+
+async def wait_for_holders(
+    gossip: Gossip, life: Life, instance: Instance, peers: int
+) -> tuple[str, ...]:
+    """Return the names of `peers` other peers when they have an instance of this peer."""
+    if type(peers) is not int or peers < 1:
+        raise BadInput("peers", f"peers must be a whole number, at least 1, not {peers!r}")
+    if instance.owner != gossip.name:
+        raise Conflict(
+            f"instance {instance.id!r} is owned by {instance.owner}: ask that peer", field="id"
+        )
+    return await confirmed(gossip, life, peers)
+
+
+async def confirmed(gossip: Gossip, life: Life, peers: int) -> tuple[str, ...]:
+    """Return the names of `peers` other peers when they have all present records of this one."""
+    with life.acting() as now:
+        receipt = gossip.confirm(peers, now)
+    try:
+        while not receipt.complete:
+            life.check_running()
+            if receipt.cancelled:
+                raise Unavailable("too many calls wait for confirmations: try again later")
+            await life.datagram()
+    finally:
+        receipt.cancelled = True
+    return tuple(receipt.holders)
+
+
+async def hand_over(gossip: Gossip, life: Life) -> None:
+    """Return when another peer has all records of this one, or if there is no other peer."""
+    receipt = gossip.confirm(1, trio.current_time())
+    try:
+        while not (receipt.complete or gossip.is_alone or life.is_over):
+            with trio.move_on_after(_LOOK_AGAIN):
+                await life.datagram()
+    finally:
+        receipt.cancelled = True
+
+
+async def wait_for_all(gossip: Gossip, life: Life) -> None:
+    """Return when every living member has all present records of this peer, or it leaves."""
+    receipt = gossip.confirm(sys.maxsize, trio.current_time())
+    try:
+        while life.is_running and any(
+            member.status.living and name != gossip.name and name not in receipt.holders
+            for name, member in gossip.members.items()
+        ):
+            with trio.move_on_after(_LOOK_AGAIN):
+                await life.datagram()
+    finally:
+        receipt.cancelled = True
+
+
+# In seconds; shorter than the timeout of clients, so that they learn that the change was made.
+_WITHIN = 5.0
+_PEERS_MOST = 100
+
+
+def securing(
+    gossip: Gossip,
+    life: Life,
+    config: RegistryConfig,
+    durable: bool | None,
+    replicas: int | None,
+) -> Callable[[], Awaitable[tuple[str, ...]]] | None:
+    """Return the function to await after a change; None if there is nothing to wait for.
+
+    It returns the names of the replicas.
+    Raises `BadInput`, or `Conflict` for a peer without a disk.
+    """
+    durable = config.durable if durable is None else durable
+    replicas = config.replicas if replicas is None else replicas
+    if type(replicas) is not int or not 0 <= replicas <= _PEERS_MOST:
+        raise BadInput(
+            "replicas", f"replicas must be a whole number from 0 to {_PEERS_MOST}, not {replicas!r}"
+        )
+    if durable and life.disk is None:
+        raise Conflict(
+            "this peer has no disk: start it with a data_dir, or leave out durable",
+            field="durable",
+        )
+    return partial(_secure, gossip, life, durable, replicas) if durable or replicas else None
+
+
+async def _secure(gossip: Gossip, life: Life, durable: bool, replicas: int) -> tuple[str, ...]:
+    holders: tuple[str, ...] = ()
+    with trio.move_on_after(_WITHIN) as limit:
+        if durable and life.disk is not None:
+            await life.disk.secured()
+        if replicas:
+            holders = await confirmed(gossip, life, replicas)
+    if limit.cancelled_caught:
+        there = "this peer's disk" if durable else ""
+        others = f"{replicas} other peers" if replicas else ""
+        where = " and ".join(filter(None, (there, others)))
+        raise Unavailable(
+            f"the change is made, but after {_WITHIN:g} s it is not known to {where}",
+            field="replicas" if replicas else "durable",
+        )
+    return holders
+
+
+# Instances that go out of service before they end.
+#
+# If a service ends immediately, calls fail until all callers have an updated list. So its instance
+# becomes `OUT_OF_SERVICE` first: lookups leave it out, and new calls go elsewhere, while the
+# service completes its present ones. The instance ends when all living members have the new status,
+# or when the given time is over.
+
+# In seconds: for callers that chose the instance just before the change.
+_LAST_CALLS = 0.2
+# Instances that are read before other tasks run.
+_READ_SLICE = 512
+_OUT = "OUT_OF_SERVICE"
+
+_Subject = tuple[str, str]
+
+
+class Drains:
+    """Takes instances out of service, and ends them later, at the latest when the peer leaves."""
+
+    def __init__(self, gossip: Gossip, registry: Registry, life: Life, checks: LateChecks) -> None:
+        self._gossip = gossip
+        self._registry = registry
+        self._life = life
+        self._checks = checks
+        # The owner whose registration will end, by service and id; None for the owner at that time.
+        self._leaving: dict[_Subject, str | None] = {}
+        life.when_leaving(lambda now: self._end(list(self._leaving), now))
+
+    async def drain(self, grace: float) -> None:
+        """End all instances that this program has registered."""
+        seconds = check_grace("grace", grace)
+        if not self._life.is_running:
+            return  # they have ended with this peer
+        with trio.CancelScope(shield=True):  # if cancelled, `_finish` ends all of them
+            own = []
+            for number, instance in enumerate(self._registry.finding.own("process"), 1):
+                own.append((instance.service, instance.id))
+                if number % _READ_SLICE == 0:
+                    await trio.lowlevel.checkpoint()
+            await self._life.act_in_slices(self._take_out_own, own)
+        if self._leaving:
+            await self._finish(list(self._leaving), seconds)
+
+    def _take_out_own(self, subjects: Iterable[_Subject], now: float) -> None:
+        me = self._gossip.name
+        for subject in subjects:
+            with suppress(NotFound), self._logged(*subject):  # it may have ended meanwhile
+                instance = self._registry.get(*subject, me)
+                if not (instance.permanent or self._goes_on(instance)):
+                    self._take_out(instance, me, now)
+
+    def begin(
+        self, service: str, id: str, grace: float, *, owner: str | None, stamp: str | None
+    ) -> Instance:
+        """Take one instance of any owner out of service, and return it; it ends later."""
+        seconds = check_grace("drain", grace)
+        with self._life.acting() as now:
+            instance, alone = self._registry.finding.to_end((service, id), owner)
+            check_stamp(instance, stamp)
+            instance = self._take_out(instance, instance.owner if alone else None, now)
+        if (service, id) in self._leaving:
+            self._life.begin(partial(self._finish, [(service, id)], seconds))
+        return instance
+
+    # Processes that share a port may share an instance. It stays as long as one of them lives.
+    def _goes_on(self, instance: Instance) -> bool:
+        return self._registry.finding.goes_on((instance.service, instance.id))
+
+    def _take_out(self, instance: Instance, owner: str | None, now: float) -> Instance:
+        subject = instance.service, instance.id
+        self._checks.end(*subject)
+        shown = self._registry.find(*subject)
+        if shown is None or shown.owner != instance.owner:  # lookups do not show it
+            return self._registry.deregister(*subject, now, owner=owner)
+        instance = self._registry.report(*subject, _OUT, checks=(), now=now)
+        if instance.status == "UP":  # an operator has set that; it ends with the instance
+            instance = self._registry.clear_status(*subject, now=now)
+        self._leaving[subject] = owner
+        return instance
+
+    async def _finish(self, subjects: list[_Subject], seconds: float) -> None:
+        try:
+            with trio.move_on_after(seconds) as scope:
+                await wait_for_all(self._gossip, self._life)
+                await trio.sleep(_LAST_CALLS)
+            if scope.cancelled_caught:
+                logger.warning(
+                    "not all peers have confirmed within %g s that %s of %s is out of service:"
+                    " their callers may still call it",
+                    seconds,
+                    subjects[0][1],
+                    subjects[0][0],
+                    extra={"peer": self._gossip.name},
+                )
+        finally:
+            with trio.CancelScope(shield=True):
+                await self._life.act_in_slices(self._end, subjects)
+
+    def _end(self, subjects: Iterable[_Subject], now: float) -> None:
+        for subject in subjects:
+            if subject not in self._leaving:
+                continue
+            owner = self._leaving.pop(subject)
+            with suppress(NotFound), self._logged(*subject):  # it may have ended meanwhile
+                # It stays if it was registered again, or is reported as UP.
+                if self._registry.get(*subject, owner).own_status == _OUT:
+                    self._registry.deregister(*subject, now, owner=owner)
+
+    # A full peer cannot publish a change. The error for one instance must not stop the others.
+    @contextmanager
+    def _logged(self, service: str, id: str) -> Iterator[None]:
+        try:
+            yield
+        except (TooLarge, Unavailable) as error:
+            extra = {"peer": self._gossip.name, "about": (service, id)}
+            logger.warning(
+                "%s of %s could not be deregistered, and ends with this peer: %s",
+                id,
+                service,
+                error,
+                extra=extra,
+            )

@@ -1,0 +1,157 @@
+"""A blocking HTTP/1.1 connection to a peer, for attached programs.
+
+httpx and `http.client` would take more memory than all the rest of such a program's Gossamer.
+Names of `socket` and `selectors` are looked up at each use, since gevent may replace them later.
+"""
+
+import json
+import selectors
+import socket
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from gossamer import __version__
+from gossamer.peers.system.inputs import Server, query_of
+
+from ._requests import Question, Reply
+
+if TYPE_CHECKING:
+    import ssl
+
+_RECEIVE_BYTES = 64 * 1024
+# In bytes: a line of a head; a body, or one piece of it.
+_LINE_MOST = 16 * 1024
+_BODY_MOST = 256 * 1024 * 1024
+_HEADERS_MOST = 100
+
+
+class Access(NamedTuple):
+    """How a program connects to its peers."""
+
+    headers: dict[str, str]
+    tls: "ssl.SSLContext | None"
+    timeout: float
+
+
+class Connection:
+    """Its methods raise `OSError`, or `ValueError` for an answer that is not a peer's."""
+
+    def __init__(self, server: Server, access: Access, timeout: float) -> None:
+        self.server = server
+        self._access = access
+        self._received = bytearray()
+        self._headers: dict[str, str] = {}
+        self._status = 0
+        self.is_reusable = True
+        host = server.host.encode("ascii" if server.host.isascii() else "idna")
+        self._host = f"[{server.host}]" if ":" in server.host else host.decode()
+        # Bytes: for a text, the resolver loads the tables of IDNA.
+        self.socket = socket.create_connection((host, server.port), timeout)  # type: ignore[arg-type]
+        try:
+            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self.local_host: str = self.socket.getsockname()[0]
+            if server.scheme == "https" and access.tls is not None:
+                self.socket = access.tls.wrap_socket(self.socket, server_hostname=server.host)
+        except BaseException:
+            self.socket.close()
+            raise
+
+    def close(self) -> None:
+        """Close it without a word, so that a process with a copy of the socket can go on."""
+        self.socket.close()
+
+    def send(self, question: Question[Any]) -> None:
+        """Send a request."""
+        body = question.body
+        headers = {
+            "Host": f"{self._host}:{self.server.port}",
+            "User-Agent": f"gossamer/{__version__}",
+            **self._access.headers,
+            **question.headers,
+        }
+        if isinstance(body, dict):
+            headers["Content-Type"] = "application/json"
+            body = json.dumps(body, separators=(",", ":")).encode()
+        if question.method != "GET":
+            headers["Content-Length"] = str(len(body or b""))
+        target = self.server.path + question.path + query_of(question.query)
+        head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+        head = f"{question.method} {target} HTTP/1.1\r\n{head}\r\n"
+        self.socket.sendall(head.encode("latin-1") + (body or b""))
+
+    def read_head(self) -> int:
+        """Read the head of an answer, and return its status."""
+        version, status, *_ = self._line().split(maxsplit=2)
+        if not version.startswith("HTTP/1."):
+            raise ValueError("not HTTP")
+        self._status, self._headers = int(status), {}
+        for _ in range(_HEADERS_MOST):
+            name, _, value = self._line().partition(":")
+            if not name:
+                self.is_reusable = self._headers.get("connection", "").lower() != "close"
+                return self._status
+            self._headers[name.lower()] = value.strip()
+        raise ValueError("too many headers")
+
+    def read_reply(self) -> Reply:
+        """Read the rest of an answer whose head was read."""
+        body = bytearray()
+        for piece in self.pieces():
+            body += piece
+            if len(body) > _BODY_MOST:
+                raise ValueError("too long")
+        document = json.loads(body) if body else {}
+        if not isinstance(document, dict):
+            raise ValueError("no object")
+        return Reply(self._status, self._headers, document)
+
+    def pieces(self) -> Iterator[bytes]:
+        """Yield the pieces of the body."""
+        if "chunked" in self._headers.get("transfer-encoding", ""):
+            while size := int(self._line().partition(";")[0], 16):
+                yield self._take(size + 2)[:-2]
+            while self._line():
+                pass
+        else:
+            yield self._take(int(self._headers.get("content-length", "0")))
+
+    def wait(self, timeout: float, other: socket.socket | None = None) -> bool:
+        """Return whether there is input; wait for it, or for input at another socket."""
+        if self._received or getattr(self.socket, "pending", bool)():
+            return True
+        with getattr(selectors, "PollSelector", selectors.SelectSelector)() as selector:
+            for each in (self.socket, other):
+                if each is not None:
+                    selector.register(each, selectors.EVENT_READ)
+            return any(key.fileobj is self.socket for key, _ in selector.select(max(timeout, 0)))
+
+    def _line(self) -> str:
+        while (end := self._received.find(b"\n")) < 0:
+            if len(self._received) > _LINE_MOST:
+                raise ValueError("too long")
+            self._receive()
+        return self._take(end + 1).decode("latin-1").strip()
+
+    def _take(self, size: int) -> bytes:
+        if not 0 <= size <= _BODY_MOST:
+            raise ValueError("too long")
+        while len(self._received) < size:
+            self._receive()
+        taken = bytes(self._received[:size])
+        del self._received[:size]
+        return taken
+
+    def _receive(self) -> None:
+        data = self.socket.recv(_RECEIVE_BYTES)
+        if not data:
+            raise ConnectionError("it closed the connection")
+        self._received += data
+
+
+def why(error: Exception) -> str:
+    """Return the reason of a failed request, for a sentence about its peer."""
+    if isinstance(error, TimeoutError):
+        return "no answer in time"
+    if isinstance(error, OSError):
+        return error.strerror or str(error)
+    return "not a Gossamer peer"

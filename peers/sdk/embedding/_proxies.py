@@ -1,0 +1,240 @@
+"""Offers the methods of an object in the peer's thread to the program's own threads.
+
+Each line of a list such as `PeerMethods` takes one member of the object:
+
+    Shows   a property, which any thread reads from memory
+    Calls   a method
+    Waits   an asynchronous method: it blocks in threads, and is awaited under asyncio
+
+In which thread a method runs, and what its errors say, is in the table of operations
+(`peers/model/api/_operations.py`).
+The signature is that of the method; `Waits` adds the argument `timeout`.
+Type checkers see it through the overloads of `__get__`.
+"""
+
+import inspect
+import math
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
+from functools import cached_property, update_wrapper, wraps
+from operator import attrgetter
+from types import MethodType
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    ClassVar,
+    Concatenate,
+    Generic,
+    ParamSpec,
+    Protocol,
+    Self,
+    TypeVar,
+    overload,
+)
+
+import trio
+
+from gossamer.peers.model import BadInput, WaitTimeout, hide_self
+from gossamer.peers.model.api import Operation, Operations, Runs
+
+from ._thread_bridge import RAISE, Bridge
+
+Target = TypeVar("Target")
+Target_co = TypeVar("Target_co", covariant=True)
+Given = ParamSpec("Given")
+Result = TypeVar("Result")
+Result_co = TypeVar("Result_co", covariant=True)
+
+
+class Remote(Generic[Target_co]):
+    """Stands for an object of the peer's thread."""
+
+    _operations: ClassVar[Operations]
+    """Its rows in the table of operations."""
+
+    def __init__(self, target: Target_co, bridge: Bridge) -> None:
+        self._target = target
+        self._bridge = bridge
+
+
+class Blocks:
+    """Methods that wait block the calling thread."""
+
+    @staticmethod
+    def _wait(begin: Callable[[], Future[Result]]) -> Result:
+        outcome = begin()
+        try:
+            return outcome.result()
+        finally:
+            outcome.cancel()  # after an interrupt; no effect on a finished call
+
+
+class Awaits:
+    """Methods that wait are awaited under asyncio; cancelling the task ends the waiting."""
+
+    @staticmethod
+    async def _wait(begin: Callable[[], Future[Result]]) -> Result:
+        import asyncio
+
+        return await asyncio.wrap_future(begin())
+
+
+class Patient(Protocol[Given, Result_co]):
+    """A call that waits: it takes the arguments of the method, and `timeout` in seconds.
+
+    Raises `WaitTimeout` after that time; None waits without a limit.
+    """
+
+    @overload
+    def __call__(self, *args: Given.args, **kwargs: Given.kwargs) -> Result_co: ...
+    # No type can say "the same, and one keyword more".
+    @overload
+    def __call__(self, *args: Any, timeout: float | None, **kwargs: Any) -> Result_co: ...
+
+
+class Shows(property, Generic[Target, Result]):
+    """A property that is read from memory."""
+
+    def __init__(self, read: Callable[[Target], Result]) -> None:
+        super().__init__(lambda here: read(here._target))
+
+    if TYPE_CHECKING:
+
+        @overload  # type: ignore[override]
+        def __get__(self, here: None, kind: type) -> Self: ...
+        @overload
+        def __get__(self, here: Remote[Target], kind: type) -> Result: ...
+        def __get__(self, here: Any, kind: type) -> Any: ...
+
+
+class Calls(Generic[Target, Given, Result]):
+    """A method that returns at once."""
+
+    def __init__(self, method: Callable[Concatenate[Target, Given], Result]) -> None:
+        self._method = method
+
+    def __set_name__(self, owner: type[Remote[Any]], name: str) -> None:
+        self._name = name
+        self._row = owner._operations[name.lstrip("_")]
+
+    @overload
+    def __get__(self, here: None, kind: type) -> Callable[Concatenate[Target, Given], Result]: ...
+    @overload
+    def __get__(self, here: Remote[Target], kind: type) -> Callable[Given, Result]: ...
+    def __get__(self, here: Remote[Target] | None, kind: type) -> Callable[..., Result]:
+        if here is None:
+            return self._method
+        # The next access finds it in the object, at the cost of the method itself.
+        bound = here.__dict__[self._name] = self._bind(here._target, here._bridge)
+        return bound
+
+    def _bind(self, target: Target, bridge: Bridge) -> Callable[..., Result]:
+        if self._row.runs is Runs.READS:
+            return MethodType(self._method, target)
+        reads = self._row.runs is Runs.ASKS
+        at_end: Result = _at_end(self._row)
+
+        def call(*args: Given.args, **kwargs: Given.kwargs) -> Result:
+            return bridge.call(lambda: self._method(target, *args, **kwargs), at_end, reads=reads)
+
+        return _shown_as(call, self._method)
+
+
+def _at_end(row: Operation) -> Any:
+    """Return the result of a call once the peer has ended; `RAISE` if the call then fails."""
+    return None if row.after_end else RAISE
+
+
+def _shown_as(bound: Callable[..., Result], method: Callable[..., Any]) -> Callable[..., Result]:
+    """Give a function the name, docstring and arguments of the method that it stands for."""
+    update_wrapper(bound, method)
+    bound.__doc__ = inspect.getdoc(method)  # also if the method inherits it
+    bound.__signature__ = hide_self(method)  # type: ignore[attr-defined]
+    return bound
+
+
+class Waits(Generic[Target, Given, Result]):
+    """An asynchronous method, which the program blocks for or awaits."""
+
+    def __init__(
+        self, method: Callable[Concatenate[Target, Given], Coroutine[Any, Any, Result]]
+    ) -> None:
+        self._method = method
+
+    def __set_name__(self, owner: type[Remote[Any]], name: str) -> None:
+        self._name = name
+        self._row = owner._operations[name.lstrip("_")]
+
+    @overload
+    def __get__(self, here: None, kind: type) -> Callable[Concatenate[Target, Given], object]: ...
+    @overload
+    def __get__(self, here: Blocks, kind: type) -> Patient[Given, Result]: ...
+    @overload
+    def __get__(self, here: Awaits, kind: type) -> Patient[Given, Coroutine[Any, Any, Result]]: ...
+    def __get__(self, here: Any, kind: type) -> Callable[..., Any]:
+        if here is None:
+            return self._describe()
+        bound = here.__dict__[self._name] = self._bind(here._target, here._bridge, here._wait)
+        return bound
+
+    def _bind(
+        self, target: Target, bridge: Bridge, wait: Callable[[Callable[[], Future[Result]]], Any]
+    ) -> Callable[..., Any]:
+        def patient(*args: Any, timeout: float | None = None, **kwargs: Any) -> Any:
+            if timeout is None and len(args) == self._timeout_position:
+                *args, timeout = args  # type: ignore[assignment]
+            limit = _seconds(timeout)
+
+            async def bounded() -> Result:
+                try:
+                    with trio.fail_after(limit):
+                        return await self._method(target, *args, **kwargs)
+                except trio.TooSlowError:
+                    given = inspect.signature(self._method).bind(target, *args, **kwargs)
+                    given.apply_defaults()
+                    late = self._row.late
+                    failure = (late.format if isinstance(late, str) else late)(**given.arguments)
+                    raise WaitTimeout(f"{failure} after {limit:g} s: wait longer") from None
+
+            return wait(lambda: bridge.start(bounded, _at_end(self._row)))
+
+        return _shown_as(patient, self._describe())
+
+    @cached_property
+    def _timeout_position(self) -> int | None:
+        """The number of arguments by position if the last one is the time-out.
+
+        A method with other keywords than `namespace` takes `timeout` by its name alone.
+        """
+        every = inspect.signature(self._method).parameters.values()
+        parameters = [each for each in every if each.name != "namespace"]
+        by_name = any(each.kind is each.KEYWORD_ONLY for each in parameters)
+        return None if by_name else len(parameters)
+
+    # For `help` and documentation.
+    def _describe(self) -> Callable[..., Any]:
+        @wraps(self._method)
+        def described(*args: Any, **kwargs: Any) -> Any:
+            raise TypeError(f"{self._name} is a method of a peer: call it on one")
+
+        described.__doc__ = inspect.getdoc(self._method)
+        shown = inspect.signature(self._method)
+        by_name = self._timeout_position is None
+        timeout = inspect.Parameter(
+            "timeout",
+            inspect.Parameter.KEYWORD_ONLY if by_name else inspect.Parameter.POSITIONAL_OR_KEYWORD,
+            default=None,
+            annotation=float | None,
+        )
+        described.__signature__ = shown.replace(  # type: ignore[attr-defined]
+            parameters=sorted([*shown.parameters.values(), timeout], key=attrgetter("kind"))
+        )
+        return described
+
+
+def _seconds(timeout: object) -> float:
+    if timeout is None:
+        return math.inf
+    if isinstance(timeout, int | float) and timeout >= 0:
+        return timeout
+    raise BadInput("timeout", f"timeout must be a number of seconds, or None, not {timeout!r}")

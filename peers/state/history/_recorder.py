@@ -1,0 +1,428 @@
+"""Writes the history of a peer from the events of its core, its registry and its key-value store.
+
+Within a turn, the events of the core come first, and then the changes of lookups that they caused.
+
+The sentences for events of the core are in peers/system/log/_sentences.py, since the log uses them too.
+The `change` of each event is here, and docs/history.md explains it.
+The causes of changes of instances are in peers/state/registry/_change_notifier.py.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import islice
+from math import inf
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from gossamer.gossip import (
+    BoundedMap,
+    ClockDiffers,
+    ClockRefused,
+    EpochLowered,
+    EpochRaised,
+    Event,
+    Joined,
+    KeyRefused,
+    MemberContested,
+    MemberFailed,
+    MemberForgotten,
+    MemberJoined,
+    MemberLeft,
+    MemberOutOfReach,
+    MemberReturned,
+    MemberSuspected,
+    MemberUpdated,
+    MeshBegun,
+    MeshesMerged,
+    NameConflict,
+    NameTaken,
+    NobodyMet,
+    OwnKeyRefused,
+    PathChanged,
+    Reason,
+    Refuted,
+    StrangeMeshMet,
+    VersionRefused,
+    format_address,
+)
+from gossamer.peers.model import EventLevel, Instance, KeyValue, Override, holds_rules, shorten
+from gossamer.peers.state.registry import Contested, InstanceChange, Registry, Replication
+
+from ._event_log import EventLog
+
+if TYPE_CHECKING:
+    from gossamer.peers.state.kv import KeyValueStore
+
+
+class EventLine(NamedTuple):
+    """The log line for an event of the core."""
+
+    level: EventLevel
+    member: str | None
+    """The name of the member, if the event is about one."""
+    text: str
+
+
+# Events of instances.
+
+# The most changed fields in one event.
+_FIELDS_MOST = 8
+_ENDS = {
+    "lease-over": "has ended: its service sent no heartbeat in time",
+    "peer-died": "has ended with its peer {owner}, which was declared dead",
+    "peer-left": "has ended with its peer {owner}, which left",
+    "peer-restarted": "has ended: its peer {owner} restarted without it",
+}
+_CHANGES = {
+    "cleared": "is {status}: its override was cleared",
+    "expired": "is {status}: its override has expired",
+    "moved": "has moved to the peer {owner}",
+    "unverified": "is unverified: its peer {owner} does not answer",
+    "verified": "is verified again: its peer {owner} answers",
+}
+
+
+def describe_instance(change: InstanceChange | Contested) -> dict[str, Any]:
+    """Return the fields of an event for a change of an instance."""
+    if isinstance(change, Contested):
+        return _describe_contest(change)
+    shown = change.after or change.before
+    assert shown is not None
+    count = change.number
+    fields: dict[str, Any] = {
+        "kind": "instance",
+        "change": _word(change),
+        "why": None if change.before is None else change.why,
+        "by": change.by,
+        "service": shown.service,
+        "instance": shown.id if count == 1 else None,
+        "member": shown.owner,
+        "address": shown.netloc if count == 1 else None,
+        "status": None if change.after is None or count > 1 else shown.status,
+        "count": count,
+        "text": f"{_name(shown, count)} {_sentence(change, shown)}",
+    }
+    if change.before is not None and change.after is not None:
+        fields["changed"] = dict(
+            islice(_differences(change.before, shown, change.fields), _FIELDS_MOST)
+        )
+    return fields
+
+
+def _describe_contest(found: Contested) -> dict[str, Any]:
+    return {
+        "kind": "instance",
+        "change": "conflict",
+        "by": found.by,
+        "level": "warning",
+        "service": found.service,
+        "instance": found.id,
+        "text": f"two services use the id {found.id} of {found.service}: the other one was"
+        f" registered at {found.by} with {found.address}; give each its own id",
+    }
+
+
+def _word(change: InstanceChange) -> str:
+    if change.after is None:
+        return "ended"
+    return "changed" if change.before is not None else change.why or "registered"
+
+
+def _name(shown: Instance, count: int) -> str:
+    return (
+        f"{shown.id} of {shown.service}" if count == 1 else f"{count} instances of {shown.service}"
+    )
+
+
+def _sentence(change: InstanceChange, shown: Instance) -> str:
+    why, is_one = change.why, change.number == 1
+    if change.before is None:
+        where = f" with {shown.netloc}" if is_one else ""
+        if why == "found":
+            return f"{'was' if is_one else 'were'} received from {shown.owner}{where}"
+        return f"{'was' if is_one else 'were'} registered at {shown.owner}{where}"
+    if change.after is None:
+        if why == "deregistered":
+            return f"{'was' if is_one else 'were'} deregistered at {change.by}"
+        line = _ENDS[str(why)].format(owner=shown.owner)
+        return line if is_one else line.replace("has", "have", 1).replace("its", "their")
+    if why == "overridden" and shown.override is not None:
+        return f"was set to {shown.status} by {_decision(shown.override)}"
+    if why == "reported":
+        output = f" ({' '.join(shown.output.split())})" if shown.output else ""
+        return f"reports {shown.own_status}{output}"
+    if why == "resolved":
+        if shown.ip is None:
+            return f"has no IP address: {shown.address} does not resolve"
+        return f"has the IP address {shown.ip}, to which {shown.address} resolves"
+    if why == "replaced":
+        names = ", ".join(name.replace("_", " ") for name in change.fields)
+        return f"was registered again with other values: {names}"
+    return _CHANGES[str(why)].format(owner=shown.owner, status=shown.status)
+
+
+def _decision(override: Override) -> str:
+    reason = "" if override.reason is None else f" ({override.reason})"
+    return f"{override.by}{reason}"
+
+
+def _differences(
+    before: Instance, after: Instance, names: tuple[str, ...]
+) -> Iterator[tuple[str, tuple[str, str]]]:
+    for name in names:
+        old, new = getattr(before, name), getattr(after, name)
+        if isinstance(old, Mapping):
+            for key in sorted({*old, *new}):
+                if old.get(key) != new.get(key):
+                    yield f"{name}.{shorten(key)}", (_show(old.get(key)), _show(new.get(key)))
+        else:
+            yield name, (_show(old), _show(new))
+
+
+def _show(value: object) -> str:
+    match value:
+        case None:
+            return ""
+        case bool():
+            return "true" if value else "false"
+        case tuple():
+            return shorten(", ".join(map(str, value)))
+        case Override():
+            return shorten(f"{value.status} by {value.by}")
+        case _:
+            return shorten(str(value))
+
+
+# Events of keys. The history does not have their values.
+
+
+def describe_key(state: KeyValue) -> dict[str, Any]:
+    """Return the fields of an event for a change of a key."""
+    change, line = "written", f"was written by {state.by} ({_size(len(state.value))})"
+    if state.is_deleted:
+        change, line = "expired", "has expired"
+        if state.by:
+            change, line = "deleted", f"was deleted by {state.by}"
+    return {
+        "kind": "key",
+        "change": change,
+        "by": state.by or None,
+        "key": state.key,
+        "text": f"the key {state.key} {line}",
+    }
+
+
+def describe_found(count: int) -> dict[str, Any]:
+    """Return the fields of one event for many older keys that arrived together."""
+    return {
+        "kind": "key",
+        "change": "found",
+        "count": count,
+        "text": f"{count} keys were received from other peers",
+    }
+
+
+def describe_conflict(lost: KeyValue) -> dict[str, Any]:
+    """Return the fields of an event for a write that lost to one whose writer had not seen it."""
+    return {
+        "kind": "key",
+        "change": "conflict",
+        "why": "traffic" if holds_rules(lost.key, lost.value) else None,
+        "by": lost.by,
+        "level": "warning",
+        "key": lost.key,
+        "text": f"the value that {lost.by} wrote to the key {lost.key} lost to a later write, whose"
+        " writer had not seen it; it is kept as a conflict for a day",
+    }
+
+
+def _size(count: int) -> str:
+    return "1 byte" if count == 1 else f"{count} bytes"
+
+
+# Events of members, and of the peer itself, with the sentences of the log.
+
+LIFE = {
+    MemberJoined: "joined",
+    MemberUpdated: "moved",
+    MemberSuspected: "suspected",
+    MemberFailed: "died",
+    MemberLeft: "left",
+    MemberReturned: "returned",
+    MemberForgotten: "forgotten",
+}
+"""The `change` of events in a member's life, which are always written."""
+OTHERS = {
+    PathChanged: "path",
+    MemberOutOfReach: "path",
+    MemberContested: "conflict",
+    NameConflict: "conflict",
+    NameTaken: "conflict",
+    ClockDiffers: "clock",
+    ClockRefused: "clock",
+    KeyRefused: "key-refused",
+    OwnKeyRefused: "key-refused",
+    VersionRefused: "protocol",
+    Refuted: "refuted",
+    EpochRaised: "restarted",
+    EpochLowered: "restarted",
+    Joined: "joined",
+    MeshBegun: "joined",
+    NobodyMet: "alone",
+    MeshesMerged: "mesh",
+    StrangeMeshMet: "mesh",
+}
+"""The `change` of events that may repeat, and so are limited.
+
+Events that cause `reasons` are not here: the history has an event when a reason comes or goes.
+"""
+
+
+def describe_member(event: Event, line: EventLine) -> dict[str, Any]:
+    """Return the fields of an event for an event of the core."""
+    kind = type(event)
+    fields = {
+        "kind": "peer" if line.member is None else "member",
+        "change": LIFE.get(kind) or OTHERS[kind],
+        "level": line.level,
+        "member": line.member,
+        "text": line.text,
+    }
+    match event:
+        case MemberFailed(_, by, definite):
+            fields |= {"by": by or None, "why": "evidence" if definite else "silence"}
+        case MemberSuspected(_, by):
+            fields["by"] = by or None
+        case MemberLeft(_, by) if by:
+            fields |= {"by": by, "why": "removed"}
+        case PathChanged(_, path):
+            fields["why"] = path or "whole"
+    member = getattr(event, "member", None)
+    if member is not None:
+        fields["address"] = format_address(member.address)
+    return fields
+
+
+# In seconds: the least time between two events of `OTHERS` for one member, so that a hostile peer
+# cannot flood the history.
+_PAUSE = 10.0
+_REMEMBERED = 1024
+# In seconds: a key that was written longer ago counts as "found".
+_FRESH = 10.0
+# If more keys are found in one turn, they share one event.
+_FOUND_MOST = 16
+
+
+class Historian:
+    """A follower that writes the events of one peer into its log."""
+
+    def __init__(
+        self,
+        log: EventLog,
+        *,
+        mesh: Replication,
+        registry: Registry,
+        describe: Callable[[Event], EventLine | None],
+    ) -> None:
+        """`describe` returns the log line for an event."""
+        self._log = log
+        self._mesh = mesh
+        self._registry = registry
+        self._kv: KeyValueStore | None = None
+        self._describe = describe
+        self._reasons: dict[str, Reason] = {}
+        self._written_at = BoundedMap[tuple[str, str | None], float](_REMEMBERED)
+        # The changes of this turn.
+        self._instances: list[InstanceChange | Contested] = []
+        self._keys: dict[str, None] = {}
+        self._rules: set[str] = set()  # the keys that have traffic rules
+        self._others: list[dict[str, Any]] = []
+        registry.follow(self._instances.extend)
+
+    def follow_keys(self, kv: "KeyValueStore") -> None:
+        """Write the changes of the key-value store too, from its start on."""
+        self._kv = kv
+        kv.subscribe("", self._note_key)
+        kv.follow_conflicts(self._note_conflict)
+
+    @property
+    def deadline(self) -> float:
+        """Zero if there are changes from outside a turn of the core."""
+        return 0.0 if self._instances or self._keys or self._others else inf
+
+    def tick(self, now: float) -> None:
+        """Write the pending changes."""
+        self.handle_all((), now)
+
+    def handle_all(self, events: Sequence[Event], now: float) -> None:
+        """Write the events of the core, then the pending changes of registry and store."""
+        at = self._mesh.clock.time(now) / 1000
+        for event in events:
+            if (line := self._describe(event)) is not None and self._is_written(event, line, now):
+                self._log.add(at=at, **describe_member(event, line))
+        for fields in self._take(at):
+            self._log.add(at=at, **fields)
+
+    def _take(self, at: float) -> Iterator[dict[str, Any]]:
+        """Remove the pending changes, and yield the fields of their events."""
+        changes = self._instances.copy()
+        self._instances.clear()
+        yield from map(describe_instance, changes)
+        keys, self._keys = self._keys, {}
+        states = [] if self._kv is None else [self._kv.state(key) for key in keys]
+        ruled = {each.key for each in states if self._follow_rules(each)}
+        found = [each for each in states if 0 < each.written_at < at - _FRESH]
+        if len(found) > _FOUND_MOST:
+            states = [each for each in states if not 0 < each.written_at < at - _FRESH]
+            yield describe_found(len(found))
+        for each in states:
+            yield describe_key(each) | ({"why": "traffic"} if each.key in ruled else {})
+        others, self._others = self._others, []
+        yield from others
+        yield from self._compare_reasons()
+
+    def _follow_rules(self, state: KeyValue) -> bool:
+        """Return whether a key has traffic rules, or had some before its deletion."""
+        had_rules = state.key in self._rules
+        self._rules.discard(state.key)
+        if state.is_deleted:
+            return had_rules
+        if holds_rules(state.key, state.value):
+            self._rules.add(state.key)
+        return state.key in self._rules
+
+    def _compare_reasons(self) -> Iterator[dict[str, Any]]:
+        """Yield events for the reasons of degraded answers that have come or gone."""
+        before = self._reasons
+        reasons = self._reasons = {each.code: each for each in self._registry.reasons}
+        if reasons.keys() == before.keys():
+            return
+        for code, reason in reasons.items():
+            if code not in before:
+                text = f"answers may be out of date: {reason.text}"
+                yield _describe_reason("degraded", code, text, level="warning")
+        for code, reason in before.items():
+            if code not in reasons:
+                # The text without the remedy.
+                cause = reason.text.partition(": ")[0].partition("; ")[0]
+                yield _describe_reason("recovered", code, f"this has ended: {cause}", level="info")
+
+    def _note_key(self, key: str) -> None:
+        self._keys[key] = None
+
+    def _note_conflict(self, lost: KeyValue) -> None:
+        self._others.append(describe_conflict(lost))
+
+    def _is_written(self, event: Event, line: EventLine, now: float) -> bool:
+        kind = type(event)
+        if kind in LIFE:
+            return True
+        if kind not in OTHERS:
+            return False
+        about = kind.__name__, line.member
+        if now < self._written_at.get(about, -inf) + _PAUSE:
+            return False
+        self._written_at.keep(about, now)
+        return True
+
+
+def _describe_reason(change: str, code: str, text: str, *, level: str) -> dict[str, Any]:
+    return {"kind": "peer", "change": change, "why": code, "level": level, "text": text}

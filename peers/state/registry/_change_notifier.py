@@ -1,0 +1,299 @@
+"""Reports changes of lookups: to subscribers that a service changed, to the history also why.
+
+No record has the reason why an instance ended. It is derived from the parts and the members at the
+end of the turn in which lookups lose the instance:
+- A removal with a higher stamp has the peer that deregistered it, or says that its lease ended.
+- An owner that is not here has died, has left, or has restarted without the instance.
+- Otherwise the owner has withdrawn it. An instance with a lease is deregistered by a removal, so
+  without one its lease ended; an instance without a lease was deregistered.
+"""
+
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from operator import attrgetter
+from types import TracebackType
+from typing import NamedTuple, Self
+
+from gossamer.gossip import STRICT, Poison, Status
+from gossamer.peers.model import ALL_NAMESPACES, Instance, one_name, split_name
+
+from ._conflict_resolution import View
+from ._lookup_index import Services
+from ._reconcile import Contested, Notify, OwnChange
+from ._record_format import Subject
+from ._remote_op_format import InterventionKind
+from ._replication import Replication
+
+# If more instances of one service and owner come or go in one turn, they are reported together.
+TOLD_APART = 16
+# In seconds: an instance that was changed longer ago is "found", not "registered".
+_FRESH = 10.0
+# For how many seconds, and how many, ended instances are kept for fronts that list changes.
+_ENDED_FOR = 180.0
+_ENDED_MOST = 20_000
+
+FIELDS = (
+    "status", "own_status", "override", "output", "address", "ip", "port", "ports", "scheme",
+    "tags", "metadata", "weight", "zone", "ttl", "owner", "verified",
+)  # fmt: skip
+"""The fields whose changes are reported."""
+_values = attrgetter(*FIELDS)
+_OF_REPORTS = {"status", "own_status", "output"}
+
+
+class InstanceChange(NamedTuple):
+    """A change of an instance in lookups; it is new without `before`, and ended without `after`."""
+
+    before: Instance | None
+    after: Instance | None
+    why: str | None = None
+    by: str | None = None
+    """The peer, or the sender of a request, that caused it."""
+    fields: tuple[str, ...] = ()
+    """The `FIELDS` that differ, if lookups showed it before and still do."""
+    number: int = 1
+    """The number of instances of the same service and owner that this change stands for."""
+
+
+ChangesHandler = Callable[[Sequence[InstanceChange | Contested]], object]
+
+
+class Changes:
+    """Reports the changes of instances to one follower, after each turn."""
+
+    def __init__(self, mesh: Replication, view: View) -> None:
+        self._mesh = mesh
+        self._view = view
+        self._handler: ChangesHandler | None = None
+        self._contests: list[Contested] = []
+        self._ended = deque[tuple[float, Instance]](maxlen=_ENDED_MOST)
+
+    def wrap(self, notify: Notify) -> Notify:
+        """Return a wrapper of `notify` that also reports conflicts of ids to the follower."""
+
+        def notify_both(found: OwnChange, now: float) -> None:
+            notify(found, now)
+            if self._handler is not None and isinstance(found, Contested):
+                self._contests.append(found)
+
+        return notify_both
+
+    def follow(self, handler: ChangesHandler) -> None:
+        """Call `handler` with all later changes; it must return soon."""
+        self._handler = handler
+        self._view.services.replaced = {}
+
+    def notify(self, now: float) -> None:
+        """Report the changes since the last call."""
+        services = self._view.services
+        if self._handler is not None and (services.replaced or self._contests):
+            replaced, services.replaced = services.replaced or {}, {}
+            contests, self._contests = self._contests, []
+            found: list[InstanceChange | Contested] = [*self._explain_all(replaced, now), *contests]
+            if found:
+                self._handler(found)
+        self._view.new_lives.clear()
+
+    def ended(self, now: float) -> list[tuple[float, Instance]]:
+        """Return the instances that ended in the last 3 minutes, each with the time of its end."""
+        while self._ended and self._ended[0][0] <= now - _ENDED_FOR:
+            self._ended.popleft()
+        return list(self._ended)
+
+    def _explain_all(
+        self, replaced: Mapping[Subject, Instance | None], now: float
+    ) -> list[InstanceChange]:
+        services = self._view.services
+        self.ended(now)  # forgets the older ones
+        groups: dict[tuple[str, str, bool], list[tuple[Instance | None, Instance | None]]] = {}
+        found = []
+        for subject, before in replaced.items():
+            after = services.find(subject)
+            if before is None or after is None:
+                instance = after or before
+                if instance is not None:
+                    if after is None:
+                        self._ended.append((now, instance))
+                    group = subject[0], instance.owner, after is None
+                    groups.setdefault(group, []).append((before, after))
+            elif change := self._change(before, after, now):
+                found.append(change)
+        for group_of in groups.values():
+            apart = group_of if len(group_of) <= TOLD_APART else group_of[:1]
+            number = 1 if apart is group_of else len(group_of)
+            for before, after in apart:
+                found.append(self._explain(before, after, now)._replace(number=number))
+        return found
+
+    def _explain(
+        self, before: Instance | None, after: Instance | None, now: float
+    ) -> InstanceChange:
+        if after is not None:
+            age = self._mesh.clock.time(now) / 1000 - after.updated_at
+            return InstanceChange(None, after, "found" if age > _FRESH else "registered")
+        assert before is not None
+        return InstanceChange(before, None, *self._end(before))
+
+    def _change(self, before: Instance, after: Instance, now: float) -> InstanceChange | None:
+        old, new = _values(before), _values(after)
+        if old == new:
+            return None
+        fields = tuple(name for name, one, two in zip(FIELDS, old, new, strict=True) if one != two)
+        if "address" in fields:  # then a new IP address is no news
+            fields = tuple(name for name in fields if name != "ip")
+        why, by = "replaced", None
+        if "override" in fields:
+            override, ended = after.override, before.override
+            if override is not None:
+                why, by = "overridden", override.by
+            elif ended is not None and ended.expires_at is not None:
+                is_over = self._mesh.clock.time(now) / 1000 >= ended.expires_at
+                why = "expired" if is_over else "cleared"
+            else:
+                why = "cleared"
+        elif "owner" in fields:
+            why, by = "moved", after.owner
+        elif fields == ("ip",):
+            why = "resolved"
+        elif fields == ("verified",):
+            why = "verified" if after.verified else "unverified"
+        elif _OF_REPORTS.issuperset(fields):
+            why = "reported"
+        return InstanceChange(before, after, why, by, fields)
+
+    def _end(self, before: Instance) -> tuple[str, str | None]:
+        """Return why an instance has ended, and the peer that caused it."""
+        subject, name = self._view.spelled((before.service, before.id)), before.owner
+        if (removal := self._removal(subject, before)) is not None:
+            return removal
+        member = self._mesh.members.get(name)
+        is_here = name == self._mesh.name or (self._view.is_here(name) and name in self._mesh.parts)
+        if name in self._view.new_lives:
+            return "peer-restarted", name
+        # A lease outlives its owner, but not the owner's part, which `forget` removes.
+        if before.ttl is not None and (is_here or name in self._mesh.parts):
+            return "lease-over", None
+        if is_here:
+            return "deregistered", name
+        if member is None or member.status is Status.LEFT:
+            return "peer-left", name
+        return ("peer-died" if not member.status.living else "peer-restarted"), name
+
+    def _removal(self, subject: Subject, before: Instance) -> tuple[str, str | None] | None:
+        """Return the reason and the peer of the latest removal of an instance, if there is one."""
+        entry = self._view.entry(subject)
+        place = before.address, before.port
+        registered = int(before.stamp.partition("-")[0] or "0", 16)
+        found = [
+            (each.stamp, writer, each.lapsed_ms is not None)
+            for writer, each in (entry.interventions if entry is not None else {}).items()
+            if each.kind is InterventionKind.REMOVE
+            and each.stamp > registered
+            and each.place in (None, place)
+        ]
+        if not found:
+            return None
+        _, writer, has_lapsed = max(found)
+        return ("lease-over", None) if has_lapsed else ("deregistered", writer)
+
+
+class Subscription:
+    """Notifies a subscriber of changes of one service, or of any service.
+
+    The notification has only the service's name; look up the service for its present instances.
+    The registry calls `changed` while it handles the input that caused the change.
+    So `changed` must return soon and must not call the registry's actions; typically it sets an
+    event.
+    """
+
+    __slots__ = ("_close", "_services", "changed", "service")
+
+    def __init__(
+        self,
+        service: str | None,
+        changed: Callable[[str], None] | None,
+        services: Services,
+        close: Callable[["Subscription"], None],
+    ) -> None:
+        self.service = service
+        self.changed = changed
+        self._services = services
+        self._close = close
+
+    @property
+    def index(self) -> int:
+        """The present index of the service, or of the registry if this is for all services."""
+        if self.service is None or self.service.endswith("/"):
+            return self._services.index
+        return self._services.index_of(self.service)
+
+    def close(self) -> None:
+        """Stop the notifications; a second call has no effect."""
+        self._close(self)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self.close()
+
+
+class Subscriptions:
+    """All open subscriptions, by service."""
+
+    def __init__(self, services: Services, poison: Poison = STRICT) -> None:
+        self._services = services
+        self._poison = poison
+        # Dicts serve as ordered sets: subscribers are called in the order of their subscriptions.
+        self._by_service: dict[str | None, dict[Subscription, None]] = {}
+
+    def __len__(self) -> int:
+        return sum(len(each) for each in self._by_service.values())
+
+    def open(
+        self, service: str | None, changed: Callable[[str], None] | None = None
+    ) -> Subscription:
+        """Call `changed` on each later change of `service`; None means any service."""
+        service = one_name(service) if service is not None else None
+        subscription = Subscription(service, changed, self._services, self._close)
+        self._by_service.setdefault(service, {})[subscription] = None
+        return subscription
+
+    def notify(self, services: list[str]) -> None:
+        """Call the subscribers of these services, and the subscribers of all services."""
+        if not self._by_service:
+            return
+        for service in services:
+            self._notify(service, service)
+            namespace, _ = split_name(service)
+            self._notify(f"{namespace}/" if namespace else None, service)
+            self._notify(f"{ALL_NAMESPACES}/", service)
+
+    def notify_unknown(self) -> None:
+        """Call the subscribers of all unknown services, since their answers have changed."""
+        for service in list(self._by_service):
+            if service is None or service.endswith("/"):
+                continue
+            if service not in self._services.snapshots:
+                self._notify(service, service)
+
+    def _notify(self, key: str | None, service: str) -> None:
+        for subscription in list(self._by_service.get(key, ())):
+            if subscription.changed is not None:
+                self._poison.attempt("watch", subscription.changed, service)
+
+    def counts(self) -> dict[str, int]:
+        return {"subscriptions": len(self)}
+
+    def _close(self, subscription: Subscription) -> None:
+        subscription.changed = None
+        group = self._by_service.get(subscription.service)
+        if group is not None:
+            group.pop(subscription, None)
+            if not group:
+                del self._by_service[subscription.service]

@@ -1,0 +1,494 @@
+"""Decides which record of each instance lookups show.
+
+The records of all owners compete, unless they were removed.
+A record counts while its owner is here. Without its owner, it counts until its lease ends, or as
+long as self-preservation keeps the owner's instances.
+A record whose owner is here wins over one whose owner is away; then the higher (stamp, owner) wins.
+A permanent record counts, and wins, as if its owner were here.
+The service's own status is its last report, whichever peer wrote it; an override hides it.
+
+The view is a function of the parts, the members and the time. It reads the parts and the members
+from the core, and events only say which of them changed. So the order of events does not matter.
+The cost is one step per changed instance, and one per changed service; many changes are handled in
+slices (_record_reader.py).
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from math import inf
+from types import MappingProxyType
+
+from gossamer.gossip import STRICT, Poison
+from gossamer.peers.model import Instance
+
+from ._entry import Decision, Entry, Owner, Rank, Standing, Variants
+from ._lookup_index import Services
+from ._overrides import Expiries, Maintenances, show
+from ._quarantine import FaultyRecords
+from ._record_format import (
+    INSTANCES,
+    INTERVENTIONS,
+    MAINTENANCE,
+    REPORTS,
+    Family,
+    Record,
+    Subject,
+    instance_key,
+    intervention_key,
+)
+from ._record_reader import (
+    SHOWN_SLICE,
+    SLICE,
+    Arrived,
+    Backlog,
+    InstanceRecords,
+    InterventionRecords,
+    RecordReader,
+    Unread,
+)
+from ._replication import Deadlines, RememberedPart, Replication, written_at
+from ._returning_owners import Returns
+from ._tombstones import Memory
+
+
+class View:
+    """The registry as one peer sees it; `services` has the answers to lookups.
+
+    `families` has the readers for other kinds of records, such as keys.
+    """
+
+    def __init__(
+        self,
+        mesh: Replication,
+        *,
+        wall: Callable[[], float],
+        observe: Callable[[int, float], object],
+        arrived: Arrived,
+        is_preserved: Callable[[str, str], bool],
+        memory: Memory,
+        maintenances: Maintenances,
+        owners_limit: int,
+        writers_limit: int,
+        families: Mapping[str, Family] = MappingProxyType({}),
+        poison: Poison = STRICT,
+    ) -> None:
+        self._mesh = mesh
+        self._is_preserved = is_preserved
+        self._owners: dict[str, Owner] = {}
+        self._entries: dict[Subject, Entry] = {}
+        self._due: Deadlines[Subject] = Deadlines()
+        self.backlog = Backlog()
+        self.returns = Returns(mesh, self.backlog)
+        # The results of the slices of a part so far; lookups show them after the last slice.
+        self._found: dict[Subject, Instance | None] = {}
+        self._is_reading_on = False
+        self._expiries = Expiries(mesh.clock)
+        self._memory = memory
+        self._maintenances = maintenances
+        self._poison = poison
+        self._instances = InstanceRecords(
+            self._owners,
+            self._entries,
+            me=mesh.name,
+            limit=owners_limit,
+            observe=observe,
+            arrived=arrived,
+            touch=self._resolve,
+            memory=memory,
+        )
+        self._interventions = {
+            family: InterventionRecords(
+                self._owners,
+                self._entries,
+                me=mesh.name,
+                limit=writers_limit,
+                reports=family == REPORTS,
+                observe=observe,
+                touch=self._resolve,
+                memory=memory,
+            )
+            for family in (INTERVENTIONS, REPORTS)
+        }
+        # The index starts at the time, so that an index of an earlier life is never valid.
+        self.services = Services(int(wall() * 1000), poison)
+        self.variants = Variants()
+        self.faulty = FaultyRecords(
+            poison, mesh, self._owners, self._entries, self.services, show=self._show_entry
+        )
+        self._reading = RecordReader(
+            {
+                **families,
+                INSTANCES: self._instances,
+                **self._interventions,
+                MAINTENANCE: maintenances,
+            },
+            poison,
+            self.faulty,
+        )
+        self.touched: dict[Subject, None] = {}
+        """The changed instances; `Upkeep.settle` handles and removes them."""
+        self.new_lives: dict[str, None] = {}
+        """The owners with a new life since changes were last reported."""
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `expire` or `read_on` must be called next."""
+        return min(self._due.next, self.backlog.since, self.returns.deadline)
+
+    @property
+    def has_others(self) -> bool:
+        """Whether it has the part of another peer."""
+        return any(name != self._mesh.name for name in self._owners)
+
+    def kept(self) -> dict[str, int]:
+        """Return the size of each table; the sizes of the parts limit all of them."""
+        entries = self._entries.values()
+        tables = {
+            "entries": len(entries),
+            "competing": sum(len(each.records) for each in entries),
+            "waiting": sum(len(each.waiting) for each in entries)
+            + sum(each.waiting for each in self._interventions.values()),
+            "deadlines": len(self._due) + len(self._expiries),
+        }
+        return tables | self.services.kept()
+
+    def counts(self) -> dict[str, int]:
+        return {
+            "instances": self.services.instances,
+            "instances_unverified": self.services.unverified,
+            "services": len(self.services.snapshots),
+            "refused_records": self._reading.refused,
+            "unknown_records": self._reading.unknown,
+            "refused_owners": self._instances.waiting,
+            "refused_writers": sum(each.beyond for each in self._interventions.values()),
+            "unread_records": len(self.backlog),
+        }
+
+    def entry(self, subject: Subject) -> Entry | None:
+        """Return the entry of an instance, with the records of all its owners."""
+        return self._entries.get(subject)
+
+    def find(self, subject: Subject) -> Instance | None:
+        """Return an instance of exactly this spelling, of any status, if lookups show it."""
+        if subject[0].isascii() and subject[1].isascii():
+            return self.services.find(subject)
+        return self.variants.find(subject)
+
+    def spelled(self, subject: Subject, owner: str | None = None) -> Subject:
+        """Return the names in the record keys of an instance, for any normalization of its names.
+
+        Of several spellings, return the one that `owner` has registered, or that lookups show.
+        """
+        found = self.variants.spellings(subject)
+        if len(found) == 1:
+            return found[0]  # the usual case
+        return next((each for each in found if owner and self.is_registered(each, owner)), found[0])
+
+    def find_at(self, subject: Subject, name: str) -> Instance | None:
+        """Return the instance that an owner has registered, even if lookups do not show it."""
+        entry = self._entries.get(subject)
+        record = None if entry is None else entry.records.get(name)
+        if entry is None or record is None or entry.has_ended(record):
+            return None
+        decision, report = entry.decision(), entry.report(record.place, record)
+        verified = self._owners[name].is_verified
+        return show(subject, name, record, report, decision, verified)
+
+    def absent(self, subject: Subject) -> Instance | None:
+        """Return an instance without a lease that lookups do not show, since its owner is away.
+
+        The owner may return with it as long as other peers keep its part.
+        """
+        entry = self._entries.get(subject)
+        records = {} if entry is None else entry.records
+        gone = [(each.stamp, name) for name, each in records.items() if not each.leased]
+        return self.find_at(subject, max(gone)[1]) if gone else None
+
+    def decision_for(self, subject: Subject, entry: Entry, registered_ms: float) -> Decision:
+        """Return the decision for an own record of an instance that began at `registered_ms`.
+
+        An earlier override may have ended with an earlier instance, after this peer's disk was
+        written. So it counts only when the mesh confirms it.
+        """
+        decision = entry.decision()
+        if decision.override is None or written_at(decision.stamp) >= registered_ms:
+            return decision  # the usual case
+        if entry.has_permanent:
+            return decision  # the disk may have its only copy, and its removal stays
+        sources = [(name, instance_key(subject)) for name in entry.records]
+        sources += [(name, intervention_key(subject)) for name in entry.interventions]
+        return entry.decision({name for name, key in sources if not self._is_current(name, key)})
+
+    def _is_current(self, name: str, key: str) -> bool:
+        """Whether the value that was read under a key is the one that the mesh has."""
+        part = self._mesh.parts.get(name)
+        if part is None or isinstance(part, RememberedPart):
+            return False
+        return part.records.get(key) == self._owners[name].values.get(key)
+
+    def owner(self, name: str) -> Owner | None:
+        """Return the owner of a part."""
+        return self._owners.get(name)
+
+    def is_here(self, name: str) -> bool:
+        """Whether an owner vouches for its part; see `Standing`."""
+        owner = self._owners.get(name)
+        return owner is not None and owner.standing is Standing.HERE
+
+    def instances_of(self, name: str) -> Iterable[Subject]:
+        """Return the instances in an owner's part, which must not change during the iteration."""
+        owner = self._owners.get(name)
+        return () if owner is None else owner.stamps
+
+    def apply(self, name: str, keys: Iterable[str], now: float) -> None:
+        """Read the present values of `keys` in the part of `name`; many keys are read in slices."""
+        part, owner = self._mesh.parts.get(name), self._owners.get(name)
+        if part is None:
+            if owner is None:
+                return
+            owner.read_epoch = -1
+            keys = owner.values
+        elif owner is None or owner.epoch != part.epoch:
+            keys = dict.fromkeys([*(owner.values if owner is not None else ()), *part.records])
+            if len(keys) > SLICE:
+                # First, or hidden records of the earlier life would show until these are read.
+                self.backlog.add(name, now)
+            self._enter(name, part.epoch, now)
+        keys = list(keys)
+        if name not in self.backlog and len(keys) <= SLICE:
+            self._read_keys(name, keys, now)
+            self._end(name)
+            return
+        unread = self.backlog.add(name, now, keys=keys)
+        unread.is_atomic |= part is not None and bool(unread.keys)
+        if name == self._mesh.name:  # lookups show this peer's own changes immediately
+            self._read(name, unread, len(unread), now)
+
+    def read_on(self, now: float) -> str | None:
+        """Read the next slice of the backlog; return the owner if its last instance was read."""
+        first = self.backlog.first()
+        if first is None:
+            return None
+        name, unread = first
+        had_instances = unread.has_instances
+        self._is_reading_on = True
+        try:
+            self._read(name, unread, SLICE, now)
+        finally:
+            self._is_reading_on = False
+        if unread.has_instances:
+            if not unread.is_atomic and len(self._found) >= SHOWN_SLICE:
+                self._show_found(now)
+            return None
+        if unread:
+            self.backlog.postpone(name)
+        self._show_found(now)
+        return name if had_instances or not unread else None
+
+    def _show_found(self, now: float) -> None:
+        found, self._found = self._found, {}
+        if not self._poison.attempt("registry", self.services.show_all, found):
+            for subject in found:  # one by one, all but one can be shown
+                self._update(self.variants.spellings(subject), now)
+
+    def _read(self, name: str, unread: Unread, most: int, now: float) -> None:
+        keys, subjects = unread.take(most)
+        self._read_keys(name, keys, now)
+        if subjects:
+            self._update(subjects, now)
+        if not unread:
+            self.backlog.end(name)
+        if not unread.has_instances:
+            self._end(name)
+
+    def _read_keys(self, name: str, keys: Iterable[str], now: float) -> None:
+        part, owner = self._mesh.parts.get(name), self._owners[name]
+        records = {} if part is None else part.records
+        for key in keys:
+            self._reading.read(owner, key, records.get(key), now)
+
+    def _end(self, name: str) -> None:
+        """Handle that the last instance of a part was read."""
+        owner = self._owners[name]
+        if name in self._mesh.parts:
+            if owner.read_epoch != owner.epoch:
+                self.new_lives[name] = None
+                owner.read_epoch = owner.epoch
+        elif name not in self.backlog:
+            del self._owners[name]
+
+    def read_own(self, keys: Iterable[str], now: float) -> None:
+        """Read the present values of `keys` in this peer's own part."""
+        if keys:
+            self.apply(self._mesh.name, keys, now)
+
+    def judge(self, name: str, now: float) -> None:
+        """Handle a change of the member `name`, which may hide or show its instances."""
+        part = self._mesh.parts.get(name)
+        owner = self._owners.get(name)
+        self.returns.note(name, now)
+        if part is None and owner is None:
+            return  # most members publish nothing
+        if part is None or owner is None or part.epoch != owner.epoch:
+            self.apply(name, (), now)
+            return
+        was_lost = owner.standing is Standing.LOST
+        if self._judge(owner, now):
+            if was_lost and owner.standing is Standing.HERE:
+                hidden = {each for each in owner.stamps if self.find(each) is None}
+                self.returns.hide(name, hidden, now)
+            self._refresh_all(owner, now)
+
+    def refresh(self, name: str, now: float) -> None:
+        """Update an owner's instances in lookups, since its preservation or maintenance changed."""
+        owner = self._owners.get(name)
+        if owner is not None:
+            self._refresh_all(owner, now)
+
+    def update(self, subject: Subject, now: float) -> None:
+        """Update one instance in lookups."""
+        self._update((subject,), now)
+
+    def keep_orphan(self, subject: Subject, record: Record, now: float) -> None:
+        """Show a permanent instance that may be in no part, under the owner `NO_PEER`."""
+        self._instances.keep_orphan(subject, record)
+        self.update(subject, now)
+
+    def drop_orphan(self, subject: Subject, now: float) -> None:
+        """Remove the record that `NO_PEER` has of an instance, if there is one."""
+        self._instances.drop_orphan(subject)
+        self.update(subject, now)
+
+    def expire(self, now: float) -> None:
+        """Hide instances whose time without their owner is over, and end expired overrides."""
+        self._update(self._due.pop_due(now), now)
+
+    def _enter(self, name: str, epoch: int, now: float) -> None:
+        owner = self._owners.setdefault(name, Owner(name, epoch))
+        owner.epoch = epoch
+        owner.standing, owner.gone_at = Standing.HERE, inf
+        self._judge(owner, now)
+        self._refresh_all(owner, now)
+
+    def _judge(self, owner: Owner, now: float) -> bool:
+        if owner.name == self._mesh.name:
+            return False
+        return owner.judge(self._mesh.members.get(owner.name), now)
+
+    def _refresh_all(self, owner: Owner, now: float) -> None:
+        if len(owner.stamps) > SLICE or owner.name in self.backlog:
+            self.backlog.add(owner.name, now, subjects=owner.stamps)
+            return
+        self._update(list(owner.stamps), now)
+
+    # Called while a record is read. An error leads to the record, which `RecordReader` takes out.
+    def _resolve(self, subject: Subject, now: float) -> None:
+        self.touched[subject] = None
+        entry = self._entries.get(subject)
+        if entry is not None:
+            self._show_entry(subject, entry, now)
+
+    def _update(self, subjects: Iterable[Subject], now: float) -> None:
+        for subject in subjects:
+            self.touched[subject] = None
+            entry = self._entries.get(subject)
+            if entry is not None:
+                self.faulty.show(subject, entry, now)
+
+    def _show_entry(self, subject: Subject, entry: Entry, now: float) -> None:
+        instance, due = self._choose(subject, entry, now)
+        if due < inf:
+            self._due.set(subject, due)
+        else:
+            self._due.discard(subject)
+        name, shown = self.variants.show(subject, instance, exists=not entry.empty)
+        if self._is_reading_on:
+            self._found[name] = shown
+        else:
+            self._found.pop(name, None)
+            self.services.show(name, shown)
+        if entry.empty:
+            self._entries.pop(subject, None)
+            self._expiries.forget(subject)
+
+    # Returns the instance to show, and the time at which that may change.
+    def _choose(self, subject: Subject, entry: Entry, now: float) -> tuple[Instance | None, float]:
+        alone = entry.alone  # a fast path for nearly every instance
+        if alone is not None and not self._memory.has(subject) and not self.returns.hidden:
+            name, record = alone
+            only = self._owners[name]
+            if only.standing is Standing.HERE and not record.override and not record.lives_with:
+                self._expiries.forget(subject)
+                decision = Decision(record.override_stamp, None)
+                decision = self._maintenances.decide(name, entry, decision, self._owners)
+                return show(subject, name, record, None, decision, not only.is_remembered), inf
+        due = inf
+        best: Rank | None = None
+        records = entry.records
+        for name, record in records.items():
+            if entry.has_ended(record) or self._memory.ending(subject, name, record):
+                continue
+            owner = self._process_of(subject, name, record)
+            if owner is None or subject in self.returns.hidden.get(name, ()):
+                continue
+            until = owner.shown_until(record)
+            if now >= until and not self._keeps(owner, subject[0]):
+                continue
+            if now < until < due:
+                due = until
+            rank: Rank = (*owner.rank(record)[:-1], name)
+            best = max(best, rank) if best else rank
+        if best is None:
+            return None, inf
+        name = best[-1]
+        decision = self._memory.last_decision(subject, records[name], entry.decision(), now)
+        expiry = self._expiries.of(subject, decision, now)
+        if expiry is not None:
+            ends = expiry.at
+            if ends <= now and self._is_awaited(entry, decision.stamp):
+                ends = expiry.latest
+            if ends <= now:
+                decision = Decision(decision.stamp, None)
+            else:
+                due = min(due, ends)
+        record = records[name]
+        # A fast path, since nearly every instance has one owner and no reports.
+        is_alone = len(records) == 1 and not entry.reports
+        own = None if is_alone else entry.report(record.place, record)
+        own = self._memory.later_report(subject, entry, record, now) or own
+        verified = best[0] and self._owners[name].is_verified
+        decision = self._maintenances.decide(name, entry, decision, self._owners)
+        return show(subject, name, record, own, decision, verified), due
+
+    def _process_of(self, subject: Subject, name: str, record: Record) -> Owner | None:
+        """Return the owner whose process an instance ends with; None if it has ended there."""
+        owner, process = self._owners[name], record.lives_with
+        if not process:
+            return owner  # the usual case
+        if owner.standing is not Standing.HERE or not self.is_registered(subject, process):
+            return None
+        return self._owners[process]
+
+    def is_registered(self, subject: Subject, name: str) -> bool:
+        """Whether the part of an owner has an instance."""
+        owner = self._owners.get(name)
+        return owner is not None and subject in owner.stamps
+
+    def is_over(self, subject: Subject, stamp: int, now: float) -> bool:
+        """Whether the present override of an instance has this stamp, and has expired."""
+        entry = self._entries.get(subject)
+        if entry is None or (decision := entry.decision()).stamp != stamp:
+            return False
+        expiry = self._expiries.of(subject, decision, now)
+        return expiry is not None and expiry.at <= now
+
+    def _is_awaited(self, entry: Entry, stamp: int) -> bool:
+        """Whether another peer that is here will publish the end of the override."""
+        me = self._mesh.name
+        if me in entry.records or me in entry.interventions:
+            return False
+        writers = [name for name, each in entry.records.items() if each.override_stamp == stamp]
+        writers += [name for name, each in entry.interventions.items() if each.stamp == stamp]
+        return any(self._owners[name].standing is Standing.HERE for name in writers)
+
+    def _keeps(self, owner: Owner, service: str) -> bool:
+        return owner.standing is Standing.LOST and self._is_preserved(owner.name, service)

@@ -1,0 +1,426 @@
+"""The answers to lookups, precomputed for each service, and suggestions for unknown names."""
+
+from bisect import bisect_left, insort
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import field, replace
+
+from gossamer.gossip import STRICT, BoundedMap, Poison, Reason, frozen
+from gossamer.peers.model import (
+    SERVICE_LENGTH,
+    Instance,
+    InstanceStatus,
+    Lookup,
+    left_out,
+    one_name,
+)
+
+from ._record_format import Subject
+
+# The services whose degraded answers are cached; a program calls fewer.
+_KEPT = 4096
+
+
+class Listing:
+    """The instances of one service in the order of answers: verified ones first, then by id.
+
+    Ids are unique, so the order needs no third criterion.
+    The list stays sorted: a change costs a binary search and a shift, not a sort.
+    """
+
+    __slots__ = ("_instances",)
+
+    def __init__(self, instances: Iterable[Instance] = ()) -> None:
+        self._instances = sorted(instances, key=_rank)
+
+    def add(self, instance: Instance) -> None:
+        """Add an instance; its id must not be in the list."""
+        insort(self._instances, instance, key=_rank)
+
+    def remove(self, instance: Instance) -> None:
+        """Remove an instance; it must be in the list."""
+        del self._instances[bisect_left(self._instances, _rank(instance), key=_rank)]
+
+    def freeze(self) -> tuple[Instance, ...]:
+        """Return the instances as they are now."""
+        return tuple(self._instances)
+
+
+def _rank(instance: Instance) -> tuple[bool, str]:
+    return not instance.verified, instance.id
+
+
+def _is_unverified(instance: Instance) -> bool:
+    return not instance.verified
+
+
+@frozen
+class Snapshot:
+    """The answers to lookups without filters; they never change, so any thread may read them."""
+
+    every: Lookup
+    up: Lookup
+    _statuses: dict[InstanceStatus, int] = field(default_factory=dict, compare=False)
+
+    @property
+    def statuses(self) -> Mapping[InstanceStatus, int]:
+        """The number of instances with each status, counted on first use."""
+        if not self._statuses:
+            if self.up is self.every:  # as usual; a list of all services counts for each one
+                self._statuses["UP"] = len(self.up)
+            else:
+                self._statuses.update(Counter(each.status for each in self.every))
+        return self._statuses
+
+    @property
+    def unverified(self) -> int:
+        """The number of unverified instances among those that are `UP`; they come last."""
+        if not self.up or self.up[-1].verified:
+            return 0
+        return len(self.up) - bisect_left(self.up, True, key=_is_unverified)
+
+
+class DegradedAnswers(Mapping[str, Snapshot]):
+    """Snapshots with one more reason why they may be out of date.
+
+    Any thread may read them.
+    Each is made when it is first read, so that a program can stop a peer, or fork, without waiting
+    for 100,000 instances.
+    It is cached, because balancers recognise an unchanged answer by its identity.
+    """
+
+    def __init__(
+        self, snapshots: Mapping[str, Snapshot], reason: Reason, *, verified: bool
+    ) -> None:
+        """If `verified` is false, show all instances as unverified."""
+        self._snapshots = snapshots
+        self._reason = reason
+        self._verified = verified
+        # Each with the snapshot from which it was made.
+        self._kept: dict[str, tuple[Snapshot, Snapshot]] = {}
+
+    def __getitem__(self, service: str) -> Snapshot:
+        present = self._snapshots[service]
+        kept = self._kept.get(service)
+        if kept is None or kept[0] is not present:
+            if len(self._kept) >= _KEPT:
+                self._kept.clear()
+            kept = self._kept[service] = present, self._degrade(present)
+        return kept[1]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._snapshots)
+
+    def __len__(self) -> int:
+        return len(self._snapshots)
+
+    def __contains__(self, service: object) -> bool:
+        return service in self._snapshots
+
+    def _degrade(self, snapshot: Snapshot) -> Snapshot:
+        every: Sequence[Instance] = snapshot.every
+        if not self._verified:
+            every = [replace(each, verified=False) for each in every]
+        up = [each for each in every if each.status == "UP"]
+        return Snapshot(every=self._answer(snapshot.every, every), up=self._answer(snapshot.up, up))
+
+    def _answer(self, answer: Lookup, instances: Iterable[Instance]) -> Lookup:
+        reasons = (*answer.reasons, self._reason)
+        return Lookup(answer.service, instances, reasons=reasons, index=answer.index)
+
+
+# Other registries write names in capitals, or separate the words by other signs.
+_SEPARATORS = "-_. "
+# A name of twenty letters has a million spellings, and one is enough as a hint.
+_ALIKE = 8
+
+
+class Spellings:
+    """Finds the service that a caller meant, if only capitals or separators differ.
+
+    A search takes a microsecond for any number of names, because clients repeat lookups of services
+    that do not exist yet.
+    Any thread may call `find`: each value is replaced as a whole.
+    """
+
+    def __init__(self) -> None:
+        self._names: dict[str, tuple[str, ...]] = {}
+
+    def __len__(self) -> int:
+        return len(self._names)
+
+    def add(self, name: str) -> None:
+        """Add a new name; of many similar names, only the first few are kept."""
+        plain = bare(name)
+        known = self._names.get(plain, ())
+        if len(known) < _ALIKE:
+            self._names[plain] = (*known, name)
+
+    def remove(self, name: str) -> None:
+        """Remove a name, if it was added."""
+        plain = bare(name)
+        others = tuple(each for each in self._names.get(plain, ()) if each != name)
+        if others:
+            self._names[plain] = others
+        else:
+            self._names.pop(plain, None)
+
+    def find(self, name: str) -> str | None:
+        """Return a known name that differs from this one only in capitals or separators.
+
+        A name that differs only in capitals comes first, since DNS treats it as equal.
+        """
+        names = self._names.get(bare(name))
+        if not names:
+            return None
+        small = str(name).casefold()
+        return next((each for each in names if each.casefold() == small), names[0])
+
+
+def bare(name: str) -> str:
+    """Return a name without capitals and separators, for the comparison of spellings.
+
+    It accepts names of any length, and values that are not text, since requests may have them.
+    """
+    plain = str(name)[:SERVICE_LENGTH].casefold()
+    for sign in _SEPARATORS:
+        plain = plain.replace(sign, "")
+    return plain
+
+
+# Services without instances whose last index is kept by name.
+_EMPTIED = 1024
+
+_UNVERIFIED = Reason(
+    "unverified", "the owners of some instances do not answer; see the field 'verified'"
+)
+
+
+class _ServiceInstances:
+    __slots__ = ("every", "hidden", "shown", "unverified", "up")
+
+    def __init__(self) -> None:
+        self.shown: dict[str, Instance] = {}
+        self.every = Listing()
+        # The same object as `every` if all instances are `UP`, as is usual.
+        self.up = self.every
+        self.hidden = 0
+        self.unverified = 0
+
+    def show(self, id: str, instance: Instance | None) -> None:
+        old = self.shown.pop(id, None)
+        if old is not None:
+            self.every.remove(old)
+            self.unverified -= not old.verified
+            if old.status != "UP":
+                self.hidden -= 1
+            elif self.up is not self.every:
+                self.up.remove(old)
+        if instance is not None:
+            self.shown[id] = instance
+            self.every.add(instance)
+            self.unverified += not instance.verified
+            if instance.status != "UP":
+                self.hidden += 1
+            elif self.up is not self.every:
+                self.up.add(instance)
+        if (self.up is self.every) != (self.hidden == 0):
+            self._list_up()
+
+    def _list_up(self) -> None:
+        up = [each for each in self.shown.values() if each.status == "UP"]
+        self.hidden = len(self.shown) - len(up)
+        self.up = Listing(up) if self.hidden else self.every
+
+    def show_all(self, changes: Mapping[str, Instance | None]) -> bool:
+        """Show many instances, or hide those that are None; return whether anything changed."""
+        shown = {**self.shown, **changes}
+        after = {key: instance for key, instance in shown.items() if instance is not None}
+        if after == self.shown:
+            return False
+        self.replace(after)
+        return True
+
+    def replace(self, shown: dict[str, Instance]) -> None:
+        """Show exactly these instances."""
+        self.every, self.shown = Listing(shown.values()), shown
+        self.unverified = sum(not each.verified for each in shown.values())
+        self._list_up()
+
+
+class Services:
+    """The instances that lookups show, by service, with an index for each service.
+
+    Any thread may read `snapshots`: each is replaced as a whole.
+    """
+
+    def __init__(self, index: int, poison: Poison = STRICT) -> None:
+        """`index` is the first value of the index, which grows with each change."""
+        self._poison = poison
+        self.index = index
+        # Replaced as a whole, so that any thread may read them.
+        self._reasons: tuple[Reason, ...] = ()
+        self._reasons_if_unverified: tuple[Reason, ...] = (_UNVERIFIED,)
+        self.instances = 0
+        self.unverified = 0
+        self._services: dict[str, _ServiceInstances] = {}
+        self._emptied = BoundedMap[str, int](_EMPTIED)
+        self._unknown_index = 0
+        self._dirty: dict[str, None] = {}
+        # By service: the number of records that were set aside.
+        self._left_out: dict[str, int] = {}
+        self._snapshots: dict[str, Snapshot] = {}
+        self.snapshots: Mapping[str, Snapshot] = self._snapshots
+        self.spellings = Spellings()
+        self.replaced: dict[Subject, Instance | None] | None = None
+        """The instances before the unreported changes; None if there is no follower."""
+
+    def find(self, subject: Subject) -> Instance | None:
+        """Return an instance as lookups show it."""
+        service = self._services.get(subject[0])
+        return None if service is None else service.shown.get(subject[1])
+
+    def show(self, subject: Subject, instance: Instance | None) -> None:
+        """Show an instance in lookups, or hide it if it is None."""
+        name, key = subject
+        service = self._services.get(name)
+        old = None if service is None else service.shown.get(key)
+        if instance == old:
+            return
+        if self.replaced is not None:
+            self.replaced.setdefault(subject, old)
+        if service is None:
+            service = self._services[name] = _ServiceInstances()
+        instances, unverified = len(service.shown), service.unverified
+        self._dirty[name] = None
+        try:
+            service.show(key, instance)
+        except BaseException:
+            # The change ended halfway.
+            service.replace({each.id: each for each in service.shown.values() if each.id != key})
+            raise
+        finally:
+            self.instances += len(service.shown) - instances
+            self.unverified += service.unverified - unverified
+
+    def show_all(self, found: Mapping[Subject, Instance | None]) -> None:
+        """Do the same as `show` for many instances."""
+        by_service: dict[str, dict[str, Instance | None]] = {}
+        for (name, key), instance in found.items():
+            by_service.setdefault(name, {})[key] = instance
+        for name, changes in by_service.items():
+            service = self._services.setdefault(name, _ServiceInstances())
+            instances, unverified, before = len(service.shown), service.unverified, service.shown
+            if service.show_all(changes):
+                self._dirty[name] = None
+                if self.replaced is not None:
+                    for key in changes:
+                        self.replaced.setdefault((name, key), before.get(key))
+            self.instances += len(service.shown) - instances
+            self.unverified += service.unverified - unverified
+
+    def index_of(self, service: str) -> int:
+        """Return the index of a service, even if it is unknown."""
+        service = one_name(service)
+        snapshot = self.snapshots.get(service)
+        if snapshot is not None:
+            return snapshot.up.index
+        # Indices are unique, so any index that was never this service's means "empty".
+        return self._emptied.get(service, self._unknown_index)
+
+    def lookup(self, service: str, all: bool) -> Lookup:
+        """Return the instances of a service that are `UP`, or all; none if it is unknown."""
+        snapshot = self.snapshots.get(service)
+        if snapshot is None:
+            # The reasons come first: in the peer's thread, they may end when the service appears.
+            reasons = self._reasons_of(service, unverified=0)
+            snapshot = self.snapshots.get(one_name(service))
+            if snapshot is None:
+                index, meant = self.index_of(service), self.spellings.find(service)
+                return Lookup(service, (), reasons=reasons, index=index, meant=meant)
+        return snapshot.every if all else snapshot.up
+
+    @property
+    def reasons(self) -> tuple[Reason, ...]:
+        """The reasons why some answers are degraded; empty if none is."""
+        reasons = self._reasons_if_unverified if self.unverified else self._reasons
+        return (*reasons, left_out(sum(self._left_out.values()))) if self._left_out else reasons
+
+    def set_reasons(self, reasons: tuple[Reason, ...]) -> bool:
+        """Set the reasons that every answer gives; return whether they differ from the last ones.
+
+        Answers then have a new index, including answers for unknown services.
+        """
+        if reasons == self._reasons:
+            return False
+        self._reasons = reasons
+        self._reasons_if_unverified = (*reasons, _UNVERIFIED)
+        self._dirty.update(dict.fromkeys(self.snapshots))
+        self.index += 1
+        self._unknown_index = self.index
+        self._emptied.clear()
+        return True
+
+    def freeze(self, reason: Reason) -> None:
+        """Keep every answer as it is, unverified and with one more reason.
+
+        An unfinished change is never shown; a second call has no effect.
+        """
+        if not self.is_frozen:
+            self._reasons = (*self._reasons, reason)
+            self._reasons_if_unverified = (*self._reasons, _UNVERIFIED)
+            self.snapshots = DegradedAnswers(self._snapshots, reason, verified=False)
+
+    @property
+    def is_frozen(self) -> bool:
+        """Whether the answers are kept as they were, without updates."""
+        return self.snapshots is not self._snapshots
+
+    def leave_out(self, service: str, records: int) -> None:
+        """Set how many records of a service were set aside; its answers report that."""
+        service = one_name(service)
+        self._dirty[service] = None
+        if records:
+            self._left_out[service] = records
+        else:
+            self._left_out.pop(service, None)
+
+    def commit(self) -> list[str]:
+        """Replace the snapshots of services that changed and return their names."""
+        if self.is_frozen:
+            return []
+        changed = list(self._dirty)
+        self._dirty.clear()
+        for name in changed:
+            self.index += 1
+            self._poison.attempt("registry", self._freeze, name)
+        return changed
+
+    def kept(self) -> dict[str, int]:
+        """Return the number of services, and of emptied ones whose index is kept."""
+        return {"services": len(self._services), "emptied": len(self._emptied)}
+
+    def _reasons_of(self, service: str, unverified: int) -> tuple[Reason, ...]:
+        reasons = self._reasons_if_unverified if unverified else self._reasons
+        records = self._left_out.get(service)
+        return (*reasons, left_out(records)) if records else reasons
+
+    def _freeze(self, name: str) -> None:
+        service = self._services.get(name)
+        if service is not None and service.shown:
+            self._emptied.pop(name, None)
+            if name not in self._snapshots:
+                self.spellings.add(name)
+            reasons = self._reasons_of(name, service.unverified)
+            every = Lookup(name, service.every.freeze(), reasons=reasons, index=self.index)
+            up = every
+            if service.hidden:
+                up = Lookup(name, service.up.freeze(), reasons=reasons, index=self.index)
+            self._snapshots[name] = Snapshot(every=every, up=up)
+            return
+        self._services.pop(name, None)
+        if self._snapshots.pop(name, None) is not None:
+            self.spellings.remove(name)
+            forgotten = self._emptied.keep(name, self.index)
+            if forgotten is not None:
+                self._unknown_index = forgotten[1]

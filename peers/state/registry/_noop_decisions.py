@@ -1,0 +1,303 @@
+"""Repeats: decisions that changed nothing where they were made, such as deleting a missing key.
+
+Another peer may have made an earlier change that has not arrived here, and the repeat must win.
+But services repeat such calls all the time, so a peer publishes nothing while the mesh is whole.
+It remembers the repeat with its time. If an earlier change that contradicts it arrives, the repeat
+becomes an ordinary change with that time: see `Reminders`, and the key-value store.
+
+When a member is lost without evidence, the mesh may be cut. Then a peer shares its recent repeats
+as records, so that they outlive it, and no peer on its side shows the earlier change for a moment.
+Peers remember a shared repeat when its record is gone. The records use only spare room.
+
+A peer with a disk keeps its own repeats there, as such records but outside its part. So they
+outlive its process also in a cut that it has not noticed yet.
+
+    key      "a", the kind, and the names of the instance or the key, with line feeds between them
+    value    form, stamp, and bytes that depend on the kind; these three items are frozen
+"""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from enum import StrEnum
+from math import inf
+from typing import NamedTuple
+
+from gossamer.gossip import (
+    STAMP_LIMIT,
+    BoundedMap,
+    Event,
+    MeshLeft,
+    Operation,
+    PartChanged,
+    PreviousLife,
+    RecordTooLarge,
+    Status,
+    TimeCorrected,
+    encode,
+)
+from gossamer.peers.model import RegistryConfig
+
+from ._record_format import (
+    FORM,
+    REPEATS,
+    RecordRefused,
+    RecordUnknown,
+    family_of,
+    read_items,
+    read_whole,
+)
+from ._replication import Replication, corrected_stamp, written_at
+
+_ITEMS = 3
+# The most repeats in this peer's part, and the share of the part above which it has none.
+_SHARED_MOST = 1000
+_CROWDED = 3 / 4
+# In seconds: a peer notices a cut within this time.
+_RECENT = 180.0
+# In seconds after the last lost member is back: until then, all peers have read the records.
+_SETTLE = 60.0
+# In seconds. A service may report its status every second, and a member may be dead for a day.
+_REPORTS_EVERY = 30.0
+# In milliseconds. Other peers' stamps do not follow a repeat, and the mesh's time differs a little
+# between peers. So a change that seems only this much earlier wins, if it arrives promptly.
+_CLOCK_ERROR_MS = 100
+_PROMPT_MS = 1000
+
+
+class RepeatKind(StrEnum):
+    """What was decided."""
+
+    CLEAR = "clear"
+    """An instance has no override."""
+    REPORT = "report"
+    """An instance has a status; the bytes are an array of status, output, address and port."""
+    REMOVE = "remove"
+    """An instance has ended, of which no other peer had a record."""
+    DELETE = "delete"
+    """A key has no value; the bytes are those of a deletion."""
+    DELETE_ALL = "delete-all"
+    """As `DELETE`, for all keys that begin with the name."""
+
+
+Names = tuple[str, ...]
+
+
+class Repeat(NamedTuple):
+    """A decision, and the peer at which it was made."""
+
+    stamp: int
+    peer: str
+    data: bytes
+    is_of_this_life: bool = False
+
+
+class Repeats:
+    """The latest repeat of each kind for each instance or key, and the family of shared ones."""
+
+    def __init__(self, mesh: Replication, config: RegistryConfig) -> None:
+        self._mesh = mesh
+        self._kept_ms = config.override_kept_for * 1000
+        self.known = {kind: BoundedMap[Names, Repeat](config.instances) for kind in RepeatKind}
+        """The repeats of all peers; read only."""
+        self.arrived: dict[RepeatKind, Callable[[Names, Repeat, float], object]] = {}
+        """By kind, the function that handles a repeat of another peer or an earlier life."""
+        # Own repeats that are not shared yet, each with the time until which it is recent.
+        self._unshared = BoundedMap[tuple[RepeatKind, Names], float](_SHARED_MOST)
+        self._shared = BoundedMap[str, None](_SHARED_MOST)
+        self._save: Callable[[bool], object] | None = None
+        self._unsaved: dict[tuple[RepeatKind, Names], None] = {}
+        self._is_cut: bool | None = None
+        self._whole_since = inf
+        self._forgotten = 0
+        self.deadline = inf
+        """The time at which `tick` must be called next."""
+
+    def note(self, kind: RepeatKind, names: Names, now: float, data: bytes = b"") -> None:
+        """Remember a decision that was made at this peer just now."""
+        # Not a stamp of the hybrid clock: that may be seconds ahead, and would end later changes.
+        stamp = self._mesh.clock.time(now) << 16
+        last = self.known[kind].get(names) if kind is RepeatKind.REPORT else None
+        is_frequent = last is not None and written_at(stamp - last.stamp) < _REPORTS_EVERY * 1000
+        self._keep(kind, names, Repeat(stamp, self._mesh.name, data, is_of_this_life=True))
+        self._changed(kind, names, is_urgent=not is_frequent)
+        self._unshared.keep((kind, names), now + _RECENT)
+        if not self._may_be_cut():
+            return
+        if kind is RepeatKind.REPORT and _key(kind, names) in self._shared:
+            self.deadline = min(self.deadline, now + _REPORTS_EVERY)
+        else:
+            self._share(kind, names, now)
+
+    def after(self, kind: RepeatKind, names: Names, stamp: int, now: float) -> Repeat | None:
+        """Return the repeat that wins over a change with this stamp, if there is one."""
+        repeat = self.known[kind].get(names)
+        if repeat is None or repeat.stamp <= stamp:
+            return None
+        made_ms = written_at(repeat.stamp)
+        age_ms = self._mesh.clock.time(now) - made_ms
+        is_close = age_ms < _PROMPT_MS and made_ms - written_at(stamp) < _CLOCK_ERROR_MS
+        # A repeat from the future was made before the mesh's time was set back.
+        if is_close or not -_PROMPT_MS < age_ms < self._kept_ms:
+            del self.known[kind][names]
+            self._changed(kind, names)
+            return None
+        return repeat
+
+    def save_with(self, save: Callable[[bool], object]) -> None:
+        """Call `save` after each change for the disk, with whether to write it soon."""
+        self._save = save
+
+    def take_unsaved(self) -> list[Operation]:
+        """Return the records for the disk that have changed since the last call."""
+        unsaved, self._unsaved = self._unsaved, {}
+        found = ((_key(kind, names), self.known[kind].get(names)) for kind, names in unsaved)
+        return [(key, None if repeat is None else _value(repeat)) for key, repeat in found]
+
+    def restore(self, records: Mapping[str, bytes], now: float) -> dict[str, bytes]:
+        """Remember the repeats from this peer's disk; return the records that still count."""
+        time_ms, made_ms = self._mesh.clock.time(now), {}
+        for key, value in records.items():
+            with suppress(RecordRefused, RecordUnknown):
+                made_ms[key] = written_at(_stamp_and_data(value)[0])
+        counting = {}
+        # The oldest first, since those are forgotten first.
+        for key in sorted(made_ms, key=made_ms.__getitem__):
+            age_ms = time_ms - made_ms[key]
+            if age_ms < self._kept_ms:
+                with suppress(RecordRefused, RecordUnknown):
+                    read = self._read(self._mesh.name, key, records[key], now)
+                    counting[key] = records[key]
+                    if age_ms < _RECENT * 1000:
+                        self._unshared.keep(read, now + _RECENT - max(0, age_ms) / 1000)
+        return counting
+
+    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+        """Handle a shared repeat."""
+        if value is not None and owner != self._mesh.name:
+            self._read(owner, key, value, now)
+
+    def handle(self, event: Event, now: float) -> None:
+        """Handle an event of the core."""
+        match event:
+            case PartChanged():
+                if self._shared and self._is_crowded():
+                    self._withdraw_all(now)
+                return
+            case PreviousLife(records):
+                for key in [each for each in records if family_of(each) == REPEATS]:
+                    with suppress(RecordRefused, RecordUnknown):
+                        read = self._read(self._mesh.name, key, records[key], now)
+                        self._unshared.keep(read, now + _RECENT)
+            case MeshLeft():
+                self._withdraw_all(now)
+                for kind, known in self.known.items():
+                    for names in [each for each in known if not known[each].is_of_this_life]:
+                        del known[names]
+                        self._changed(kind, names)
+            case TimeCorrected(seconds):
+                self._correct(round(seconds * 1000))
+            case _:
+                pass
+        self._is_cut = None
+        if self._unshared or self._shared:
+            self.deadline = now
+
+    def tick(self, now: float) -> None:
+        """Share the recent repeats if the mesh may be cut, and withdraw them when it is whole."""
+        if now < self.deadline:
+            return
+        self.deadline, is_cut = inf, self._may_be_cut()
+        for (kind, names), until in list(self._unshared.items()):
+            if until < now:
+                del self._unshared[kind, names]
+            elif is_cut:
+                self._share(kind, names, now)
+            else:
+                break
+        self._whole_since = inf if is_cut else min(self._whole_since, now)
+        if self._whole_since + _SETTLE <= now:
+            self._withdraw_all(now)
+        elif self._shared:
+            self.deadline = self._whole_since + _SETTLE
+
+    def counts(self) -> dict[str, int]:
+        return {"repeats_forgotten": self._forgotten}
+
+    def _keep(self, kind: RepeatKind, names: Names, repeat: Repeat) -> None:
+        if (oldest := self.known[kind].keep(names, repeat)) is not None:
+            self._forgotten += 1
+            self._changed(kind, oldest[0], is_urgent=False)
+
+    def _changed(self, kind: RepeatKind, names: Names, *, is_urgent: bool = True) -> None:
+        if self._save is not None:
+            self._unsaved[kind, names] = None
+            self._save(is_urgent)
+
+    def _read(self, peer: str, key: str, value: bytes, now: float) -> tuple[RepeatKind, Names]:
+        stamp, data = _stamp_and_data(value)
+        word, *rest = key.partition("\n")[2].split("\n")
+        try:
+            kind, names = RepeatKind(word), tuple(rest)
+        except ValueError:
+            raise RecordUnknown(f"a repeat of the kind {word}") from None
+        if len(names) != (1 if kind.startswith("delete") else 2):
+            raise RecordRefused("a repeat has another shape")
+        repeat = Repeat(stamp, peer, data)
+        known = self.known[kind].get(names)
+        if known is None or known.stamp < repeat.stamp:
+            self._keep(kind, names, repeat)
+            if kind in self.arrived:
+                self.arrived[kind](names, repeat, now)
+        return kind, names
+
+    def _share(self, kind: RepeatKind, names: Names, now: float) -> None:
+        del self._unshared[kind, names]
+        key, repeat = _key(kind, names), self.known[kind].get(names)
+        if repeat is None or self._is_crowded():
+            return  # it still counts at this peer
+        with suppress(RecordTooLarge):
+            self._mesh.publish(key, _value(repeat), now)
+            self._whole_since = inf
+            if (oldest := self._shared.keep(key, None)) is not None:
+                self._mesh.withdraw(oldest[0], now)
+
+    def _withdraw_all(self, now: float) -> None:
+        for key in self._shared:
+            self._mesh.withdraw(key, now)
+        self._shared.clear()
+
+    def _correct(self, ms: int) -> None:
+        for kind, known in self.known.items():
+            for names, each in known.items():
+                if each.is_of_this_life:
+                    known[names] = each._replace(stamp=corrected_stamp(each.stamp, ms))
+                    self._changed(kind, names)
+
+    def _may_be_cut(self) -> bool:
+        if self._is_cut is None:
+            self._is_cut = any(
+                each.code in {"isolated", "loss"} for each in self._mesh.reasons
+            ) or any(
+                each.status is Status.DEAD and not each.definite
+                for each in self._mesh.members.values()
+            )
+        return self._is_cut
+
+    def _is_crowded(self) -> bool:
+        part = self._mesh.parts[self._mesh.name]
+        return max(len(part.records) / part.limit.records, part.size / part.limit.size) > _CROWDED
+
+
+def _key(kind: RepeatKind, names: Names) -> str:
+    return "\n".join((REPEATS, kind, *names))
+
+
+def _value(repeat: Repeat) -> bytes:
+    return encode([FORM, repeat.stamp, repeat.data])
+
+
+def _stamp_and_data(value: bytes) -> tuple[int, bytes]:
+    (_, stamp, data), _ = read_items(value, _ITEMS)
+    if type(data) is not bytes:
+        raise RecordRefused("a repeat has another shape")
+    return read_whole(stamp, STAMP_LIMIT), data

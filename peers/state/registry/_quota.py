@@ -1,0 +1,145 @@
+"""The limits of the registry, and the space that is left for each kind of record."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from functools import lru_cache
+from typing import NamedTuple
+
+from gossamer.gossip import Part, RecordTooLarge, Room
+from gossamer.peers.model import TooLarge, Unavailable
+
+from ._extensions import TailTooLarge
+from ._record_format import INSTANCES, NAMESPACED
+
+# Peers of all versions accept 20,000 records and 32 MiB of one owner.
+# Each kind of record has reserved room, and all kinds share the rest:
+#
+#     kind             records    MiB
+#     instances          2,000      4
+#     interventions        500      1    overrides, removals, and all other records
+#     values             2,000      4    the present values of keys
+#     earlier values       250      1
+#     deletions            250      2
+#     shared            15,000     20
+#
+# The first three are live data. When the shared room is full, the peer refuses more of them.
+# The other two are history. They may use all shared room, and are evicted when live data needs it:
+# earlier values first, then deletions, and of each kind the oldest first.
+# Records that a peer of an earlier version wrote beyond these limits stay.
+
+
+KEY_VALUES = VALUES, PIECES, PACKED = "v", "w", "d"
+"""The families of the key-value store."""
+KEY_NOTICE = "u"
+"""The only record of its family: its owner's disk has keys that the mesh may lack."""
+
+
+class _RoomShare(NamedTuple):
+    """The reserved room of a kind: 1/`records` and 1/`size` of the part's limits."""
+
+    records: int
+    size: int
+
+
+_SHARES = {
+    "instances": _RoomShare(10, 8),
+    "interventions": _RoomShare(40, 32),
+    "values": _RoomShare(10, 8),
+    "earlier values": _RoomShare(80, 32),
+    "deletions": _RoomShare(80, 16),
+}
+KINDS = tuple(_SHARES)
+_LIVING = KINDS[:3]
+
+
+def reserved_room(part: Part) -> Mapping[str, Room]:
+    """Return the reserved room of each kind."""
+    return _share(part.limit)
+
+
+@lru_cache(maxsize=8)
+def _share(whole: Room) -> Mapping[str, Room]:
+    return {
+        kind: Room(whole.records // share.records, whole.size // share.size)
+        for kind, share in _SHARES.items()
+    }
+
+
+def used_room(part: Part) -> Mapping[str, Room]:
+    """Return the room that each kind uses in this peer's part."""
+    instances = _sum(part.taken(INSTANCES), part.taken(NAMESPACED[INSTANCES]))
+    earlier, deletions = part.earlier, part.deletions
+    keys = _sum(part.taken(VALUES), part.taken(PIECES))
+    packed = part.taken(PACKED)
+    others = _minus(Room(len(part.records), part.size), instances, keys, packed)
+    return {
+        "instances": instances,
+        "interventions": others,
+        "values": _minus(keys, earlier, deletions),
+        "earlier values": earlier,
+        "deletions": _sum(deletions, packed),
+    }
+
+
+def room_limit(part: Part, kind: str) -> Room:
+    """Return the most room that a kind can use at present.
+
+    Live data can evict history, and deletions can evict earlier values.
+    """
+    return _room_limit(part, kind, used_room(part))
+
+
+def _room_limit(part: Part, kind: str, used: Mapping[str, Room]) -> Room:
+    own = reserved_room(part)
+    if kind not in _LIVING:
+        other = "deletions" if kind == "earlier values" else "earlier values"
+        beside = used[other] if other == "deletions" else own[other]
+        living = [used[each] for each in _LIVING]
+        return _largest(own[kind], _minus(part.limit, *living, beside))
+    others = [
+        _largest(own[each], used[each]) if each in _LIVING else own[each]
+        for each in KINDS
+        if each != kind
+    ]
+    return _largest(own[kind], _minus(part.limit, *others))
+
+
+def check_growth(part: Part, kind: str, growth: Room) -> None:
+    """Raise `RecordTooLarge` if a kind of live data would grow beyond its room."""
+    used, own = used_room(part), reserved_room(part)[kind]
+    grown = _sum(used[kind], growth)
+    if grown.records <= own.records and grown.size <= own.size:
+        return  # the usual case
+    allowed = _room_limit(part, kind, used)
+    remedy = "delete keys, or use another peer" if kind == "values" else "use another peer"
+    if growth.records > 0 and grown.records > allowed.records:
+        raise RecordTooLarge(
+            f"it has room for {allowed.records} records of {kind}: {remedy}", "records"
+        )
+    if growth.size > 0 and grown.size > allowed.size:
+        raise RecordTooLarge(f"it has room for {allowed.size} bytes of {kind}: {remedy}", "bytes")
+
+
+@contextmanager
+def raising_unavailable() -> Iterator[None]:
+    """Turn `RecordTooLarge` into the errors of the public API, `TooLarge` and `Unavailable`."""
+    try:
+        yield
+    except TailTooLarge as error:
+        raise TooLarge(str(error)) from error
+    except RecordTooLarge as error:
+        raise Unavailable(f"this peer is full: {error}", field=error.limit) from error
+
+
+def _sum(one: Room, other: Room) -> Room:
+    return Room(one.records + other.records, one.size + other.size)
+
+
+def _minus(whole: Room, *rooms: Room) -> Room:
+    for room in rooms:
+        whole = Room(whole.records - room.records, whole.size - room.size)
+    return whole
+
+
+def _largest(one: Room, other: Room) -> Room:
+    return Room(max(one.records, other.records), max(one.size, other.size))

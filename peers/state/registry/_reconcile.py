@@ -1,0 +1,506 @@
+"""Keeps this peer's own records in line with the records of other peers.
+
+For each own instance:
+- a removal with a higher stamp: the record is withdrawn, unless the service has registered or sent
+  a heartbeat since; a heartbeat does not keep values that this peer has only from its disk;
+- another owner that is here has a higher (stamp, owner): the record stays in reserve;
+- another owner has a later registration at the same place: the record takes its values;
+- a decision or a report with a higher stamp: the record adopts it, and keeps its own stamp;
+- a lease has ended: the record is withdrawn, as soon as the leases of its reserves have ended too;
+- an override has ended: the record loses it.
+
+If a lease ended while this peer was down, another peer may continue the instance from its own disk.
+That copy is older, so this peer sends it the last decision on the override.
+
+If another peer ends an instance of this one, the log reports it, since the service may still run.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+from math import ceil, inf
+from typing import NamedTuple
+
+from gossamer.gossip import Poison, RecordTooLarge, frozen
+from gossamer.peers.model import OWN_SOURCES, format_address
+
+from ._actions import decided, reported
+from ._conflict_resolution import View
+from ._entry import Decision, Entry
+from ._extensions import TailTooLarge, read_tail, write_tail
+from ._own_records import OwnRecords, renewed
+from ._record_format import Record, StatusReport, Subject, instance_key, located
+from ._remote_op_format import Intervention, InterventionKind, removal_tail
+from ._remote_op_queue import Interventions, Reminders
+from ._replication import Replication, written_at
+from ._tombstones import Memory
+
+
+@frozen
+class Lapsed:
+    """An instance of this peer ended, because its service sent no heartbeat for `ttl` seconds."""
+
+    service: str
+    id: str
+    ttl: float
+
+
+@frozen
+class Withdrawn:
+    """An instance of this peer ended because of the peer `by`, not because of a call at this one.
+
+    `replaced` means that the other peer has registered it or taken it over.
+    """
+
+    service: str
+    id: str
+    by: str
+    replaced: bool = False
+
+
+@frozen
+class Outdated:
+    """An instance from this peer's disk ended, because the mesh's later copy does not have it."""
+
+    service: str
+    id: str
+
+
+@frozen
+class NotRestored:
+    """An instance without a lease ended with this peer's earlier life, since no disk has it."""
+
+    service: str
+    id: str
+
+
+@frozen
+class Contested:
+    """Another service, registered at the peer `by`, uses the id of an instance of this peer.
+
+    Lookups show the later registration; `shown` means that it is this peer's.
+    """
+
+    service: str
+    id: str
+    by: str
+    address: str
+    """The address of the other service, as `HOST:PORT`."""
+    shown: bool
+
+
+OwnChange = Withdrawn | Contested | Lapsed | Outdated | NotRestored
+"""The end of an own instance, or a conflict of ids."""
+Notify = Callable[[OwnChange, float], object]
+"""Reports a change that no call at this peer has made, with the time."""
+
+# A lease that waits for those of its reserves is checked again after this share of its length.
+_RECHECK_SHARE = 0.05
+
+# Rivals: records of other owners with the id of an own instance.
+#
+# Lookups show the later registration as long as its owner is here. The earlier one stays in
+# reserve, and is shown again when the other owner is gone; so a partition loses nothing.
+# If both records have the same place, one service has moved to another peer, and the record in
+# reserve follows the later one.
+# Otherwise two services use one id, and the peers of both report that once.
+
+
+class Rival(NamedTuple):
+    """Another owner that is here, and its record of an instance that this peer owns too."""
+
+    owner: str
+    record: Record
+
+
+class Rivals:
+    """Finds the rivals of this peer's records, and reports each new one."""
+
+    def __init__(self, me: str, view: View, notify: Notify) -> None:
+        self._me = me
+        self._view = view
+        self._notify = notify
+        # The reported rival of each instance, and whether lookups show it.
+        self._known: dict[Subject, tuple[str, bool]] = {}
+        self.given_up = 0
+        """How often another owner's record replaced one of this peer in lookups."""
+
+    def __len__(self) -> int:
+        """Return the number of own instances that have rivals."""
+        return len(self._known)
+
+    def above(self, subject: Subject) -> Rival | None:
+        """Return the record that lookups show in place of this peer's, if there is one."""
+        entry = self._view.entry(subject)
+        mine = None if entry is None else entry.records.get(self._me)
+        if entry is None or mine is None or len(entry.records) == 1:
+            return None  # the usual case
+        best = mine.stamp, self._me
+        for name, record in entry.records.items():
+            if self._view.is_here(name) and not entry.has_ended(record):
+                best = max(best, (record.stamp, name))
+        return None if best[1] == self._me else Rival(best[1], entry.records[best[1]])
+
+    def note(self, subject: Subject, mine: Record, now: float) -> None:
+        """Report a rival of this peer's record, unless it was reported before."""
+        above = self.above(subject)
+        rival = above or self._below(subject, mine)
+        state = None if rival is None else (rival.owner, above is not None)
+        known = self._known.get(subject)
+        if state == known:
+            return
+        if rival is None or state is None:
+            del self._known[subject]
+            return
+        self._known[subject] = state
+        if above is not None and above.record.repeats(mine):
+            return  # a reserve copy, in case the other owner is lost
+        if above is not None:
+            self.given_up += 1
+        if not self.are_one(mine, rival):
+            where = format_address(rival.record.place)
+            contested = Contested(*subject, rival.owner, where, shown=above is None)
+            self._notify(contested, now)
+        elif above is not None:
+            self._notify(Withdrawn(*subject, by=rival.owner, replaced=True), now)
+
+    def are_one(self, mine: Record, rival: Rival) -> bool:
+        """Whether a rival's record and this peer's belong to the same service."""
+        is_change = rival.owner == mine.lives_with or rival.record.lives_with == self._me
+        is_replaced = mine.permanent and rival.record.permanent
+        return is_change or is_replaced or rival.record.place == mine.place
+
+    def forget(self, subject: Subject) -> None:
+        """Forget the rival of an instance that this peer does not own any more."""
+        self._known.pop(subject, None)
+
+    def _below(self, subject: Subject, mine: Record) -> Rival | None:
+        """Return the latest earlier record of another service."""
+        entry = self._view.entry(subject)
+        if entry is None or len(entry.records) == 1:
+            return None
+        found = [
+            (record.stamp, name)
+            for name, record in entry.records.items()
+            if not self.are_one(mine, Rival(name, record))
+            and self._view.is_here(name)
+            and not entry.has_ended(record)
+        ]
+        return Rival(max(found)[1], entry.records[max(found)[1]]) if found else None
+
+
+class Upkeep:
+    """Adopts other peers' decisions into this peer's records, and ends leases and overrides."""
+
+    def __init__(
+        self,
+        mesh: Replication,
+        view: View,
+        own: OwnRecords,
+        *,
+        interventions: Interventions,
+        reports: Interventions,
+        memory: Memory,
+        notify: Notify,
+        place: Callable[[Subject, Entry | None, float], object],
+        poison: Poison,
+    ) -> None:
+        """`place` handles each changed instance as well, in case it is permanent."""
+        self._place = place
+        self._poison = poison
+        self._me = mesh.name
+        self._mesh = mesh
+        self._clock = mesh.clock
+        self._view = view
+        self._own = own
+        self._interventions = interventions
+        self._reports = reports
+        self._reminders = Reminders(mesh, view, memory, interventions, reports)
+        self._notify = notify
+        self.rivals = Rivals(mesh.name, view, notify)
+        # Own instances with an override that the mesh has not confirmed; see `View.decision_for`.
+        self._unconfirmed: dict[Subject, None] = {}
+        self.expired = 0
+        self.adopted = 0
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `expire` must be called next."""
+        return min(
+            self._own.leases.deadline,
+            self._interventions.deadline,
+            self._reports.deadline,
+            self._reminders.deadline,
+        )
+
+    def correct(self, ms: int, now: float) -> None:
+        """Move the times of all own records by `ms`, after a correction of the clock."""
+        self._own.correct(ms, now)
+        self._interventions.correct(ms, now)
+        self._reports.correct(ms, now)
+
+    def review(self, owner: str, now: float) -> None:
+        """Check the pending interventions and reports for an owner whose state changed."""
+        self._interventions.review(owner, now)
+        self._reports.review(owner, now)
+        # A record that equals the disk's is not read again, so nothing else marks these.
+        self._view.touched.update(self._unconfirmed)
+        self._unconfirmed.clear()
+
+    def expire(self, now: float) -> None:
+        """End leases, and drop interventions that are not needed any more."""
+        for subject in self._own.leases.pop_ended(now):
+            if not self._poison.attempt("registry", self._end_lease, subject, now):
+                self._poison.attempt("registry", self._own.withdraw, subject, now)
+        self._interventions.expire(now)
+        self._reports.expire(now)
+        self._own.unpublished += self._reminders.expire(now)
+
+    def settle(self, now: float) -> None:
+        """Handle every instance that changed in the view."""
+        touched = self._view.touched
+        while touched:
+            subject = next(iter(touched))
+            del touched[subject]
+            try:
+                self._settle(subject, now)
+            except Exception as error:  # noqa: BLE001 - one instance must not end all peers
+                # Lookups do not depend on it.
+                self._poison.take(error, "registry", key=instance_key(subject))
+
+    def adopt(
+        self, subject: Subject, mine: Record, decision: Decision, report: StatusReport, now: float
+    ) -> None:
+        """Adopt a decision and a report with higher stamps into an own record.
+
+        An override that has expired is removed from it.
+        """
+        record = mine
+        if report.stamp > mine.report_stamp:
+            try:
+                record = reported(record, report)
+            except TailTooLarge:
+                # There is no room for the report, but the operator's decision must not wait for it.
+                self._own.unpublished += 1
+        if decision.stamp > mine.override_stamp:
+            record = decided(record, decision)
+        if record.override is not None and self._view.is_over(subject, record.override_stamp, now):
+            record = replace(record, override=None)
+        if record is not mine and self._amend(subject, record, now):
+            self.adopted += 1
+
+    def counts(self) -> dict[str, int]:
+        return {
+            "leases_expired": self.expired,
+            "overrides_waiting": len(self._interventions),
+            "overrides_dropped": self._interventions.dropped,
+            "overrides_adopted": self.adopted,
+            "reports_waiting": len(self._reports),
+            "reports_dropped": self._reports.dropped,
+            "contested": len(self.rivals),
+            "given_up": self.rivals.given_up,
+        }
+
+    def _settle(self, subject: Subject, now: float) -> None:
+        entry = self._view.entry(subject)
+        alone = None if entry is None else entry.alone
+        mine = None if entry is None else entry.records.get(self._me)
+        if mine is None or (alone and not mine.override and not mine.lives_with):
+            self.rivals.forget(subject)
+        elif entry is not None:
+            self._settle_record(subject, entry, mine, now)
+        if entry is not None and entry.interventions and not entry.records:
+            self._keep_override(subject, entry)
+        elif entry is not None and subject in self._own.inherited:
+            # If the instance was registered anew at another peer, that record has the decision.
+            decided_ms = written_at(self._own.inherited[subject].stamp)
+            if any(each.registered_ms > decided_ms for each in entry.records.values()):
+                del self._own.inherited[subject]
+        if entry is not None and subject in self._own.lapsed:
+            self._send_last_decision(subject, entry, now)
+        self._place(subject, entry, now)
+        self._interventions.settle(subject, now)
+        self._reports.settle(subject, now)
+        self._reminders.settle(subject, now)
+
+    def _settle_record(self, subject: Subject, entry: Entry, mine: Record, now: float) -> None:
+        repeated = self._own.repeated.get(subject, 0)
+        ending = entry.removal_of(mine)
+        if ending is not None:
+            writer, removal = ending
+            if repeated > removal.stamp:
+                self._republish(subject, mine, repeated, now)
+            elif self._was_renewed_after(subject, mine, removal):
+                self._amend(subject, replace(mine, stamp=removal.stamp), now)
+            else:
+                self._own.withdraw(subject, now)
+                self._notify(Withdrawn(*subject, by=writer), now)
+            return
+        if mine.lives_with and not self._view.is_registered(subject, mine.lives_with):
+            self._own.withdraw(subject, now)
+            return
+        above = self.rivals.above(subject)
+        report = entry.report(mine.place, mine) or mine.report
+        later = [report.stamp] if report.stamp > mine.report_stamp else []
+        if above is not None and not above.record.repeats(mine):
+            later.append(above.record.stamp)
+        if any(stamp < repeated for stamp in later):
+            self._republish(subject, mine, repeated, now)
+            return
+        self.rivals.note(subject, mine, now)
+        mine = self._follow(subject, entry, mine, now)
+        decision = self._view.decision_for(subject, entry, mine.registered_ms)
+        if decision != entry.decision():
+            self._unconfirmed[subject] = None
+        self.adopt(subject, mine, decision, report, now)
+
+    def _follow(self, subject: Subject, entry: Entry, mine: Record, now: float) -> Record:
+        """Give an own record the values of its service's latest registration, and return it.
+
+        The other owner may be gone already. The stamp stays below that of its record.
+        """
+        stamp, name = max(
+            (each.stamp, name)
+            for name, each in entry.records.items()
+            if each.place == mine.place and not entry.has_ended(each)
+        )
+        # A file or a container defines its instance here, and would register it again.
+        is_defined = mine.source != "process" and mine.source in OWN_SOURCES
+        if name == self._me or is_defined or stamp < self._own.repeated.get(subject, 0):
+            return mine
+        if mine.permanent and (entry.records[name].permanent or entry.records[name].leased):
+            return mine  # it is withdrawn as a spare copy, or outlives that lease as it is
+        try:
+            record = _following(mine, entry.records[name], self._me)
+            if record.repeats(mine):
+                return mine
+            if record.ttl_ms == mine.ttl_ms:
+                self._own.amend(subject, record, now)
+            else:
+                self._own.publish(subject, renewed(record, 0), now)
+        except RecordTooLarge:
+            self._own.unpublished += 1
+        return self._own.get(subject) or mine
+
+    # Whether the service sent heartbeats here after those at the peer where its lease ended.
+    def _was_renewed_after(self, subject: Subject, mine: Record, removal: Intervention) -> bool:
+        lapsed = removal.lapsed_ms
+        if lapsed is None:
+            return False
+        if mine.leased and self._own.may_be_outdated(subject, mine):
+            return False  # its service gets `NotFound`, and registers its present values
+        return not mine.leased or lapsed < self._own.leases.renewed_ms(subject)
+
+    # The service has registered here again, with the same values, after the other peer's stamp.
+    def _republish(self, subject: Subject, mine: Record, stamp: int, now: float) -> None:
+        tail = mine.tail
+        if read_tail(tail).report_stamp:
+            tail = write_tail(tail, report_stamp=0)
+        self._amend(subject, replace(mine, stamp=stamp, tail=tail), now)
+
+    # An override that was set while this peer was away applies when the instance registers again.
+    def _keep_override(self, subject: Subject, entry: Entry) -> None:
+        for each in entry.interventions.values():
+            if each.owner == self._me and each.kind is not InterventionKind.REMOVE:
+                decision = self._view.decision_for(subject, entry, inf)
+                if decision.stamp:
+                    self._own.inherited.keep(subject, decision)
+                return
+
+    def _send_last_decision(self, subject: Subject, entry: Entry, now: float) -> None:
+        """Correct the override of an owner that has restarted since, and continues the instance."""
+        last, known = self._own.lapsed[subject], entry.decision()
+        if last.stamp <= known.stamp or last.override == known.override:
+            return
+        for name, record in entry.records.items():
+            member, owner = self._mesh.members.get(name), self._view.owner(name)
+            if member is None or owner is None or not owner.is_verified:
+                continue
+            if record.registered_ms <= written_at(last.stamp) < member.born:
+                del self._own.lapsed[subject]
+                kind = InterventionKind.STATUS if last.override else InterventionKind.CLEAR
+                try:
+                    self._interventions.write(subject, kind, last.stamp, last.override, name, now)
+                except RecordTooLarge:
+                    self._own.unpublished += 1
+                return
+
+    def _end_lease(self, subject: Subject, now: float) -> None:
+        """Withdraw an instance, and write a removal for a former owner that may still have it."""
+        mine = self._own.get(subject)
+        if mine is not None and self._extend_for_reserve(subject, mine, now):
+            return
+        self.expired += 1
+        before = None if mine is None else self._owner_before(subject, mine)
+        if mine is not None and before is not None:
+            tail = removal_tail(mine.place, lapsed_ms=self._own.leases.renewed_ms(subject))
+            try:
+                self._interventions.write(
+                    subject, InterventionKind.REMOVE, mine.stamp, None, before, now, tail
+                )
+            except RecordTooLarge:
+                self._own.unpublished += 1
+        above = self.rivals.above(subject)
+        if mine is not None and mine.ttl_ms is not None and above is None:
+            self._notify(Lapsed(*subject, ttl=mine.ttl_ms / 1000), now)
+        self._own.withdraw(subject, now)
+
+    # A record may come to be shown just before its lease ends, while the heartbeats went to the
+    # former owner. That peer forwards the next one; or its lease ends too, and it withdraws.
+    def _extend_for_reserve(self, subject: Subject, mine: Record, now: float) -> bool:
+        """Extend an ended lease a little, by one more in all, if a peer has it in reserve."""
+        entry, renewed_ms = self._view.entry(subject), self._own.leases.renewed_ms(subject)
+        if entry is None or mine.ttl_ms is None or self.rivals.above(subject) is not None:
+            return False
+        if self._clock.time(now) - renewed_ms >= 2 * mine.ttl_ms or not any(
+            name != self._me
+            and self._view.is_here(name)
+            and each.repeats(mine)
+            and not entry.has_ended(each)
+            for name, each in entry.records.items()
+        ):
+            return False
+        self._own.leases.renew(subject, ceil(mine.ttl_ms * _RECHECK_SHARE), now, renewed_ms)
+        return True
+
+    def _owner_before(self, subject: Subject, mine: Record) -> str | None:
+        entry = self._view.entry(subject)
+        records = {} if entry is None else entry.records
+        earlier = [
+            (each.stamp, name)
+            for name, each in records.items()
+            if each.stamp < mine.stamp and each.place == mine.place
+        ]
+        if earlier:
+            return max(earlier)[1]
+        name = self._own.taken_from.get(subject)
+        return None if name is None or self._view.is_here(name) else name
+
+    def _amend(self, subject: Subject, record: Record, now: float) -> bool:
+        try:
+            self._own.amend(subject, record, now)
+        except RecordTooLarge:
+            self._own.unpublished += 1
+            return False
+        return True
+
+
+def _following(mine: Record, theirs: Record, me: str) -> Record:
+    """Return an own record with the registered values of a later one; raises `TailTooLarge`."""
+    tail = write_tail(
+        theirs.tail,
+        source=mine.source,
+        renewed=mine.renewed_ms,
+        lives_with="" if theirs.leased else mine.lives_with,
+        checks=mine.checks,
+        held_since=mine.held_since,
+        portable_checks=mine.portable_checks,
+    )
+    record = replace(
+        theirs,
+        stamp=max(mine.stamp, theirs.stamp - 1),
+        override=mine.override,
+        override_stamp=mine.override_stamp,
+        tail=tail,
+    )
+    record = reported(record, max(mine.report, theirs.report, key=lambda each: each.stamp))
+    return record if record.given_ip else located(record, mine.ip_at(me), me)

@@ -1,0 +1,501 @@
+"""The record format: the keys of records, and the bytes of an instance's record.
+
+The record of an instance consists of three registers, and in each the higher stamp wins:
+`stamp` belongs to the registration, `report_stamp` to the last status that the service reported,
+and `override_stamp` to the last decision on its override.
+They are separate for two reasons: a late status must not revive an instance that was deregistered
+meanwhile, and a repeated registration must not undo a status that it did not see.
+
+A peer that is not the owner writes its decision as an `Intervention` (_remote_op_format.py) into its
+own part: `remove` ends registrations with a lower stamp, `status` and `clear` replace overrides
+with a lower stamp, and `report` replaces reports with a lower stamp.
+
+Frozen are: the first item, `FORM`, of every record; and in a record of form 1 the 14 items of an
+instance in their order here, the 7 items of an intervention, and the 4 items of an override within
+both.
+Every version reads them in the same way. A later version adds items behind them; these are kept as
+one byte string, the tail, and copied into every record that is made from this one.
+A change that does not fit this scheme needs another form or another family; peers of earlier
+versions replicate such records without reading them.
+
+Bytes from the mesh are refused unless each known item has the right type and passes the check for
+user input.
+"""
+
+from dataclasses import replace
+from functools import lru_cache
+from typing import Protocol
+
+from gossamer.gossip import STAMP_LIMIT, Malformed, decode, frozen, join_tail, split_tail
+from gossamer.peers.model import (
+    METADATA_PAIRS,
+    MOMENT_MOST,
+    OVERRIDE_BYTES,
+    RECORD_BYTES,
+    TAIL_BYTES,
+    TTL_LEAST,
+    TTL_MOST,
+    BadInput,
+    CheckState,
+    InstanceStatus,
+    Override,
+    check_address,
+    check_by,
+    check_names,
+    check_namespace,
+    check_override_status,
+    check_pair,
+    check_port,
+    check_reason,
+    check_status,
+    check_tags,
+    check_weight,
+    check_zone,
+)
+
+from ._extensions import TailTooLarge, read_tail, write_tail
+
+# The family of a record is the first word of its key.
+#
+# A part has records of several families: instances, decisions on other owners' instances, and
+# encryption keys, among others; later versions may add more.
+# One object reads each family; a table finds it by that word.
+# A record of an unknown family comes from a later version. It is replicated as all records are,
+# and here only counted.
+#
+# To add a family, choose a prefix that is not in use (the prefixes for encryption keys are in
+# peers/runtime/encryption); a record key is the prefix alone, or the prefix, a line feed and more.
+# Freeze the first items of the value, and keep further ones as a tail, with `split_tail`.
+# List the family in `families` in peers/runtime/peer/_build.py.
+# Publish its records while the peer runs, not while it is built: a record of a family that a test
+# does not expect changes the peer's roots.
+
+INSTANCES = "i"
+KEYS_RECORD = "k"
+"""The key of the only record of its family; `peers/runtime/encryption` reads it."""
+INTERVENTIONS = "o"
+REPORTS = "r"
+ACCEPTANCES = "l"
+MAINTENANCE = "m"
+REPEATS = "a"
+
+
+# Instances outside the default namespace have families of their own, and the full name of their
+# service in their keys. Peers up to f97a7a7 replicate these records without showing them.
+NAMESPACED = {INSTANCES: "ni", INTERVENTIONS: "no", REPORTS: "nr"}
+_PLAIN = {namespaced: plain for plain, namespaced in NAMESPACED.items()}
+
+
+NO_PEER = "no\N{NO-BREAK SPACE}peer"
+"""The owner of a permanent instance that is in no part. No name of a peer has this character."""
+ANY_PEER = "any\N{NO-BREAK SPACE}peer"
+"""The owner that should adopt the removal of a permanent instance. Since no such member ever does,
+the removal stays for two days, for all peers that may return with a copy."""
+
+
+class RecordRefused(ValueError):
+    """A record from the mesh is damaged; nothing was changed."""
+
+
+class RecordUnknown(ValueError):
+    """A record from the mesh was written by a later version; nothing was changed."""
+
+
+class Family(Protocol):
+    """Reads the records of one family."""
+
+    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+        """Handle the present value under `key` in the part of `owner`; None if it was withdrawn.
+
+        Called once for each change.
+        Raises `RecordRefused` for a damaged record, and `RecordUnknown` for one that only a later
+        version can read; the previous value under the key must not count any more.
+        """
+
+
+class Ignored:
+    """A known family that this peer has no use for."""
+
+    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+        """Do nothing."""
+
+
+def family_of(key: str) -> str:
+    """Return the family of a record key, which is the same in all namespaces.
+
+    It is empty for the key that the replication uses to reserve a place in its log.
+    """
+    word = key.partition("\n")[0]
+    return _PLAIN.get(word, word)
+
+
+# Helpers for all records: their form, their frozen items, and overrides.
+
+# The first item of every record; another form means that a later version wrote it.
+FORM = 1
+
+_OVERRIDE_ITEMS = 4
+# A record with an override, and the tails of both.
+_BYTES_MOST = RECORD_BYTES + OVERRIDE_BYTES + 2 * TAIL_BYTES
+
+
+def read_items(data: bytes, frozen: int) -> tuple[list[object], bytes]:
+    """Return a record's frozen items and its tail; raises `RecordRefused` or `RecordUnknown`."""
+    if len(data) > _BYTES_MOST:
+        raise RecordRefused("a record is too large")
+    try:
+        items = decode(data)
+        if type(items) is not list or not items:
+            raise RecordRefused("a record is not an array of items")
+        form = items[0]
+        if type(form) is int and form > 0 and form != FORM:
+            raise RecordUnknown(f"a record of the form {form}")
+        if type(form) is not int or form != FORM or len(items) < frozen:
+            raise RecordRefused("a record has fewer items, or another form")
+        return items[:frozen], split_tail(items, frozen, TAIL_BYTES)
+    except Malformed as error:
+        raise RecordRefused(str(error)) from None
+
+
+def read_list(value: object) -> list[object]:
+    """Return an array, or raise `RecordRefused`."""
+    if type(value) is not list:
+        raise RecordRefused("an array is of another type")
+    return value
+
+
+def read_whole(value: object, most: int) -> int:
+    """Return an integer from 0 to `most`, or raise `RecordRefused`."""
+    if type(value) is not int or not 0 <= value <= most:
+        raise RecordRefused("an integer is out of range or of another type")
+    return value
+
+
+def flatten_override(override: Override | None) -> list[object] | None:
+    """Return the items of an override, followed by its tail."""
+    if override is None:
+        return None
+    ends = None if override.expires_at is None else round(override.expires_at * 1000)
+    items: list[object] = [override.status, override.reason, override.by, ends]
+    return items if not override.tail else items + read_list(decode(override.tail))
+
+
+def read_override_items(value: object) -> Override | None:
+    """Return the override from its items; None stays None. Raises `RecordRefused`."""
+    if value is None:
+        return None
+    if type(value) is not list or len(value) < _OVERRIDE_ITEMS:
+        raise RecordRefused("an override has another shape")
+    status, reason, by, ends = value[:_OVERRIDE_ITEMS]
+    try:
+        tail = split_tail(value, _OVERRIDE_ITEMS, TAIL_BYTES)
+    except Malformed as error:
+        raise RecordRefused(str(error)) from None
+    return Override(
+        status=check_override_status(status),
+        reason=check_reason(reason),
+        by=check_by(by),
+        expires_at=None if ends is None else read_whole(ends, MOMENT_MOST) / 1000,
+        tail=tail,
+    )
+
+
+# The number of frozen items, which stand before the tail.
+_RECORD_ITEMS = 14
+
+# Service and id.
+Subject = tuple[str, str]
+# Address and port. Two records of one subject with the same place are the same service.
+Place = tuple[str, int]
+
+
+@frozen
+class StatusReport:
+    """The status that a service reports of itself; of two reports, the higher stamp wins."""
+
+    stamp: int
+    status: InstanceStatus
+    output: str
+
+
+@frozen
+class Record:
+    """An instance as its owner publishes it."""
+
+    stamp: int
+    status: InstanceStatus
+    address: str
+    port: int
+    tags: tuple[str, ...]
+    metadata: tuple[tuple[str, str], ...]
+    weight: int
+    zone: str | None
+    ttl_ms: int | None
+    registered_ms: int
+    updated_ms: int
+    override: Override | None
+    override_stamp: int
+    tail: bytes = b""
+
+    @property
+    def place(self) -> Place:
+        """The address and port; another place under the same subject is another service."""
+        return self.address, self.port
+
+    def repeats(self, other: "Record") -> bool:
+        """Whether it has the same registered values as another record, apart from the status."""
+        return (
+            self.place == other.place
+            and self.tags == other.tags
+            and dict(self.metadata) == dict(other.metadata)
+            and (self.weight, self.zone, self.ttl_ms) == (other.weight, other.zone, other.ttl_ms)
+            and (self.source, self.scheme) == (other.source, other.scheme)
+            and self.foreign == other.foreign
+            and self.given_ip == other.given_ip
+            and dict(self.ports) == dict(other.ports)
+            and (self.permanent, self.portable_checks) == (other.permanent, other.portable_checks)
+        )
+
+    @property
+    def source(self) -> str:
+        """The source that registered it, such as `process` or `http`."""
+        return read_tail(self.tail).source
+
+    @property
+    def report_stamp(self) -> int:
+        """The stamp of the service's own status: of the last report, or else the registration."""
+        return read_tail(self.tail).report_stamp or self.stamp
+
+    @property
+    def output(self) -> str:
+        """The output that the service reported with its status."""
+        return read_tail(self.tail).output
+
+    @property
+    def renewed_ms(self) -> int:
+        """The time of its last heartbeat, if its owner has restarted since; else 0."""
+        return read_tail(self.tail).renewed
+
+    @property
+    def lives_with(self) -> str:
+        """The owner whose process it ends with, if that is another one; else empty."""
+        return read_tail(self.tail).lives_with
+
+    @property
+    def ports(self) -> tuple[tuple[str, int], ...]:
+        """The named ports."""
+        return read_tail(self.tail).ports
+
+    @property
+    def scheme(self) -> str | None:
+        """The scheme of its URLs; None if it has none."""
+        return read_tail(self.tail).scheme or None
+
+    @property
+    def foreign(self) -> str:
+        """Data that only the API through which it was registered reads."""
+        return read_tail(self.tail).foreign
+
+    @property
+    def given_ip(self) -> str:
+        """The IP address that the service itself gave for its host name; else empty."""
+        known = read_tail(self.tail)
+        return "" if known.resolved_by else known.ip
+
+    def ip_at(self, owner: str) -> str | None:
+        """Return the IP address for its host name, if `owner` keeps it up to date.
+
+        A peer of an earlier version that takes over an instance copies the address that the former
+        owner looked up, and never looks it up again.
+        """
+        known = read_tail(self.tail)
+        return known.ip if known.ip and known.resolved_by in ("", owner) else None
+
+    @property
+    def checks(self) -> tuple[CheckState, ...]:
+        """The results of its health checks, which its owner runs."""
+        return read_tail(self.tail).checks
+
+    @property
+    def report(self) -> StatusReport:
+        """The last status that the service reported."""
+        return StatusReport(self.report_stamp, self.status, self.output)
+
+    @property
+    def leased(self) -> bool:
+        """Whether it needs heartbeats; else it lives as long as its owner's process."""
+        return self.ttl_ms is not None
+
+    @property
+    def permanent(self) -> bool:
+        """Whether it stays until it is deregistered; see `_permanent.py`."""
+        return self.ttl_ms is None and read_tail(self.tail).held_since > 0
+
+    @property
+    def held_since(self) -> int:
+        """Since when this life of its owner has a permanent instance, in Unix milliseconds."""
+        return read_tail(self.tail).held_since
+
+    @property
+    def portable_checks(self) -> str:
+        """The definitions of a permanent instance's checks; empty if it has none."""
+        return read_tail(self.tail).portable_checks
+
+
+def located(record: Record, ip: str | None, owner: str) -> Record:
+    """Return a record with the IP address that its owner looked up; None removes the address."""
+    if record.ip_at(owner) == ip and not record.given_ip:
+        return record
+    try:
+        tail = write_tail(record.tail, ip=ip or "", resolved_by=owner if ip else "")
+    except TailTooLarge:
+        return record
+    return replace(record, tail=tail)
+
+
+def may_be_permanent(data: bytes) -> bool:
+    """Whether a record has enough items to be permanent; much faster than decoding it."""
+    return data[:1] == b"\x98"  # in CBOR, an array of 24 to 255 items
+
+
+def held_from(record: Record, time_ms: int) -> Record:
+    """Return a permanent record as the copy of a peer that has it from now on."""
+    try:
+        return replace(record, tail=write_tail(record.tail, held_since=max(time_ms, 1)))
+    except TailTooLarge:
+        return record  # the names of the owners decide between equal copies
+
+
+def instance_key(subject: Subject) -> str:
+    """Return the key of an instance in its owner's part."""
+    return _key(INSTANCES, subject)
+
+
+def intervention_key(subject: Subject) -> str:
+    """Return the key of an intervention in its writer's part."""
+    return _key(INTERVENTIONS, subject)
+
+
+def report_key(subject: Subject) -> str:
+    """Return the key of a report in the part of a writer that does not own the instance.
+
+    It differs from the key of an intervention, so that an operator's decision and a service's
+    report can both be pending for the owner.
+    """
+    return _key(REPORTS, subject)
+
+
+def _key(family: str, subject: Subject) -> str:
+    service, name = subject
+    return f"{NAMESPACED[family] if '/' in service else family}\n{service}\n{name}"
+
+
+# Returns the same object for equal texts, so that the instances of a service share its name.
+# `sys.intern` would keep the text forever in some versions of Python.
+_first_of_equal = lru_cache(maxsize=4096)(str)
+
+
+# Cached, since a key is parsed again with each change of its record.
+@lru_cache(maxsize=1024)
+def parse_key(key: str) -> Subject:
+    """Return the names in the key of an instance or an intervention; raises `RecordRefused`."""
+    family, _, names = key.partition("\n")
+    service, separator, name = names.partition("\n")
+    if not separator:
+        raise RecordRefused(f"a key of the family {family} has no service or no id")
+    namespace, slash, service = service.rpartition("/")
+    if bool(slash) != (family in _PLAIN):
+        raise RecordRefused(f"a key of the family {family} has another form")
+    try:
+        if slash:
+            service, name = check_names(service, name, namespace=check_namespace(namespace))
+            return _first_of_equal(service), name
+        return check_names(_first_of_equal(service), name)
+    except BadInput as error:
+        raise RecordRefused(str(error)) from None
+
+
+def encode_record(record: Record) -> bytes:
+    """Return the bytes of an instance's record."""
+    flat = [text for pair in record.metadata for text in pair]
+    return join_tail(
+        [
+            FORM,
+            record.stamp,
+            record.status,
+            record.address,
+            record.port,
+            list(record.tags),
+            flat,
+            record.weight,
+            record.zone,
+            record.ttl_ms,
+            record.registered_ms,
+            record.updated_ms,
+            flatten_override(record.override),
+            record.override_stamp,
+        ],
+        record.tail,
+    )
+
+
+# Cached, since a record is read again when its owner returns, and by each peer in this process.
+@lru_cache(maxsize=1024)
+def decode_record(data: bytes) -> Record:
+    """Return the record of an instance, or raise `RecordRefused` or `RecordUnknown`."""
+    items, tail = read_items(data, _RECORD_ITEMS)
+    registered_ms = read_whole(items[10], MOMENT_MOST)
+    updated_ms = read_whole(items[11], MOMENT_MOST)
+    try:
+        return Record(
+            stamp=read_whole(items[1], STAMP_LIMIT),
+            status=check_status(items[2]),
+            address=check_address(items[3]),
+            port=_port(read_whole(items[4], 65_535)),
+            tags=_tags(_read_texts(items[5])),
+            metadata=_pairs(_read_texts(items[6])),
+            weight=check_weight(items[7]),
+            zone=check_zone(items[8]),
+            ttl_ms=None if items[9] is None else _ttl(items[9]),
+            registered_ms=registered_ms,
+            # Equal numbers share their memory.
+            updated_ms=registered_ms if updated_ms == registered_ms else updated_ms,
+            override=read_override_items(items[12]),
+            override_stamp=read_whole(items[13], STAMP_LIMIT),
+            tail=tail,
+        )
+    except BadInput as error:
+        raise RecordRefused(str(error)) from None
+
+
+def _ttl(value: object) -> int:
+    ttl_ms = read_whole(value, round(TTL_MOST * 1000))
+    if ttl_ms < TTL_LEAST * 1000:
+        raise RecordRefused("a lease is too short")
+    return ttl_ms
+
+
+def _read_texts(value: object) -> tuple[str, ...]:
+    if type(value) is not list or not {*map(type, value)} <= {str}:
+        raise RecordRefused("an item is not an array of texts")
+    return tuple(value)
+
+
+# Cached, since the instances of a service often have the same port, tags and metadata. So they also
+# share the memory of these.
+_port = lru_cache(maxsize=1024)(check_port)
+
+
+@lru_cache(maxsize=1024)
+def _tags(texts: tuple[str, ...]) -> tuple[str, ...]:
+    return check_tags(texts)
+
+
+@lru_cache(maxsize=1024)
+def _pairs(flat: tuple[str, ...]) -> tuple[tuple[str, str], ...]:
+    if len(flat) % 2 or len(flat) > 2 * METADATA_PAIRS:
+        raise RecordRefused("metadata does not consist of pairs, or has too many")
+    pairs = tuple(check_pair(flat[i], flat[i + 1]) for i in range(0, len(flat), 2))
+    if len(dict(pairs)) != len(pairs):
+        raise RecordRefused("a metadata key occurs twice")
+    return pairs

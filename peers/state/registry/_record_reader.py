@@ -1,0 +1,429 @@
+"""Reads the records in owners' parts into the entries of instances.
+
+Each change of a part goes to the object that reads the record's family.
+The families of instances, of interventions and of reports are read here; other rooms bring theirs.
+"""
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import field
+from itertools import islice
+from math import inf
+from typing import TypeVar
+
+from gossamer.gossip import Histogram, Metric, Poison, slotted
+
+from ._entry import Entry, Owner, Standing, make_wait
+from ._quarantine import FaultyRecords
+from ._record_format import (
+    ACCEPTANCES,
+    INSTANCES,
+    INTERVENTIONS,
+    MAINTENANCE,
+    NO_PEER,
+    REPEATS,
+    REPORTS,
+    Family,
+    Record,
+    RecordRefused,
+    RecordUnknown,
+    Subject,
+    decode_record,
+    encode_record,
+    family_of,
+    instance_key,
+    intervention_key,
+    parse_key,
+    report_key,
+)
+from ._remote_op_format import Intervention, InterventionKind, decode_intervention
+from ._replication import SharedClock, written_at
+from ._statistics import DELAY, DELAY_BOUNDS
+from ._tombstones import Memory
+
+# The backlog: unread records of parts with many changes.
+#
+# Reading the 3,000 instances of a part takes 0.15 s. A peer that answers no ping for that time
+# could become suspect.
+# So the view reads them in slices, and lookups show the former state until the last slice is read.
+# That rule is for changed records. If only the owner's state has changed, or its part is gone, each
+# instance stands alone, and lookups show them in steps of `SHOWN_SLICE`.
+# A slice is a number of records and not a time, so that simulations are deterministic.
+#
+# A part may also have thousands of records of the key-value store.
+# They are read after its instances, so that services do not wait for them.
+
+T = TypeVar("T")
+
+# The number of records in a slice, which takes 4 ms.
+SLICE = 64
+# Showing that many instances, and reporting their changes, takes 20 ms.
+SHOWN_SLICE = 512
+_OF_INSTANCES = frozenset({INSTANCES, INTERVENTIONS, REPORTS, MAINTENANCE, ACCEPTANCES, REPEATS})
+
+
+@slotted
+class Unread:
+    """The pending work for one part: changed records, and instances whose owner's state changed."""
+
+    since: float
+    keys: dict[str, None] = field(default_factory=dict)
+    subjects: dict[Subject, None] = field(default_factory=dict)
+    others: dict[str, None] = field(default_factory=dict)
+    """Keys of records that do not affect instances."""
+    is_atomic: bool = False
+    """Whether lookups must show all its changes at one moment."""
+
+    def __len__(self) -> int:
+        return len(self.keys) + len(self.subjects) + len(self.others)
+
+    @property
+    def has_instances(self) -> bool:
+        """Whether some of it may change lookups."""
+        return bool(self.keys or self.subjects)
+
+    def add(self, keys: Iterable[str]) -> None:
+        """Add the keys of changed records."""
+        for key in keys:
+            (self.keys if family_of(key) in _OF_INSTANCES else self.others)[key] = None
+
+    def take(self, most: int) -> tuple[list[str], list[Subject]]:
+        """Remove and return the first keys and instances; keys that affect instances come first."""
+        keys = _take(self.keys, most)
+        subjects = _take(self.subjects, most - len(keys))
+        return keys + _take(self.others, most - len(keys) - len(subjects)), subjects
+
+
+def _take(waiting: dict[T, None], most: int) -> list[T]:
+    taken = list(islice(waiting, most))
+    for each in taken:
+        del waiting[each]
+    return taken
+
+
+class Backlog:
+    """The pending work for each part, in the order in which the parts changed."""
+
+    def __init__(self) -> None:
+        self._parts: dict[str, Unread] = {}
+        self.since = inf
+        """Since when work is pending without a pause; infinite if none is."""
+
+    def __len__(self) -> int:
+        return sum(map(len, self._parts.values()))
+
+    def __contains__(self, owner: str) -> bool:
+        return owner in self._parts
+
+    @property
+    def oldest(self) -> float:
+        """Since when the part that has waited longest is pending; infinite if none is."""
+        return min((each.since for each in self._parts.values()), default=inf)
+
+    def add(
+        self, owner: str, now: float, *, keys: Iterable[str] = (), subjects: Iterable[Subject] = ()
+    ) -> Unread:
+        """Add pending work for a part; return all its pending work."""
+        unread = self._parts.setdefault(owner, Unread(now))
+        unread.add(keys)
+        unread.subjects.update(dict.fromkeys(subjects))
+        self.since = min(self.since, now)
+        return unread
+
+    def first(self) -> tuple[str, Unread] | None:
+        """Return the part that is read next, with its pending work."""
+        return next(iter(self._parts.items()), None)
+
+    def postpone(self, owner: str) -> None:
+        """Move a part behind all others."""
+        self._parts[owner] = self._parts.pop(owner)
+
+    def end(self, owner: str) -> None:
+        """Remove a part that is completely read."""
+        del self._parts[owner]
+        if not self._parts:
+            self.since = inf
+
+
+Arrived = Callable[[Owner, int, float], object]
+"""Called for a new registration of another peer with its owner, its stamp, and the time."""
+
+
+class Arrivals:
+    """Measures the time that registrations take from their owners to this peer.
+
+    The stamp of a registration has the mesh's time, so its age is known on arrival.
+    Registrations from before this peer's start, or from an earlier life of their owner, do not
+    count: they are late because a peer was away, not because the mesh is slow.
+    """
+
+    def __init__(self, clock: SharedClock, since_ms: int) -> None:
+        """`since_ms` is the time of this peer's start."""
+        self._clock = clock
+        self._since = since_ms
+        self._delays = Histogram(DELAY_BOUNDS)
+
+    def note(self, owner: Owner, stamp: int, now: float) -> None:
+        """Measure a registration that lookups show from now on."""
+        written = written_at(stamp)
+        if written >= max(self._since, owner.epoch):
+            self._delays.observe(max(0, self._clock.time(now) - written) / 1000)
+
+    @property
+    def metric(self) -> Metric:
+        """The delays since the start."""
+        return Metric(DELAY, self._delays.distribution)
+
+
+Touch = Callable[[Subject, float], None]
+
+
+class RecordReader:
+    """Passes each change of an owner's part once to the object that reads the record's family."""
+
+    def __init__(
+        self,
+        families: Mapping[str, Family],
+        poison: Poison,
+        faulty: FaultyRecords,
+    ) -> None:
+        self._families = families
+        self._poison = poison
+        self._faulty = faulty
+        self.refused = 0
+        """Damaged records."""
+        self.unknown = 0
+        """Records of a family, a form or a kind that only a later version can read."""
+
+    def read(self, owner: Owner, key: str, value: bytes | None, now: float) -> None:
+        """Read the present value of a key in an owner's part, unless it was read before."""
+        before = owner.values.get(key)
+        if self._poison.count and (value is None or value != before):
+            self._faulty.clear(owner.name, key)
+        if value == before:
+            return
+        if value is None:
+            del owner.values[key]
+        else:
+            owner.values[key] = value
+        name = family_of(key)
+        family = self._families.get(name)
+        try:
+            if family is not None:
+                family.apply(owner.name, key, value, now)
+            elif name:
+                raise RecordUnknown(f"a family {name}")
+        except RecordRefused:
+            self.refused += value is not None
+        except RecordUnknown:
+            self.unknown += value is not None
+        except Exception as error:  # noqa: BLE001 - one record must not end all peers
+            self._faulty.take_out(error, owner.name, key, now)
+
+
+class InstanceRecords:
+    """The family of instances: puts each owner's record into the entry of its instance."""
+
+    def __init__(
+        self,
+        owners: dict[str, Owner],
+        entries: dict[Subject, Entry],
+        *,
+        me: str,
+        limit: int,
+        observe: Callable[[int, float], object],
+        arrived: Arrived,
+        touch: Touch,
+        memory: Memory,
+    ) -> None:
+        self._owners = owners
+        self._entries = entries
+        self._me = me
+        self._limit = limit
+        self._observe = observe
+        self._arrived = arrived
+        self._touch = touch
+        self._memory = memory
+        self.waiting = 0
+        """Records that do not compete, because too many owners have registered the instance."""
+
+    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+        """Replace an owner's record of an instance; None removes it."""
+        subject = parse_key(key)
+        before = None
+        if subject in self._owners[owner].stamps:
+            self._remember(owner, subject, value is None, now)
+            before = self._forget(owner, subject)
+        try:
+            record = None if value is None else decode_record(value)
+        except (RecordRefused, RecordUnknown):
+            if before is not None:
+                self._touch(subject, now)
+            raise
+        if record is not None:
+            self._admit(self._entries.setdefault(subject, Entry()), owner, record)
+            self._owners[owner].stamps[subject] = record.stamp
+            if record.stamp != before and owner != self._me:
+                self._arrived(self._owners[owner], record.stamp, now)
+            self._observe(max(record.stamp, record.override_stamp, record.report_stamp), now)
+        self._touch(subject, now)
+
+    def keep_orphan(self, subject: Subject, record: Record) -> None:
+        """Give a permanent record to `NO_PEER`, unless that has a later one."""
+        owner = self._owners.setdefault(NO_PEER, Owner(NO_PEER, 0, Standing.GONE))
+        key = instance_key(subject)
+        if subject in owner.stamps:
+            if owner.rank(decode_record(owner.values[key])) >= owner.rank(record):
+                return
+            self._forget(NO_PEER, subject)
+        owner.values[key], owner.stamps[subject] = encode_record(record), record.stamp
+        self._admit(self._entries.setdefault(subject, Entry()), NO_PEER, record)
+
+    def drop_orphan(self, subject: Subject) -> None:
+        """Remove the record that `NO_PEER` has of an instance, if there is one."""
+        owner = self._owners.get(NO_PEER)
+        if owner is not None and subject in owner.stamps:
+            self._forget(NO_PEER, subject)
+            del owner.values[instance_key(subject)]
+            if not owner.stamps:
+                del self._owners[NO_PEER]
+
+    def _admit(self, entry: Entry, owner: str, record: Record) -> None:
+        if not entry.admit(owner, record, self._me, self._limit):
+            self.waiting += 1
+
+    # A record that is missing in the owner's next life was not withdrawn.
+    def _remember(self, name: str, subject: Subject, is_withdrawn: bool, now: float) -> None:
+        entry, owner = self._entries.get(subject), self._owners[name]
+        if entry is None or name not in entry.records:
+            return
+        if owner.read_epoch != owner.epoch:
+            self._memory.note_life(subject, name, entry.records[name], now)
+            # Those from the disk are kept since the start, unless this peer has left their mesh.
+            if entry.records[name].permanent and name != self._me and not owner.is_remembered:
+                self.keep_orphan(subject, entry.records[name])
+        elif is_withdrawn:
+            self._memory.note_end(subject, entry.records[name], now)
+
+    def _forget(self, owner: str, subject: Subject) -> int:
+        """Remove an owner's last record; return its stamp."""
+        stamp = self._owners[owner].stamps.pop(subject)
+        entry = self._entries[subject]
+        next_one = entry.discard(owner, stamp, self._me)
+        if next_one is not None:
+            value = self._owners[next_one].values[instance_key(subject)]
+            self._admit(entry, next_one, decode_record(value))
+        return stamp
+
+
+class InterventionRecords:
+    """A family of interventions: either reports, or all other kinds.
+
+    A limit applies to the interventions on one instance: the latest ones count, and the others wait
+    until those are withdrawn.
+    Removals have a limit of their own, so that no number of overrides can revive an instance.
+    """
+
+    def __init__(
+        self,
+        owners: Mapping[str, Owner],
+        entries: dict[Subject, Entry],
+        *,
+        me: str,
+        limit: int,
+        reports: bool,
+        observe: Callable[[int, float], object],
+        touch: Touch,
+        memory: Memory,
+    ) -> None:
+        self._owners = owners
+        self._entries = entries
+        self._me = me
+        self._limit = limit
+        self._reports = reports
+        self._key_of = report_key if reports else intervention_key
+        # Stamps and writers, the highest last, by instance and whether they are removals.
+        self._queues: dict[tuple[Subject, bool], list[tuple[int, str]]] = {}
+        self._queued: dict[tuple[Subject, str], tuple[int, bool]] = {}
+        self.beyond = 0
+        """Interventions that had to wait, because too many peers wrote one on the instance."""
+        self._memory = memory
+        self._observe = observe
+        self._touch = touch
+
+    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+        """Replace a writer's intervention in the entry of its instance; None removes it."""
+        subject = parse_key(key)
+        was_there = self._forget(owner, subject)
+        try:
+            intervention = None if value is None else decode_intervention(value)
+            if (
+                intervention is not None
+                and (intervention.kind is InterventionKind.REPORT) != self._reports
+            ):
+                raise RecordRefused("an intervention is in the wrong family")
+        except (RecordRefused, RecordUnknown):
+            if was_there:
+                self._touch(subject, now)
+            raise
+        if intervention is not None:
+            self._admit(subject, owner, intervention)
+            self._observe(intervention.stamp, now)
+            if intervention.kind is InterventionKind.REMOVE and intervention.lapsed_ms is None:
+                self._memory.note_removal(subject, intervention.stamp, intervention.place, now)
+        self._touch(subject, now)
+
+    @property
+    def waiting(self) -> int:
+        """The number of waiting interventions."""
+        return len(self._queued)
+
+    def _admit(self, subject: Subject, writer: str, intervention: Intervention) -> None:
+        competing = self._of(self._entries.setdefault(subject, Entry()))
+        competing[writer] = intervention
+        if len(competing) <= self._limit:
+            return  # the usual case
+        is_removal = intervention.kind is InterventionKind.REMOVE
+        rivals = [
+            name
+            for name, each in competing.items()
+            if name != self._me and (each.kind is InterventionKind.REMOVE) == is_removal
+        ]
+        queue = self._queues.setdefault((subject, is_removal), [])
+        least = make_wait(competing, rivals, queue, self._limit)
+        if least is not None:
+            self._queued[subject, least[1]] = least[0], is_removal
+            self.beyond += 1
+        elif not queue:
+            del self._queues[subject, is_removal]
+
+    def _forget(self, writer: str, subject: Subject) -> bool:
+        if (subject, writer) in self._queued:
+            self._unqueue(subject, writer)
+            return True
+        entry = self._entries.get(subject)
+        gone = None if entry is None else self._of(entry).pop(writer, None)
+        if gone is None:
+            return False
+        queue = self._queues.get((subject, gone.kind is InterventionKind.REMOVE))
+        if queue and writer != self._me:
+            _, following = queue[-1]
+            self._unqueue(subject, following)
+            value = self._owners[following].values[self._key_of(subject)]
+            self._admit(subject, following, decode_intervention(value))
+        return True
+
+    def _unqueue(self, subject: Subject, writer: str) -> None:
+        stamp, is_removal = self._queued.pop((subject, writer))
+        queue = self._queues[subject, is_removal]
+        del queue[bisect_left(queue, (stamp, writer))]
+        if not queue:
+            del self._queues[subject, is_removal]
+
+    def _of(self, entry: Entry) -> dict[str, Intervention]:
+        """Return the interventions of this family in an entry, for changes."""
+        if self._reports:
+            entry.reports = entry.reports or {}
+            return entry.reports
+        entry.interventions = entry.interventions or {}
+        return entry.interventions

@@ -1,0 +1,167 @@
+"""The record format of an intervention: a decision on an instance by a peer that is not its owner.
+
+A removal ends every registration with a lower stamp. If it names a place, it ends only the
+registrations at that place, since another service may use the same id.
+"""
+
+from enum import StrEnum
+from functools import lru_cache
+
+from gossamer.gossip import EPOCH_LIMIT, STAMP_LIMIT, decode, encode, frozen, join_tail
+from gossamer.peers.model import (
+    MOMENT_MOST,
+    BadInput,
+    KnownStatus,
+    Override,
+    check_output,
+    check_override_status,
+    check_text,
+)
+
+from ._record_format import (
+    FORM,
+    Place,
+    Record,
+    RecordRefused,
+    RecordUnknown,
+    StatusReport,
+    flatten_override,
+    read_items,
+    read_override_items,
+    read_whole,
+)
+
+# The number of frozen items, which stand before the tail.
+_ITEMS = 7
+
+
+class InterventionKind(StrEnum):
+    """The change that an intervention asks for."""
+
+    REMOVE = "remove"
+    STATUS = "status"
+    CLEAR = "clear"
+    REPORT = "report"
+
+
+@frozen
+class Intervention:
+    """A decision on an instance by a peer that is not its owner."""
+
+    stamp: int
+    kind: InterventionKind
+    owner: str
+    """The owner that should adopt it."""
+    owner_epoch: int
+    override: Override | None
+    written_ms: int
+    tail: bytes = b""
+    """In a report: the status and the output. In a removal: see `removal_tail`."""
+
+    @property
+    def report(self) -> StatusReport | None:
+        """The service's report, if this is one."""
+        if self.kind is not InterventionKind.REPORT:
+            return None
+        return StatusReport(self.stamp, *_read_report(self.tail))
+
+    @property
+    def lapsed_ms(self) -> int | None:
+        """In a removal because a lease ended: the last heartbeat there, in the mesh's time.
+
+        An owner that has received a later heartbeat keeps the instance.
+        """
+        return _read_removal(self.tail)[0] if self.kind is InterventionKind.REMOVE else None
+
+    @property
+    def place(self) -> Place | None:
+        """In a removal: the place of the service that ends; None for all services with the id."""
+        return _read_removal(self.tail)[1] if self.kind is InterventionKind.REMOVE else None
+
+    def ends(self, record: Record) -> bool:
+        """Whether it is a removal that ends this registration."""
+        if self.kind is not InterventionKind.REMOVE or record.stamp >= self.stamp:
+            return False
+        return self.place in (None, record.place)
+
+
+def removal_tail(place: Place, *, lapsed_ms: int | None = None) -> bytes:
+    """Return the tail of a removal that ends only the service at one place.
+
+    `lapsed_ms` is the time of its last heartbeat, if it ends because its lease is over.
+    """
+    return encode([lapsed_ms, *place])
+
+
+def report_tail(status: str, output: str) -> bytes:
+    """Return the tail of an intervention that is a report."""
+    return encode([status, output])
+
+
+def encode_intervention(intervention: Intervention) -> bytes:
+    """Return the bytes of an intervention."""
+    return join_tail(
+        [
+            FORM,
+            intervention.stamp,
+            intervention.kind.value,
+            intervention.owner,
+            intervention.owner_epoch,
+            flatten_override(intervention.override),
+            intervention.written_ms,
+        ],
+        intervention.tail,
+    )
+
+
+def decode_intervention(data: bytes) -> Intervention:
+    """Return an intervention, or raise `RecordRefused` or `RecordUnknown`."""
+    items, tail = read_items(data, _ITEMS)
+    try:
+        intervention = Intervention(
+            stamp=read_whole(items[1], STAMP_LIMIT),
+            owner=check_text("owner", items[3], 255),
+            owner_epoch=read_whole(items[4], EPOCH_LIMIT),
+            override=read_override_items(items[5]),
+            written_ms=read_whole(items[6], MOMENT_MOST),
+            tail=tail,
+            # Last: an unknown kind must not hide damage in the other items.
+            kind=_kind(items[2]),
+        )
+        if intervention.kind is InterventionKind.REPORT:
+            _read_report(tail)
+    except BadInput as error:
+        raise RecordRefused(str(error)) from None
+    if (intervention.kind is InterventionKind.STATUS) != (intervention.override is not None):
+        raise RecordRefused("an intervention has an override that does not match its kind")
+    return intervention
+
+
+@lru_cache(maxsize=1024)
+def _read_report(tail: bytes) -> tuple[KnownStatus, str]:
+    items = decode(tail) if tail else None
+    if type(items) is not list or len(items) < 2:
+        raise RecordRefused("a report has no status or no output")
+    return check_override_status(items[0]), check_output(items[1])
+
+
+# A tail that cannot be read means a removal of the whole instance.
+@lru_cache(maxsize=1024)
+def _read_removal(tail: bytes) -> tuple[int | None, Place | None]:
+    items = decode(tail) if tail else None
+    if type(items) is not list or not items:
+        return None, None
+    lapsed = items[0] if type(items[0]) is int else None
+    match items[1:3]:
+        case [str(address), int(port)]:
+            return lapsed, (address, port)
+    return lapsed, None
+
+
+def _kind(value: object) -> InterventionKind:
+    if type(value) is not str:
+        raise RecordRefused("the kind of an intervention is not text")
+    try:
+        return InterventionKind(value)
+    except ValueError:
+        raise RecordUnknown(f"an intervention of the kind {value}") from None

@@ -1,0 +1,408 @@
+"""Interventions that this peer writes for other owners, and keeps until they have adopted them.
+
+An intervention is done when two conditions hold.
+First, its owner has had a chance to adopt it: this peer has the part of an owner that is alive or
+has left, or the owner began a later life.
+Second, no record of the instance that this peer sees is older than the intervention.
+This peer keeps an intervention for ten seconds after it is done, because its end may reach another
+peer before the change that made it unnecessary.
+This peer drops an intervention that is not done after two days (`override_kept_for`).
+The time is that long because an owner may seem dead or unknown only as a result of a partition.
+When the partition heals, that owner must not revive an instance that was deregistered meanwhile.
+
+Peers keep the part of a writer that is gone for only an hour. So another peer copies the pending
+interventions into its own part, with their stamps and their age.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from zlib import crc32
+
+from gossamer.gossip import RecordTooLarge, Status
+from gossamer.peers.model import Override, RegistryConfig
+
+from ._conflict_resolution import View
+from ._entry import Entry
+from ._overrides import corrected_override
+from ._record_format import RecordRefused, RecordUnknown, Subject, family_of, parse_key
+from ._remote_op_format import (
+    Intervention,
+    InterventionKind,
+    decode_intervention,
+    encode_intervention,
+    removal_tail,
+    report_tail,
+)
+from ._replication import Deadlines, Replication, corrected_moment, corrected_stamp
+from ._tombstones import Memory
+
+# In seconds. A lost change waits less than this for its repair.
+_SETTLE = 10.0
+# In seconds after a writer has gone. Each peer waits for a different time between these two, so
+# that usually only one of them copies its interventions.
+_INHERIT_FROM, _INHERIT_UNTIL = 5.0, 30.0
+
+
+class Interventions:
+    """This peer's own interventions of one family: at most one for each instance, oldest first.
+
+    `key_of` returns the record key of an instance's intervention.
+    """
+
+    def __init__(
+        self,
+        mesh: Replication,
+        view: View,
+        key_of: Callable[[Subject], str],
+        *,
+        config: RegistryConfig,
+    ) -> None:
+        self._mesh = mesh
+        self._view = view
+        self._key_of = key_of
+        self._config = config
+        self._written: dict[Subject, Intervention] = {}
+        self._targets: dict[str, dict[Subject, None]] = {}
+        self._settling: dict[Subject, None] = {}
+        self._kept_until: dict[Subject, float] = {}
+        self._ends: Deadlines[Subject] = Deadlines()
+        # The stamps of the interventions that were written in an earlier life.
+        self._resumed: dict[Subject, int] = {}
+        self._family = family_of(key_of(("", "")))
+        self._gone_writers: Deadlines[str] = Deadlines()
+        self.dropped = 0
+
+    def __len__(self) -> int:
+        return len(self._written)
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `expire` must be called next."""
+        return min(self._ends.next, self._gone_writers.next)
+
+    def write(
+        self,
+        subject: Subject,
+        kind: InterventionKind,
+        stamp: int,
+        override: Override | None,
+        owner: str,
+        now: float,
+        tail: bytes = b"",
+    ) -> None:
+        """Write an intervention for `owner` to adopt.
+
+        Raises `RecordTooLarge`; then nothing has changed.
+        """
+        known = self._view.owner(owner)
+        epoch = 0 if known is None else known.epoch
+        written_ms = self._mesh.clock.time(now)
+        self._write(
+            subject, Intervention(stamp, kind, owner, epoch, override, written_ms, tail), now
+        )
+
+    def resume(self, subject: Subject, value: bytes, now: float) -> None:
+        """Write an intervention of an earlier life again, unless there is a later one.
+
+        Raises `RecordRefused` or `RecordUnknown` if it cannot be read, and `RecordTooLarge`.
+        """
+        intervention = decode_intervention(value)
+        known = self._written.get(subject)
+        if known is None or known.stamp < intervention.stamp:
+            age = (self._mesh.clock.time(now) - intervention.written_ms) / 1000
+            self._write(subject, intervention, now, age=max(age, 0.0))
+            self._resumed[subject] = intervention.stamp
+
+    def forget_resumed(self, now: float) -> None:
+        """Drop the interventions of an earlier life."""
+        for subject, stamp in list(self._resumed.items()):
+            if self._written[subject].stamp == stamp:
+                self._drop(subject, now)
+
+    def correct(self, ms: int, now: float) -> None:
+        """Move the times of all interventions by `ms`, after a correction of the clock.
+
+        The interventions of an earlier life have the mesh's time already.
+        """
+        for subject, written in list(self._written.items()):
+            if written.stamp == self._resumed.get(subject):
+                continue
+            with suppress(RecordTooLarge):  # it keeps its old times
+                self._replace(subject, corrected_intervention(written, ms), now)
+
+    def review(self, owner: str, now: float) -> None:
+        """Check the interventions for an owner again, because the owner's state changed."""
+        if owner == self._mesh.name:
+            return  # it adopts them at once; `settle` checks each instance that changes
+        for subject in self._targets.get(owner, ()):
+            self._settle(subject, now)
+        if self._view.is_here(owner) or self._view.owner(owner) is None:
+            self._gone_writers.discard(owner)
+        elif owner not in self._gone_writers:
+            wait = _place(self._mesh.name, owner) * (_INHERIT_UNTIL - _INHERIT_FROM)
+            self._gone_writers.set(owner, now + _INHERIT_FROM + wait)
+
+    def settle(self, subject: Subject, now: float) -> None:
+        """Check the intervention for an instance again, because the instance changed."""
+        written = self._written.get(subject)
+        if written is None:
+            return
+        if written.kind is InterventionKind.STATUS and self._view.is_over(
+            subject, written.stamp, now
+        ):
+            # It has expired, so peers that receive it from now on only need to clear the override.
+            self._replace(
+                subject, replace(written, kind=InterventionKind.CLEAR, override=None), now
+            )
+        self._settle(subject, now)
+
+    def expire(self, now: float) -> None:
+        """Drop the interventions that were done long enough ago, or have become too old."""
+        while self._ends.next <= now:
+            self._end(self._ends.pop(), now)
+        for writer in self._gone_writers.pop_due(now):
+            self._inherit(writer, now)
+
+    def _inherit(self, writer: str, now: float) -> None:
+        """Copy the pending interventions of a writer that is gone, as far as there is room."""
+        gone = self._view.owner(writer)
+        for key, value in [] if gone is None else list(gone.values.items()):
+            if family_of(key) == self._family and len(self) < self._config.overrides:
+                with suppress(RecordRefused, RecordUnknown, RecordTooLarge):
+                    if self._is_orphan(parse_key(key), decode_intervention(value), now):
+                        self.resume(parse_key(key), value, now)
+
+    def _is_orphan(self, subject: Subject, intervention: Intervention, now: float) -> bool:
+        """Whether an intervention is pending, and no peer that is here has it or a later one."""
+        entry = self._view.entry(subject)
+        age = (self._mesh.clock.time(now) - intervention.written_ms) / 1000
+        if entry is None or age >= self._config.override_kept_for:
+            return False
+        rivals = entry.reports if intervention.report else entry.interventions
+        if any(
+            each.stamp >= intervention.stamp and self._view.is_here(name)
+            for name, each in rivals.items()
+        ):
+            return False
+        is_unknown = self._view.owner(intervention.owner) is None
+        return _is_awaited(entry, intervention) or (
+            is_unknown and not self._could_adopt(intervention)
+        )
+
+    def _write(
+        self, subject: Subject, intervention: Intervention, now: float, *, age: float = 0.0
+    ) -> None:
+        key = self._key_of(subject)
+        self._mesh.publish(key, encode_intervention(intervention), now)
+        # The old one is removed first, so that the new one comes last in the order of age.
+        self._forget(subject)
+        self._written[subject] = intervention
+        self._kept_until[subject] = now + self._config.override_kept_for - age
+        self._targets.setdefault(intervention.owner, {})[subject] = None
+        self._read(key, now)
+        if len(self._written) > self._config.overrides:
+            self.dropped += 1
+            self._drop(next(iter(self._settling or self._written)), now)
+
+    def _settle(self, subject: Subject, now: float) -> None:
+        intervention = self._written[subject]
+        if self._is_done(subject, intervention):
+            if subject not in self._settling:
+                self._settling[subject] = None
+                self._ends.set(subject, now + _SETTLE)
+        else:
+            self._settling.pop(subject, None)
+            self._ends.set(subject, max(self._kept_until[subject], now + _SETTLE))
+
+    def _end(self, subject: Subject, now: float) -> None:
+        intervention = self._written[subject]
+        done = self._is_done(subject, intervention)
+        if (done and subject in self._settling) or self._kept_until[subject] <= now:
+            self._drop(subject, now)
+        else:
+            self._settling.pop(subject, None)
+            self._settle(subject, now)
+
+    def _replace(self, subject: Subject, intervention: Intervention, now: float) -> None:
+        key = self._key_of(subject)
+        self._mesh.publish(key, encode_intervention(intervention), now)
+        self._written[subject] = intervention
+        self._read(key, now)
+
+    def _drop(self, subject: Subject, now: float) -> None:
+        self._forget(subject)
+        self._mesh.withdraw(self._key_of(subject), now)
+        self._read(self._key_of(subject), now)
+
+    def _forget(self, subject: Subject) -> None:
+        intervention = self._written.pop(subject, None)
+        if intervention is not None:
+            targets = self._targets[intervention.owner]
+            del targets[subject], self._kept_until[subject]
+            if not targets:
+                del self._targets[intervention.owner]
+        self._settling.pop(subject, None)
+        self._resumed.pop(subject, None)
+        self._ends.discard(subject)
+
+    def _is_done(self, subject: Subject, intervention: Intervention) -> bool:
+        entry = self._view.entry(subject)
+        waiting = entry is not None and _is_awaited(entry, intervention)
+        return not waiting and self._could_adopt(intervention)
+
+    def _could_adopt(self, intervention: Intervention) -> bool:
+        name, epoch = intervention.owner, intervention.owner_epoch
+        member = self._mesh.members.get(name)
+        if name == self._mesh.name:
+            return True
+        if member is None or member.epoch < epoch:
+            return False
+        if member.epoch > epoch:
+            return True
+        # A part that is not here may contain the old record, and may return from the owner's disk.
+        owner = self._view.owner(name)
+        return member.status is not Status.DEAD and owner is not None and owner.epoch >= epoch
+
+    def _read(self, key: str, now: float) -> None:
+        self._view.read_own((key,), now)
+
+
+def _place(*names: str) -> float:
+    """Return a number from 0 to 1 that differs between peers."""
+    return crc32("\n".join(names).encode()) / 2**32
+
+
+def _is_awaited(entry: Entry, intervention: Intervention) -> bool:
+    """Whether there is a record that should adopt an intervention, and has not done so."""
+    stamp, records = intervention.stamp, entry.records.values()
+    match intervention.kind:
+        case InterventionKind.REMOVE:
+            return any(map(intervention.ends, records))
+        case InterventionKind.REPORT:
+            return any(
+                record.report_stamp < stamp and entry.concerns(intervention, record.place)
+                for record in records
+            )
+        case InterventionKind.STATUS | InterventionKind.CLEAR:
+            return any(record.override_stamp < stamp for record in records)
+
+
+def corrected_intervention(intervention: Intervention, ms: int) -> Intervention:
+    """Return an intervention with its times moved by `ms`, after a correction of the clock."""
+    return replace(
+        intervention,
+        stamp=corrected_stamp(intervention.stamp, ms),
+        override=corrected_override(intervention.override, ms),
+        written_ms=corrected_moment(intervention.written_ms, ms),
+    )
+
+
+# In seconds. Each peer waits for a different part of this time, so that usually only one of them
+# informs the owner.
+_SPREAD = 2.0
+
+# The kind, stamp, override, owner and tail of an intervention.
+_Missing = tuple[InterventionKind, int, Override | None, str, bytes]
+
+
+class Reminders:
+    """Informs owners of the removals, overrides and repeats that they lack; see `Memory`."""
+
+    def __init__(
+        self,
+        mesh: Replication,
+        view: View,
+        memory: Memory,
+        interventions: Interventions,
+        reports: Interventions,
+    ) -> None:
+        self._name = mesh.name
+        self._clock = mesh.clock
+        self._view = view
+        self._memory = memory
+        self._interventions = interventions
+        self._reports = reports
+        self._due: Deadlines[Subject] = Deadlines()
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `expire` must be called next."""
+        return self._due.next
+
+    def settle(self, subject: Subject, now: float) -> None:
+        """Check whether the owner of an instance lacks a removal, an override or a repeat."""
+        if not self._memory.has(subject) or subject in self._due:
+            return  # the usual case
+        if any(self._repeated(subject, now)) and (
+            self._memory.is_repeated_here(subject) or self._view.is_registered(subject, self._name)
+        ):
+            self._due.set(subject, now)
+        elif self._lacking(subject, now) or any(self._repeated(subject, now)):
+            self._due.set(subject, now + _place(self._name, *subject) * _SPREAD)
+
+    def expire(self, now: float) -> int:
+        """Write the interventions that are still missing; return how many found no room."""
+        failed = 0
+        for subject in self._due.pop_due(now):
+            lacking = self._lacking(subject, now)
+            missing = [lacking] if lacking else list(self._repeated(subject, now))
+            for kind, stamp, override, owner, tail in missing:
+                family = self._reports if kind is InterventionKind.REPORT else self._interventions
+                try:
+                    family.write(subject, kind, stamp, override, owner, now, tail)
+                except RecordTooLarge:
+                    failed += 1
+        return failed
+
+    def _repeated(self, subject: Subject, now: float) -> Iterator[_Missing]:
+        """Yield the interventions for remembered decisions that the records lack."""
+        entry = self._view.entry(subject)
+        if entry is None:
+            return
+        # Not the owner in lookups: they show a part with many changes only after its last slice.
+        owners = [
+            (self._view.is_here(name), each.stamp, name)
+            for name, each in entry.records.items()
+            if not entry.has_ended(each)
+        ]
+        if not owners:
+            return
+        owner = max(owners)[2]
+        known = entry.decision()
+        last = self._memory.last_decision(subject, entry.records[owner], known, now)
+        if last is not known:
+            kind = InterventionKind.CLEAR if last.override is None else InterventionKind.STATUS
+            yield kind, last.stamp, last.override, owner, b""
+        if report := self._memory.later_report(subject, entry, entry.records[owner], now):
+            tail = report_tail(report.status, report.output)
+            yield InterventionKind.REPORT, report.stamp, None, owner, tail
+
+    def _lacking(self, subject: Subject, now: float) -> _Missing | None:
+        """Return the intervention for a removal or an override that an owner has lost."""
+        entry = self._view.entry(subject)
+        if entry is None:
+            return None
+        for owner, record in entry.records.items():
+            ending = self._memory.ending(subject, owner, record)
+            if ending is not None and not entry.has_ended(record):
+                stamp = ending.stamp if ending.is_decision else record.stamp + 1
+                # As a deregistration, an ended lease would end the override of other records too.
+                lapsed_ms = None if ending.is_decision else self._clock.time(now)
+                tail = removal_tail(record.place, lapsed_ms=lapsed_ms)
+                return InterventionKind.REMOVE, stamp, None, owner, tail
+        known = self._memory.decided(subject)
+        if known is None or known.owner not in entry.records:
+            return None
+        if known.registered_ms not in (None, entry.records[known.owner].registered_ms):
+            return None
+        stamp, override = known.decision.stamp, known.decision.override
+        if not self._view.is_here(known.owner) or stamp <= entry.decision().stamp:
+            return None
+        return (
+            InterventionKind.CLEAR if override is None else InterventionKind.STATUS,
+            stamp,
+            override,
+            known.owner,
+            b"",
+        )

@@ -1,0 +1,127 @@
+"""Finds the instance that a call names, or raises an error that names the nearest match."""
+
+from collections.abc import Iterator
+
+from gossamer.peers.model import Changed, IdTaken, Instance, format_address, missing, one_name
+
+from ._conflict_resolution import View
+from ._entry import Standing
+from ._reconcile import Rivals
+from ._record_format import Subject
+
+
+class InstanceFinder:
+    """Finds single instances; methods that return an instance raise `NotFound` if there is none."""
+
+    def __init__(self, me: str, view: View, rivals: Rivals) -> None:
+        self._me = me
+        self._view = view
+        self._rivals = rivals
+
+    def shown(self, subject: Subject) -> Instance:
+        """Return an instance that lookups show."""
+        return self._found(subject, self._view.find(self._view.spelled(subject)))
+
+    def known(self, subject: Subject) -> Instance:
+        """Return an instance that lookups show, or that may return with its owner."""
+        spelled = self._view.spelled(subject)
+        return self._found(subject, self._view.find(spelled) or self._view.absent(spelled))
+
+    def at(self, subject: Subject, owner: str) -> Instance:
+        """Return the instance that one owner has registered, even if lookups show another one."""
+        found = self._view.find_at(self._view.spelled(subject, owner), owner)
+        if found is None:
+            known = self.known(subject)
+            raise missing(*subject, owner=owner, registered_at=known.owner)
+        return found
+
+    def has_kept(self, subject: Subject, by_ms: int) -> bool:
+        """Whether any part has the instance, registered until `by_ms`, even if lookups hide it."""
+        entries = map(self._view.entry, self._view.variants.spellings(subject))
+        return any(
+            record.registered_ms <= by_ms and not entry.has_ended(record)
+            for entry in entries
+            if entry is not None
+            for record in entry.records.values()
+        )
+
+    def own(self, source: str) -> Iterator[Instance]:
+        """Yield the instances that this peer has registered from a source.
+
+        They are yielded even if lookups show another owner's. The registry may change between two
+        of them.
+        """
+        for subject in list(self._view.instances_of(self._me)):
+            entry = self._view.entry(subject)
+            record = None if entry is None else entry.records.get(self._me)
+            if record is not None and record.source == source:
+                found = self._view.find_at(subject, self._me)
+                if found is not None:
+                    yield found
+
+    def count(self, name: str) -> int:
+        """Return the number of an owner's instances; if it has left, only of those still shown."""
+        owner = self._view.owner(name)
+        if owner is None:
+            return 0
+        if owner.standing is not Standing.GONE:
+            return len(owner.stamps)
+        shown = map(self._view.find, owner.stamps)
+        return sum(each is not None and each.owner == name for each in shown)
+
+    def goes_on(self, subject: Subject) -> bool:
+        """Whether another living peer has registered the same instance at the same place."""
+        entry = self._view.entry(self._view.spelled(subject, self._me))
+        records = {} if entry is None else entry.records
+        mine = records.get(self._me)
+        return mine is not None and any(
+            name != self._me and record.place == mine.place and self._view.is_here(name)
+            for name, record in records.items()
+        )
+
+    def to_end(self, subject: Subject, owner: str | None) -> tuple[Instance, bool]:
+        """Return the instance that a deregistration ends, and whether it ends only this owner's.
+
+        If another service has taken the id of this peer's own service, it ends the own one.
+        """
+        if owner is None and self._conflict(subject) is not None:
+            owner = self._me
+        return (self.known(subject), False) if owner is None else (self.at(subject, owner), True)
+
+    def check_id(self, subject: Subject) -> None:
+        """Raise `IdTaken` if another service has the id of an instance of this peer."""
+        conflict = self._conflict(subject)
+        if conflict is not None:
+            raise conflict
+
+    def _conflict(self, subject: Subject) -> IdTaken | None:
+        subject = self._view.spelled(subject, self._me)
+        above, entry = self._rivals.above(subject), self._view.entry(subject)
+        if above is None or entry is None or self._rivals.are_one(entry.records[self._me], above):
+            return None
+        (service, name), address = subject, format_address(above.record.place)
+        return IdTaken(
+            f"another service has registered instance {name!r} of {service!r} later, at peer"
+            f" {above.owner} with {address}; this one is in reserve: give each its own id",
+            owner=above.owner,
+            address=address,
+        )
+
+    def _found(self, subject: Subject, instance: Instance | None) -> Instance:
+        if instance is not None:
+            return instance
+        services = self._view.services
+        if one_name(subject[0]) in services.snapshots:
+            raise missing(*subject)
+        raise missing(subject[0], meant=services.spellings.find(subject[0]))
+
+
+def check_stamp(instance: Instance | None, stamp: str | None) -> None:
+    """Raise `Changed` if an instance does not have the given stamp; None accepts any stamp."""
+    if stamp is None or (instance is not None and instance.stamp == stamp):
+        return
+    if instance is None:
+        raise Changed("the instance has ended since then: look it up again", field="stamp")
+    raise Changed(
+        f"instance {instance.id!r} has changed since then: look it up again", field="stamp"
+    )

@@ -1,0 +1,105 @@
+"""The token file: its format, its permissions, and reading it again after a change."""
+
+import logging
+import re
+from pathlib import Path
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from gossamer.peers import ConfigError, PeerConfig
+from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access._token_file import read_tokens
+from gossamer.peers.system.http import HERE, HttpError, Request
+
+SECRET = "0123456789abcdef"
+GOOD = f'[a]\ntoken = "{SECRET}"\nscopes = ["read"]\n'
+
+
+def write(path: Path, text: str, mode: int = 0o600) -> Path:
+    path.write_text(text)
+    path.chmod(mode)
+    return path
+
+
+@pytest.mark.parametrize(
+    ("text", "says"),
+    [
+        (GOOD + "[b", "is not TOML at line 4"),
+        (f'a = "{SECRET}"', "each token needs a part of its own, which begins with [NAME]"),
+        (GOOD.replace("token", "tokn"), "in [a], there is no 'tokn'; known are token"),
+        (GOOD.replace(SECRET, SECRET[1:]), "in [a], a token must have 16 to 1024 characters"),
+        (GOOD.replace(SECRET, SECRET + " "), "in [a], a token must be text of ASCII"),
+        (GOOD.replace(f'"{SECRET}"', "7"), "in [a], a token must be text of ASCII"),
+        (GOOD.replace(f'"{SECRET}"', "[]"), "in [a], it has no token; make one with 'openssl rand"),
+        (GOOD.replace("scopes", "# "), 'in [a], scopes must be a list, as in ["read"'),
+        (GOOD.replace("read", "raed"), "in [a], there is no scope 'raed'; did you mean read"),
+        (GOOD.replace("read", "register"), "the scope register needs a service, or a pattern"),
+        (GOOD.replace("read", "read:orders"), "the scope read takes no name; write 'read' alone"),
+        (GOOD.replace("[a]", "['a:b']"), "the name must not contain a colon"),
+        (GOOD.replace("[a]", "[anonymous]"), "for callers without a token, so it must not"),
+        (GOOD + GOOD.replace("[a]", "[b]"), "[a] and [b] have the same token"),
+        ("#" * 2_000_000, "has more than 1048576 bytes"),
+    ],
+)
+def test_a_file_with_a_mistake_is_refused(tmp_path: Path, text: str, says: str) -> None:
+    """The error for a wrong token file names the file, the entry and the remedy, but no token."""
+    path = write(tmp_path / "tokens.toml", text)
+    with pytest.raises(ConfigError) as caught:
+        read_tokens(path)
+    assert caught.value.field == "http_token_file"
+    assert str(path) in str(caught.value)
+    assert says in str(caught.value)
+    assert SECRET[1:] not in str(caught.value)
+
+
+def test_a_file_that_others_may_open_is_refused(tmp_path: Path) -> None:
+    """The token file needs the same permissions as the key file."""
+    with pytest.raises(ConfigError, match="is open to others"):
+        read_tokens(write(tmp_path / "tokens.toml", GOOD, 0o644))
+
+
+def test_the_documented_files_are_read(tmp_path: Path) -> None:
+    """The examples in docs/security.md are valid token files."""
+    page = (Path(__file__).parents[4] / "docs" / "security.md").read_text()
+    first, second = re.findall(r"```toml\n(.*?)```", page, re.DOTALL)
+    tokens = read_tokens(write(tmp_path / "tokens.toml", first + second))
+    assert tokens.anonymous.allow("register", "orders")
+
+
+def allows(gatekeeper: Gatekeeper, secret: str) -> bool:
+    request = Request("GET", (), "", [(b"authorization", f"Bearer {secret}".encode())])
+    try:
+        gatekeeper.identify(request, HERE)
+    except HttpError:
+        return False
+    return True
+
+
+async def test_a_changed_file_is_read_again(
+    tmp_path: Path, autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The file is read again after `reload`, or within seconds.
+
+    If it is damaged, the peer logs an error and keeps the old tokens.
+    """
+    path = write(tmp_path / "tokens.toml", GOOD)
+    gatekeeper = Gatekeeper(PeerConfig(name="p1", http_token_file=path))
+    second, third = SECRET[::-1], SECRET.upper()
+    write(path, GOOD.replace(SECRET, second))
+    assert allows(gatekeeper, SECRET)
+    gatekeeper.reload()
+    assert (allows(gatekeeper, SECRET), allows(gatekeeper, second)) == (False, True)
+
+    write(path, "[")
+    await trio.sleep(6)
+    assert allows(gatekeeper, second)
+    assert f"token file {path} is not TOML" in caplog.text
+    assert "the content that was read before stays in use" in caplog.text
+    assert [record.levelno for record in caplog.records][-1] == logging.ERROR
+
+    other = write(tmp_path / "other", GOOD.replace(SECRET, third))
+    other.replace(path)  # as editors do
+    await trio.sleep(6)
+    assert (allows(gatekeeper, second), allows(gatekeeper, third)) == (False, True)

@@ -1,6 +1,6 @@
 """Builds the components of one peer's protocol, each from those before it.
 
-A component calls later ones through signals (kernel/_context.py).
+A component calls later ones through signals (context/_context.py).
 """
 
 from collections.abc import Iterator

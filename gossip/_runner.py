@@ -1,7 +1,7 @@
 """Runs one core with its followers, in the same order for every driver.
 
-A driver provides bytes and the time; there is one for sockets (`peers.peer`), one for simulations,
-and some for tests.
+A driver provides bytes and the time; there is one for sockets (`peers/runtime/peer`), one for
+simulations, and some for tests.
 After each input, the runner
 
 1. sends the outbox,
@@ -31,7 +31,8 @@ _LONGEST_REST = 5.0
 class Follower(Protocol):
     """Receives the events of a core: the registry, the key store, the log, or the disk.
 
-    To add a follower, put it into `followers` in peers/runtime/peer/_build.py, which explains their order.
+    To add a follower, put it into `followers` in peers/runtime/peer/_build.py, which explains their
+    order.
     Followers may act on the core while they handle events.
     Catch errors that you expect, such as a full disk.
     After any other error, the event is logged and skipped, and the follower gets the remaining

@@ -4,8 +4,8 @@ The leases end all copies if this program, its peer or the other registry fails 
 While the other registry does not answer, the copies are renewed: it may be about to return, and
 its clients cannot send heartbeats meanwhile.
 
-The `Reconciler` of peers/runtime/sources cannot do this: it replaces registrations that differ from its
-source, and ends all that the source does not list. A copy must give way when its service
+The `Reconciler` of peers/runtime/sources cannot do this: it replaces registrations that differ from
+its source, and ends all that the source does not list. A copy must give way when its service
 registers with the mesh itself, and must stay when the server has only restarted.
 """
 

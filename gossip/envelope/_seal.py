@@ -92,7 +92,7 @@ class Seal(Protocol):
     def seal_frame(self, body: bytes, to_epoch: int, bound: bytes = b"") -> bytes:
         """Seal a frame of a stream.
 
-        `bound` is from a frame that the sender received in this conversation (kernel/_exchange.py).
+        `bound` is from a frame that the sender received in this exchange (context/_exchange.py).
         """
         ...
 

@@ -17,7 +17,7 @@ An attacker can record a datagram and send it again. So a receiver stores the la
 each salt, for datagrams that are addressed to its own life. It refuses a counter that it has
 received before, and one that is more than 127 below the highest. Frames have their own salts and
 need no such memory: each frame is bound to one that its sender received in the same conversation
-(kernel/_exchange.py), so it fits into no other conversation.
+(context/_exchange.py), so it fits into no other conversation.
 """
 
 from collections.abc import Callable

@@ -9,7 +9,8 @@ The winner announces its rival's address to all members.
 If members already believe the rival, the winner takes an epoch above the rival's.
 The loser stands aside: it stops publishing, and reports the conflict to its operator.
 
-Most conflicts end earlier, because the peer through which a newcomer joins refuses it (_name_claims.py).
+Most conflicts end earlier, because the peer through which a newcomer joins refuses it
+(_name_claims.py).
 Such a refusal does not decide about a peer that is a member already, and neither do rumors.
 The peer first opens a stream to the rival's address, since that process may be the later one, or
 may have ended without the others knowing.

@@ -121,7 +121,7 @@ class ActiveProbe:
     evidence: Evidence = field(default_factory=Evidence)
 
 
-# With the target that is enough silent members to conclude isolation (kernel/_health.py).
+# With the target that is enough silent members to conclude isolation (context/_local_health.py).
 _SILENT_RELAYS = 2
 
 

@@ -2,7 +2,7 @@
 
 The following is frozen, so that peers of different versions understand each other:
 
-    header     version 1, its fields and its two forms (sealing/_seal.py, sealing/keyed_seal.py)
+    header     version 1, its fields and its two forms (envelope/_seal.py, envelope/keyed_seal.py)
     body       its first four items: source, epoch, messages, updates (_datagrams.py)
     messages   kinds 0 to 10, and the items of each (_datagrams.py)
     updates    kinds 0 to 2, and the items of each (_updates.py); of kind 0, about a member, the
@@ -15,7 +15,8 @@ The following is frozen, so that peers of different versions understand each oth
     records    see peers/state/registry/_record_format.py
 
 The items that may be missing behind those of the first version (in pings, acks, OPEN, HELLO and
-the refusal of an epoch, and in the tail of a member: state/_extensions.py) keep their places as well.
+the refusal of an epoch, and in the tail of a member: state/_extensions.py) keep their places as
+well.
 Append new items behind all of them, or give a new form a new kind; a kind is at most 255.
 A peer reads the items that it knows. It treats those behind them as follows:
 
@@ -35,7 +36,7 @@ To find out whether another peer understands something, read its capabilities
 The check of the bytes would also let fractional numbers pass in a tail; rely only on arrays, texts,
 byte strings, integers, booleans and null.
 
-Bytes that are not the strict CBOR of basis/_cbor.py count as damage, and the whole datagram or
+Bytes that are not the strict CBOR of util/_cbor.py count as damage, and the whole datagram or
 frame is refused: arrays nest at most five deep (deeper ones travel as a byte string of their own),
 and there are no maps, tags or larger integers. A datagram with more than 8 messages or 128 updates
 is refused as well.

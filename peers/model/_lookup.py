@@ -17,8 +17,8 @@ from ._limits import TAG_LENGTH, ZONE_LENGTH
 from ._member import MemberInfo
 
 
-# To add a filter, also add it to `Filter`, to the parameters in `fronts/native/_read_routes.py`, and to
-# `lookup` in `client/_requests.py`.
+# To add a filter, also add it to `Filter`, to the parameters in `fronts/native/_read_routes.py`,
+# and to `lookup` in `client/_requests.py`.
 class FilterFields(TypedDict, total=False):
     """The keyword arguments that filter a lookup, as in `peer.lookup("orders", tag="v2")`.
 

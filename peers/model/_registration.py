@@ -259,8 +259,8 @@ class ChangedFields(_Values, total=False):
 
 
 # To add a field, write its check in `_checks.py`, and call it in `registry/_registration.py`; add
-# the field at the end of `RecordTail` (`registry/_extensions.py`) with a default, and as a property of
-# `Record`; and add it to `Instance` and `InstanceJson`. The 14 items before the tail are frozen.
+# the field at the end of `RecordTail` (`registry/_extensions.py`) with a default, and as a property
+# of `Record`; and add it to `Instance` and `InstanceJson`. The 14 items before the tail are frozen.
 class RegistrationFields(_Values, total=False):
     """The keyword arguments of methods such as `peer.register("orders", port=8080)`.
 

@@ -80,7 +80,7 @@ def _at_port(instances: Iterable[Instance], name: str) -> Offered:
 
 # The records by type
 #
-# For address records this file chooses as other clients do themselves, in `peers/balancing/policies`:
+# For address records this file chooses as other clients do, in `peers/balancing/policies`:
 # instances whose owner does not answer, and instances with weight 0, only if there are no others.
 # SRV records list all instances, since they have priorities.
 

@@ -72,7 +72,8 @@ _ANY: Final = "\x01"
 _FROM_STREAM: Final = {"ads": {}, "resourceApiVersion": "V3"}
 _HEALTHY = 1
 _NEVER_ARRIVED: Final = "connect-failure,refused-stream,retriable-headers"
-# The Envoy beside an instance answers with this header if its program does not: see `cli/commands/xds.py`.
+# The Envoy beside an instance answers with this header if its program does not: see
+# `cli/commands/xds.py`.
 _SILENT: Final = "x-gossamer-silent"
 # A request with this header has come through an Envoy that looked for its host elsewhere.
 _PASSED: Final = "x-gossamer-passed"

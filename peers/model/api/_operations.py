@@ -2,8 +2,8 @@
 
 A row has the thread in which the operation runs, the scope that a caller over HTTP needs, the
 services that it concerns, and the line of the log for a change.
-The guard of HTTP (`peers/runtime/access`) and the forms for threads and asyncio (`peers/sdk/embedding`) read
-these rows. An operation without a row is refused.
+The guard of HTTP (`peers/runtime/access`) and the forms for threads and asyncio
+(`peers/sdk/embedding`) read these rows. An operation without a row is refused.
 
 The docstring of an operation stands in the protocols of `_protocols.py`, or at `Peer` if only
 programs that embed a peer have it.

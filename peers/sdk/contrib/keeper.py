@@ -1,7 +1,8 @@
 """The keeper: a process beside a web server, which owns the server's instance.
 
 A server may have no worker for many seconds, and its master runs no code of the application. So
-the first worker starts a keeper, which has a peer of its own. All workers connect to it (keeper_link.py).
+the first worker starts a keeper, which has a peer of its own. All workers connect to it
+(keeper_link.py).
 
 **Registering.** Each new worker brings the registration, since a reload may change it. A server
 that is `UP` stays so. A check that is a function runs in all workers, and passes if one passes.

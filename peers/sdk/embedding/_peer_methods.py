@@ -2,8 +2,8 @@
 
 A public method of `Peer` needs a line here and a row in the table of operations
 (`peers/model/api/_operations.py`); a test names the methods that lack one.
-If HTTP has a route for it, describe the request in `peers/sdk/client/_requests.py`, and add its line
-to `peers/sdk/client/_clients.py`.
+If HTTP has a route for it, describe the request in `peers/sdk/client/_requests.py`, and add its
+line to `peers/sdk/client/_clients.py`.
 """
 
 from collections.abc import Sequence

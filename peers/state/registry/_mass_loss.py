@@ -1,7 +1,7 @@
 """After a mass loss: whether this peer may be cut off, and which losses an operator has accepted.
 
-`_self_preservation.py` decides which lost owners keep their instances in lookups; `Losses` lists these
-instances.
+`_self_preservation.py` decides which lost owners keep their instances in lookups; `Losses` lists
+these instances.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

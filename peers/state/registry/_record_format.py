@@ -6,8 +6,8 @@ and `override_stamp` to the last decision on its override.
 They are separate for two reasons: a late status must not revive an instance that was deregistered
 meanwhile, and a repeated registration must not undo a status that it did not see.
 
-A peer that is not the owner writes its decision as an `Intervention` (_remote_op_format.py) into its
-own part: `remove` ends registrations with a lower stamp, `status` and `clear` replace overrides
+A peer that is not the owner writes its decision as an `Intervention` (_remote_op_format.py) into
+its own part: `remove` ends registrations with a lower stamp, `status` and `clear` replace overrides
 with a lower stamp, and `report` replaces reports with a lower stamp.
 
 Frozen are: the first item, `FORM`, of every record; and in a record of form 1 the 14 items of an

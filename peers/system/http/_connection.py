@@ -1,7 +1,7 @@
 """One client's connection: it reads requests and writes answers, one after the other.
 
-h11 has the grammar and the state machine of HTTP/1.1, except for plain requests (`_fast_path.py`); this
-file adds what h11 leaves to its user: bytes, time and size.
+h11 has the grammar and the state machine of HTTP/1.1, except for plain requests (`_fast_path.py`);
+this file adds what h11 leaves to its user: bytes, time and size.
 
 Time. One cancel scope spans the connection, and its deadline moves with the conversation.
 `_phase` says what the connection waits for, and so what happens at the deadline: a

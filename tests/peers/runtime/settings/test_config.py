@@ -30,7 +30,7 @@ def test_defaults_need_nothing() -> None:
 
 def test_every_field_has_its_sentence() -> None:
     """The dataclass is the reference of the settings."""
-    source = (Path(__file__).parents[4] / "peers" / "settings" / "_config.py").read_text()
+    source = (Path(__file__).parents[4] / "peers/runtime/settings/_config.py").read_text()
     for field in fields(PeerConfig):
         _, _, after = source.partition(f"\n    {field.name}: ")
         assert after.splitlines()[1].lstrip().startswith('"""'), field.name

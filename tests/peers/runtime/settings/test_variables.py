@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from gossamer.cli.commands import run
 from gossamer.cli.commands.run import read_settings, run, user_error
 from gossamer.peers import ConfigError, PeerConfig
 from gossamer.peers.runtime.settings import variable_for
@@ -16,7 +15,7 @@ Export = Callable[..., None]
 
 @pytest.fixture
 def export(monkeypatch: pytest.MonkeyPatch) -> Export:
-    monkeypatch.setattr(run, "_variables", {})
+    monkeypatch.setattr("gossamer.cli.commands.run._variables", {})
 
     def set_all(**variables: object) -> None:
         for name, value in variables.items():

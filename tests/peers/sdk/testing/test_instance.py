@@ -25,7 +25,7 @@ def test_given_fields_are_taken_as_they_are() -> None:
 
 
 def test_every_field_can_be_given() -> None:
-    """A new field of `Instance` must be added to `InstanceFields` in peers/sdk/testing/_instance.py."""
+    """A new field of `Instance` needs one in `InstanceFields` of peers/sdk/testing/_instance.py."""
     from gossamer.peers.sdk.testing import InstanceFields
 
     assert set(InstanceFields.__annotations__) | {"service"} == {

@@ -1,3 +1,3 @@
 """The command line of Gossamer, which starts with `main`."""
 
-from ._main import main as main
+from .entry_point import main as main

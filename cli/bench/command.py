@@ -29,8 +29,10 @@ def cost(as_json: bool) -> None:
     """
     from dataclasses import asdict
 
-    from gossamer.cli.bench import BenchFailed, measure_costs
     from gossamer.cli.common.progress import ProgressBar
+
+    from .cost import measure_costs
+    from .process import BenchFailed
 
     try:
         with ProgressBar("bench cost", hidden=as_json) as bar:

@@ -31,7 +31,7 @@ def completion(shell: str) -> None:
     """
     from click.shell_completion import get_completion_class
 
-    from gossamer.cli._main import main
+    from gossamer.cli.entry_point import main
 
     kind = get_completion_class(shell)
     assert kind is not None, f"click has lost its support for {shell}"

@@ -291,7 +291,7 @@ def _be_companion(spec: CommandSpec, end: socket.socket) -> NoReturn:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, _BLOCKED)
         code = accompany(spec, end)
     except BaseException as error:  # noqa: BLE001 - users get a sentence, never a traceback
-        from gossamer.cli._main import end as report
+        from gossamer.cli.entry_point import end as report
 
         code = report(error)
     finally:

@@ -10,7 +10,9 @@ from gossamer.cli.common.daemon import notify_ready
 from gossamer.cli.common.output import note
 from gossamer.peers.model import FilterFields
 
-from . import PoolFollowing, PoolUncertain, PoolUnknown, name_of, read_servers, servers_of, steps
+from ._haproxy import name_of, read_servers, servers_of, steps
+from ._pools import PoolUncertain, PoolUnknown
+from ._service_watch import PoolFollowing
 
 # Seconds between two updates without a change. HAProxy loses added servers when it is reloaded,
 # and a server can be removed only after its last connection.

@@ -17,9 +17,10 @@ import trio
 from gossamer.cli.common.daemon import notify_ready
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.output import note
-from gossamer.cli.gateways import PoolFollowing
 
-from . import CommandFailed, OutputFile, PoolUncertain, PoolUnknown, TextRefused, UnknownKey
+from ._output_file import CommandFailed, OutputFile, TextRefused
+from ._pools import PoolUncertain, PoolUnknown, UnknownKey
+from ._service_watch import PoolFollowing
 from ._templates import Subject, Template, Unfit, find_bad
 
 # Seconds between two looks at the template file.

@@ -41,9 +41,8 @@ from markupsafe import Markup
 
 from gossamer.peers.model import BadText, FilterFields, Instance, Lookup, decode_text, shorten
 
-from . import Pools, PoolUncertain, PoolUnknown, UnknownKey, lend_weights
 from ._limited_process import MEMORY_BYTES, Aborted, restart_timer, run_isolated
-from ._pools import Question
+from ._pools import Pools, PoolUncertain, PoolUnknown, Question, UnknownKey, lend_weights
 
 # The template language: Jinja, with a check of all texts that come from instances.
 #

@@ -101,8 +101,10 @@ def render(
 
     from gossamer.cli.common.daemon import run_until_stopped
 
-    from . import OutputFile, PoolFollowing, Pools
+    from ._output_file import OutputFile
+    from ._pools import Pools
     from ._render_loop import Keeping
+    from ._service_watch import PoolFollowing
 
     pools = Pools(trusting=allow_empty, namespace=named_namespace(peers[0]))
 
@@ -224,8 +226,9 @@ def sync(
     from gossamer.cli.common.daemon import run_until_stopped
     from gossamer.peers.model import BadInput as Refused, Filter, FilterFields
 
-    from . import PoolFollowing, Pools
     from ._haproxy_sync import RuntimeApi, Sync
+    from ._pools import Pools
+    from ._service_watch import PoolFollowing
 
     filters: FilterFields = {"tag": tags, "metadata": metadata, "zone": zone}
     try:
@@ -308,7 +311,9 @@ def agent_check(
 
     from gossamer.cli.common.daemon import notify_ready, run_until_stopped
 
-    from . import PoolFollowing, Pools, PoolUncertain, PoolUnknown, answer, read_question
+    from ._haproxy import answer, read_question
+    from ._pools import Pools, PoolUncertain, PoolUnknown
+    from ._service_watch import PoolFollowing
 
     if which is not None and len(services) > 1:
         raise click.UsageError("--id works with one service only; leave out the others, or --id.")

@@ -27,7 +27,9 @@ from gossamer.peers.model import IMPORT, GossamerError, KnownStatus, Registratio
 from gossamer.peers.system.http import HttpError
 from gossamer.peers.system.inputs import Json, path_of
 
-from . import LEASE, Away, Copies, ForeignEntry, Key, Listing, is_copy
+from ._entries import ForeignEntry, Key, Listing
+from ._eureka import Away
+from ._instance_copies import LEASE, Copies, is_copy
 
 # Seconds between two renewals of a copy.
 _RENEWED = 30.0

@@ -19,8 +19,9 @@ from gossamer.cli.common.streams import never_wait
 from gossamer.peers.system.inputs import Credentials, path_of
 
 if TYPE_CHECKING:
-    from . import Copies, Key
+    from ._entries import Key
     from ._follower import ImportEvent, OtherRegistry
+    from ._instance_copies import Copies
     from ._key_copies import OtherKeys
 
 
@@ -90,8 +91,9 @@ def import_command(
     """
     import trio
 
-    from . import LEASE, Away
+    from ._eureka import Away
     from ._follower import ImportFollower
+    from ._instance_copies import LEASE
     from ._key_copies import follow_keys
 
     kind = addresses[0].partition("://")[0].partition("+")[0]
@@ -168,7 +170,8 @@ class _Source(NamedTuple):
 
 
 def _open_eureka(addresses: Sequence[str], client: PeerClient, keep: float) -> _Source:
-    from . import Copies, ForeignRegistry, Servers, read_servers
+    from ._eureka import ForeignRegistry, Servers, read_servers
+    from ._instance_copies import Copies
 
     servers = read_servers(addresses)
     mesh = client.get(path_of("info")).get("mesh")

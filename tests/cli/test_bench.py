@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from command_line import gossamer
 
-from gossamer.cli.bench import real_mesh
-from gossamer.cli.bench._cost import _divide, _PhaseWork
+from gossamer.cli.bench.cost import _divide, _PhaseWork
+from gossamer.cli.bench.process import real_mesh
 from gossamer.simulations import Costs
 
 

@@ -9,17 +9,15 @@ from command_line import LIMIT, gossamer, spawn
 from processes import eventually, peers_in
 from web_servers import free_port
 
-from gossamer.cli.gateways import (
+from gossamer.cli.gateways._haproxy import (
     HaproxyServer,
-    Pools,
-    PoolUncertain,
-    PoolUnknown,
     answer,
     read_question,
     read_servers,
     servers_of,
     steps,
 )
+from gossamer.cli.gateways._pools import Pools, PoolUncertain, PoolUnknown
 from gossamer.peers.model import Instance, Lookup, Reason
 from gossamer.testing import make_instance
 

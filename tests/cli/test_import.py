@@ -17,17 +17,11 @@ from processes import RunningPeer, eventually, peers_in
 from trio.testing import MockClock
 from versions import earlier_version
 
-from gossamer.cli.importing import (
-    Away,
-    Copies,
-    ForeignEntry,
-    ForeignListing,
-    ForeignRegistry,
-    Servers,
-    Unreadable,
-    read_servers,
-)
 from gossamer.cli.importing._consul import Answer, ConsulRegistry
+from gossamer.cli.importing._entries import ForeignEntry
+from gossamer.cli.importing._eureka import Away, ForeignRegistry, Servers, read_servers
+from gossamer.cli.importing._eureka_listing import ForeignListing, Unreadable
+from gossamer.cli.importing._instance_copies import Copies
 from gossamer.cli.importing._polling import UntimedCopies
 
 FIRST, SECOND, FOURTH = (f"192.0.2.{number}:orders:8080" for number in (1, 2, 4))

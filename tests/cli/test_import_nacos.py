@@ -15,7 +15,7 @@ from processes import Peers, RunningPeer, eventually, meanwhile, peers_in
 from recorded_nacos import recorded_nacos
 from web_servers import free_port
 
-from gossamer.cli.importing import Away
+from gossamer.cli.importing._eureka import Away
 from gossamer.cli.importing._nacos import NacosServers
 from gossamer.peers.system.inputs import Credentials
 

@@ -4,7 +4,7 @@ from unicodedata import normalize
 
 import pytest
 
-from gossamer.cli.gateways import Pools, PoolUncertain, PoolUnknown
+from gossamer.cli.gateways._pools import Pools, PoolUncertain, PoolUnknown
 from gossamer.peers.model import BadInput, Lookup, Reason
 from gossamer.testing import make_instance
 

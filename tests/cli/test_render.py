@@ -15,17 +15,11 @@ from processes import Peers, eventually, peers_in
 from gossamer import PeerConfig, open_peer
 from gossamer.cli.common.client import read_peer
 from gossamer.cli.common.failures import NegativeAnswer, UserError
-from gossamer.cli.gateways import (
-    CommandFailed,
-    OutputFile,
-    PoolFollowing,
-    Pools,
-    PoolUncertain,
-    TextRefused,
-    _limited_process,
-    _templates,
-)
+from gossamer.cli.gateways import _limited_process, _templates
+from gossamer.cli.gateways._output_file import CommandFailed, OutputFile, TextRefused
+from gossamer.cli.gateways._pools import Pools, PoolUncertain
 from gossamer.cli.gateways._render_loop import Keeping
+from gossamer.cli.gateways._service_watch import PoolFollowing
 from gossamer.cli.gateways._templates import Template, Unfit
 from gossamer.peers.model import Instance, Lookup, Reason, format_address
 from gossamer.testing import make_instance

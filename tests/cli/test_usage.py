@@ -14,9 +14,9 @@ import pytest
 from command_line import gossamer, stranger
 
 from gossamer.cli import main
-from gossamer.cli._main import COMMANDS
 from gossamer.cli.commands import lookup, mesh
 from gossamer.cli.common.failures import harmless
+from gossamer.cli.entry_point import COMMANDS
 from gossamer.peers.system.inputs import split_authority
 
 # These print no document: they draw, run a program, write a format of their own, or have commands.

@@ -18,8 +18,10 @@ from namespaces import unavailable
 from needed import only_all
 from processes import Peers, eventually
 
-from gossamer.cli.gateways import OutputFile, PoolFollowing, Pools
+from gossamer.cli.gateways._output_file import OutputFile
+from gossamer.cli.gateways._pools import Pools
 from gossamer.cli.gateways._render_loop import Keeping
+from gossamer.cli.gateways._service_watch import PoolFollowing
 from gossamer.cli.gateways._templates import Template
 from gossamer.peers.model import Lookup
 from gossamer.testing import make_instance

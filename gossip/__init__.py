@@ -99,6 +99,7 @@ from .util import (
     join_tail as join_tail,
     late_dataclass as late_dataclass,
     measured as measured,
+    set_module as set_module,
     show_value as show_value,
     slotted as slotted,
     split_tail as split_tail,

@@ -1,5 +1,7 @@
 """A virtual clock and network that run the protocol's own code."""
 
+from gossamer.gossip import set_module as _set_module
+
 from ._advice import advise as advise
 from ._shared import MissingExtra as MissingExtra, Progress as Progress, Watcher as Watcher
 from ._simulate import (
@@ -68,3 +70,6 @@ from .scenario import (
 Clock = FabricClock
 Kind = PacketKind
 State = ProcessState
+
+# Errors only: the other classes have hints as texts, which their own modules must resolve.
+_set_module("gossamer.simulations", CostError, MissingExtra, ScenarioError)

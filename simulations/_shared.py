@@ -1,7 +1,7 @@
 """Shared by all rooms: progress reports, optional packages, and files that users write."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import MISSING, dataclass, fields
 from functools import wraps
 from os import PathLike
 from pathlib import Path
@@ -22,6 +22,22 @@ Watcher = Callable[[Progress], None]
 
 
 _Call = TypeVar("_Call", bound=Callable[..., Any])
+_Class = TypeVar("_Class", bound=type[Any])
+
+
+def has_grown(kind: _Class) -> _Class:
+    """Let a dataclass load earlier pickles; add its new fields at the end, with defaults."""
+
+    def set_state(self: object, state: list[object]) -> None:
+        for place, each in enumerate(fields(kind)):
+            if place < len(state):
+                value = state[place]
+            else:
+                value = each.default if each.default_factory is MISSING else each.default_factory()
+            object.__setattr__(self, each.name, value)
+
+    kind.__setstate__ = set_state
+    return kind
 
 
 def also_named(**names: str) -> Callable[[_Call], _Call]:
@@ -29,8 +45,8 @@ def also_named(**names: str) -> Callable[[_Call], _Call]:
 
     def wrap(call: _Call) -> _Call:
         @wraps(call)
-        def renaming(*args: Any, **fields: Any) -> Any:
-            return call(*args, **{names.get(name, name): each for name, each in fields.items()})
+        def renaming(*args: Any, **named: Any) -> Any:
+            return call(*args, **{names.get(name, name): each for name, each in named.items()})
 
         return cast(_Call, renaming)
 

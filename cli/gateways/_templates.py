@@ -117,7 +117,7 @@ class Language(ImmutableSandboxedEnvironment):
     def call(self, context: Context, called: Any, /, *arguments: Any, **named: Any) -> Any:
         """Call a function for a template, and mark its result if the inputs are harmless."""
         passed, passed_by_name = arguments, named
-        if str(getattr(called, "__module__", None)).startswith("gossamer."):
+        if str(getattr(called, "__module__", None)).partition(".")[0] == "gossamer":
             # Gossamer's functions check the types of arguments, and want plain `str`.
             passed, passed_by_name = _unmarked(arguments), _unmarked(named)
         result = super().call(context, called, *passed, **passed_by_name)

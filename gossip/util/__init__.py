@@ -29,6 +29,7 @@ from ._dataclasses import frozen as frozen, late_dataclass as late_dataclass, sl
 from ._formatting import (
     describe_error as describe_error,
     describe_time as describe_time,
+    set_module as set_module,
     show_value as show_value,
 )
 from ._hybrid_clock import STAMP_LIMIT as STAMP_LIMIT, HybridClock as HybridClock

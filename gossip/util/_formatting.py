@@ -32,3 +32,12 @@ def describe_error(error: BaseException) -> str:
         text = type(error).__name__
     shown = "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
     return shown if len(shown) <= _ERROR_LENGTH else f"{shown[: _ERROR_LENGTH - 1]}…"
+
+
+def set_module(module: str, *classes: type) -> None:
+    """Make tracebacks and pickles name the public module of classes, so that their files may move.
+
+    The hints of their fields must not be texts, since `get_type_hints` resolves them in `module`.
+    """
+    for each in classes:
+        each.__module__ = module

@@ -4,6 +4,7 @@ from gossamer.gossip import (
     Reason as Reason,
     format_address as format_address,
     is_loopback as is_loopback,
+    set_module,
 )
 from gossamer.peers.system.inputs import (
     BadText as BadText,
@@ -233,3 +234,15 @@ from ._traffic import (
     holds_rules as holds_rules,
     means_rules as means_rules,
 )
+
+set_module(
+    "gossamer",
+    BadInput, Check, CheckRun, CheckState, ConfigError, Conflict, GossamerError, HistoryEvent,
+    Instance, KeyValue, Lookup, MemberInfo, NoInstanceError, NotFound, Override, PartedMember,
+    PeerInfo, Reason, TooLarge, Traffic, Unavailable, WaitTimeout,
+)  # fmt: skip
+set_module(
+    "gossamer.peers",
+    Changed, IdTaken, Preserved, Registration, RegistryConfig, ServiceList, ServiceSummary,
+    WrongLoop,
+)  # fmt: skip

@@ -11,6 +11,7 @@ from dataclasses import asdict, dataclass, field
 from math import ceil
 from typing import Any, Final, Literal, Self
 
+from gossamer.simulations._shared import has_grown
 from gossamer.simulations.scenario import Value, ZonePath
 
 Model = Literal["faithful", "fast"]
@@ -182,6 +183,7 @@ class Outage:
     """The time from `at` until answers said that they were doubtful; None if none did."""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reach:
     """The outcome of the calls of one service from one zone."""
@@ -308,6 +310,7 @@ class Happening:
     until: float | None = None
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CallSeries:
     """The calls of one service from one zone, as counts since the previous sample."""
@@ -379,6 +382,7 @@ class ProcessorTime:
     ms_per_peer_per_second: float
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SimulationReport:
     """The results of one simulation."""

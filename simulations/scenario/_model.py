@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from gossamer.gossip import Profile
+from gossamer.simulations._shared import has_grown
 from gossamer.simulations.mesh import Costs
 
 Value = int | float | str | bool
@@ -82,6 +83,7 @@ class WorkloadSettings:
     """The number of keys that are written."""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NamedService:
     """Instances of a named service, which are registered when the scenario begins.
@@ -262,6 +264,7 @@ class Expectation:
     at_most: float
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scenario:
     """A mesh, its network, its load, and the events that happen to them."""

@@ -11,6 +11,7 @@ from math import atan, cos, pi, sin, sqrt, tan
 from statistics import fmean, stdev
 from typing import TYPE_CHECKING, Any, Final
 
+from gossamer.simulations._shared import has_grown
 from gossamer.simulations.report import Model
 from gossamer.simulations.scenario import Value
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 # bound.
 
 
+@has_grown
 @dataclass(frozen=True, slots=True)
 class Estimate:
     """A mean with its confidence interval."""

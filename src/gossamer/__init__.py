@@ -1,5 +1,6 @@
 """A service registry with no server to run: peers that gossip, and lookups that always answer."""
 
+import sys
 from typing import TYPE_CHECKING
 
 # Not from `importlib.metadata`, which would cost each peer 16 ms and 1.4 MiB.
@@ -84,3 +85,16 @@ else:
 
     def __dir__():
         return sorted({*globals(), *__all__})
+
+    class _EarlierPaths:
+        """The last finder: Python asks it only for modules that it has not found."""
+
+        @staticmethod
+        def find_spec(name, path=None, target=None):
+            if not name.startswith(("gossamer.peers.", "gossamer.gossip.")):
+                return None
+            from gossamer._moved import earlier_spec
+
+            return earlier_spec(name)
+
+    sys.meta_path.append(_EarlierPaths)

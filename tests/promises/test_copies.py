@@ -52,7 +52,7 @@ def _exported(*further: str) -> list[type]:
     modules = [import_module(name) for name in (*_MODULES, *further)]
     found = [getattr(each, name) for each in modules for name in dir(each) if name[0] != "_"]
     classes = [
-        each for each in found if inspect.isclass(each) and each.__module__.startswith("gossamer.")
+        each for each in found if inspect.isclass(each) and each.__module__.startswith("gossamer")
     ]
     return list(dict.fromkeys(classes))
 

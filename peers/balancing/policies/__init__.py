@@ -1,5 +1,7 @@
 """Policies that choose one of several instances, and learn from calls; free of I/O and clocks."""
 
+from gossamer.gossip import set_module
+
 from ._chooser import Chooser as Chooser, name_slip as name_slip
 from ._picker import Target as Target
 from ._policies import (
@@ -13,3 +15,5 @@ from ._policies import (
     read_policy as read_policy,
 )
 from ._pool import Pool as Pool, Rules as Rules, subset as subset
+
+set_module("gossamer", RoundRobin, WeightedRandom)

@@ -15,7 +15,7 @@ import secrets
 from contextlib import suppress
 from unicodedata import normalize
 
-from gossamer.gossip import PLAIN
+from gossamer.gossip import PLAIN, set_module
 from gossamer.peers.model import BadInput, ConfigError
 from gossamer.peers.system.inputs import ENCRYPTED
 
@@ -78,3 +78,6 @@ class ValueKeys:
             f"the value of {key} was encrypted with another key {key_id}, or for another name,"
             " or it is damaged: write it again",
         )
+
+
+set_module("gossamer", ValueKeys)

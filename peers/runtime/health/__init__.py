@@ -1,5 +1,6 @@
 """Health checks, which a peer runs for its own instances."""
 
+from gossamer.gossip import set_module
 from gossamer.peers.model import (
     Check as Check,
     CheckFields as CheckFields,
@@ -35,3 +36,8 @@ from ._runner import (
     gravest as gravest,
 )
 from ._scheduler import CHECKS as CHECKS, Checks as Checks, KeptDefinitions as KeptDefinitions
+
+set_module(
+    "gossamer",
+    CheckFailed, CheckWarning, CommandCheck, GrpcCheck, HttpCheck, ProcessCheck, TcpCheck, UdpCheck,
+)  # fmt: skip

@@ -1,5 +1,7 @@
 """A running peer: how it starts, drives the protocol and the registry on trio, and ends."""
 
+from gossamer.gossip import set_module
+
 from ._driver import Brake as Brake
 from ._fronts_and_sources import (
     FRONTS as FRONTS,
@@ -27,3 +29,5 @@ from ._watches import (
     KeyWatch as KeyWatch,
     Watch as Watch,
 )
+
+set_module("gossamer", EventWatch, KeyValues, KeyWatch, Peer, Watch)

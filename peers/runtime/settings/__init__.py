@@ -1,5 +1,7 @@
 """The settings of a peer: arguments, flags, environment variables, or a TOML file."""
 
+from gossamer.gossip import set_module
+
 from ._config import (
     SEED_LIMIT as SEED_LIMIT,
     PeerConfig as PeerConfig,
@@ -20,3 +22,5 @@ from ._variables import (
     name_variables as name_variables,
     variable_for as variable_for,
 )
+
+set_module("gossamer", PeerConfig)

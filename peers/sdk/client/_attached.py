@@ -15,6 +15,7 @@ from json import loads
 from time import monotonic, time
 from typing import TYPE_CHECKING, Any, Concatenate, NoReturn, ParamSpec, Self, TypeVar, Unpack, cast
 
+from gossamer.gossip import set_module
 from gossamer.peers.model import (
     KV_KEY_BYTES,
     UNNAMED,
@@ -956,3 +957,6 @@ def attach(
         raise failure
     atexit.register(peer.close)
     return peer
+
+
+set_module("gossamer.client", AsyncAttachedPeer, AttachedKeyValues, AttachedPeer)

@@ -16,6 +16,7 @@ from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 from weakref import WeakSet
 
+from gossamer.gossip import set_module
 from gossamer.peers.model import BadInput, Reason, Unavailable, WaitTimeout
 
 from ._blocking_http import Access, Connection, why
@@ -375,3 +376,6 @@ class AttachedWatch(Generic[Found]):
         traceback: TracebackType | None,
     ) -> None:
         self.close()
+
+
+set_module("gossamer.client", AttachedWatch)

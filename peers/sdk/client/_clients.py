@@ -11,6 +11,7 @@ from weakref import WeakSet
 
 import httpx
 
+from gossamer.gossip import set_module
 from gossamer.peers.model import (
     BadInput,
     EventFields,
@@ -369,3 +370,6 @@ class AsyncClient(_Methods):
         traceback: TracebackType | None,
     ) -> None:
         await self.aclose()
+
+
+set_module("gossamer.client", AsyncClient, AsyncClientKeyValues, Client, ClientKeyValues)

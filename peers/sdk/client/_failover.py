@@ -11,6 +11,7 @@ import json
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from gossamer.gossip import set_module
 from gossamer.peers.model import (
     BadInput,
     Changed,
@@ -200,3 +201,6 @@ def failure_of(error: "httpx.RequestError") -> Failure:
     late = isinstance(error, httpx.TimeoutException)
     why = "no answer in time" if late else str(error) or "it closed the connection"
     return Failure(why, was_sent=not isinstance(error, never_sent))
+
+
+set_module("gossamer.client", AccessDenied, NoAnswer, Unreachable)

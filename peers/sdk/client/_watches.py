@@ -8,6 +8,7 @@ from typing import Any, Generic, NamedTuple, Self, TypeVar
 
 import httpx
 
+from gossamer.gossip import set_module
 from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
 from gossamer.peers.system.inputs import Events, Json, Server
 
@@ -284,3 +285,10 @@ class KeyChanges:
         for key in awaited:
             del self._returned[key]
             yield KeyValue.deleted(key)
+
+
+set_module(
+    "gossamer.client",
+    AsyncClientEventWatch, AsyncClientKeyWatch, AsyncClientWatch, ClientEventWatch, ClientKeyWatch,
+    ClientWatch,
+)  # fmt: skip

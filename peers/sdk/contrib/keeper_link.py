@@ -45,7 +45,7 @@ from .masters import Master, Process, is_exiting, uwsgi
 from .serving import Attached
 
 # Raise it when messages change: after an upgrade and a reload, new workers meet an old keeper.
-_VERSION = 1
+_VERSION = 2
 _MESSAGE_LIMIT = 128 * 1024
 # In characters of the output of a check.
 _OUTPUT = 1024
@@ -148,7 +148,8 @@ class KeeperLink:
             attach, settings = None, _settings(peer.config)
             # Servers at different addresses of one host may have the same port.
             place += [settings["cluster"], settings["advertise"], parse_bind(peer.config.bind)[0]]
-        if isinstance(self._check, Check) and type(self._check).__module__.startswith("gossamer."):
+        is_ours = type(self._check).__module__.partition(".")[0] == "gossamer"
+        if is_ours and isinstance(self._check, Check):
             plain["check"], self._check = self._check, None
         process = Process.find(os.getpid())
         assert process is not None  # the master was found in the same way

@@ -1,5 +1,6 @@
 """A peer for programs that do not run on trio: with threads, and on asyncio."""
 
+from gossamer.gossip import set_module
 from gossamer.peers.model import WaitTimeout as WaitTimeout
 
 from ._blocking import (
@@ -21,3 +22,5 @@ from ._proxies import (
     Waits as Waits,
 )
 from ._thread import PeerThread as PeerThread, close_when_reloading as close_when_reloading
+
+set_module("gossamer", ThreadedPeer)

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Self, Unpack
 
+from gossamer.gossip import set_module
 from gossamer.peers.model import (
     EventFields,
     EventFilter,
@@ -162,3 +163,6 @@ async def _outlast(ended: Future[None]) -> None:
     if cancelled is not None:
         raise cancelled
     ended.result()
+
+
+set_module("gossamer.asyncio", AsyncioEventWatch, AsyncioPeer, AsyncioWatch)

@@ -10,3 +10,5 @@ hiddenimports = collect_submodules(
     "gossamer.peers", filter=lambda name: not name.startswith(_OPTIONAL)
 )
 hiddenimports += collect_submodules("gossamer.gossip")
+# Pickles name the public modules of classes.
+hiddenimports += ["gossamer.client"]

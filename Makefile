@@ -15,7 +15,7 @@ define HELP
 make demo      install in .venv, and show a small mesh at work
 make test      ruff, the tests on a virtual clock, and a few with real processes (3 minutes)
 make test-all  mypy and all other tests: real processes, extras, large meshes
-make lint      ruff and mypy alone
+make lint      ruff, the layers of imports, and mypy alone
 make format    let ruff repair and format the code
 make docs      build the website of the manual in build/docs
 
@@ -49,6 +49,7 @@ demo: $(VENV)/.installed
 test: $(VENV)/.installed-test
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
+	$(BIN)/lint-imports --no-cache --no-logo
 	$(BIN)/pytest -n auto $(BY_FILE) -m quick
 
 test-all: $(VENV)/.installed-test-all
@@ -58,6 +59,7 @@ test-all: $(VENV)/.installed-test-all
 lint: $(VENV)/.installed-test-all
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
+	$(BIN)/lint-imports --no-cache --no-logo
 	$(BIN)/mypy
 
 format: $(VENV)/.installed-test

@@ -16,9 +16,9 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Final, NamedTuple
 
-from gossamer.peers import Instance, Lookup, Registry
 from gossamer.peers.balancing.policies import Pool, Rules, Target, read_policy
-from gossamer.peers.model import Filter, NoInstanceError
+from gossamer.peers.model import Filter, Instance, Lookup, NoInstanceError
+from gossamer.peers.state.registry import Registry
 from gossamer.simulations.report import SHORTEST_OUTAGE, CallSeries, Outage, Reach
 from gossamer.simulations.scenario import Scenario, ServiceCaller
 

@@ -14,7 +14,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from gossamer.peers import Instance, Lookup, Registry
+from gossamer.peers.model import Instance, Lookup
+from gossamer.peers.state.registry import Registry
 from gossamer.simulations import FabricClock
 from gossamer.simulations.report import LookupTotals, ServiceLookups, Spread
 

@@ -13,7 +13,7 @@ from gossamer.gossip import (
     PartChanged,
     Status,
 )
-from gossamer.peers import Registry
+from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Mesh, SimulatedPeer
 
 from ._detection import Accusations, Crashes

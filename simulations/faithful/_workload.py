@@ -10,9 +10,9 @@ from random import Random
 from typing import Literal, assert_never
 
 from gossamer.gossip import Gossip
-from gossamer.peers import NotFound, Registration, Registry, Unavailable
+from gossamer.peers.model import NotFound, Registration, Unavailable
 from gossamer.peers.state.kv import FAMILIES, KeyValueStore
-from gossamer.peers.state.registry import Family
+from gossamer.peers.state.registry import Family, Registry
 from gossamer.simulations.mesh import SimulatedPeer
 from gossamer.simulations.report import KeyWrites
 from gossamer.simulations.scenario import Group, Scenario, ServiceCaller, resolve

@@ -10,7 +10,8 @@ from random import Random
 from gossamer.gossip import Gossip, GossipConfig
 from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.messages import decode_body
-from gossamer.peers import Registration, Registry
+from gossamer.peers.model import Registration
+from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Address, host_address
 from gossamer.simulations.report import Traffic
 

@@ -5,44 +5,44 @@ theme: readthedocs
 extra_css: [website.css]
 nav:
   - Gossamer: index.md
-  - Run peers: peers.md
-  - Register and look up instances: instances.md
-  - The HTTP interface: http.md
-  - A peer in your program: python.md
-  - A program beside a peer: attach.md
-  - A peer of another process: remote.md
-  - HTTP clients: clients.md
-  - Balance calls: balance.md
-  - Services that a peer registers: sources.md
-  - Test your program: testing.md
-  - Rehearse a partition: simulate.md
-  - Scenarios: scenarios.md
-  - Health checks: health.md
-  - Deploying: deploy.md
-  - Running a mesh: operations.md
-  - Gateways: gateways.md
-  - Clients of Eureka: eureka.md
-  - Clients of Consul: consul.md
-  - Moving from Consul: moving-from-consul.md
-  - Clients of Nacos: nacos.md
-  - Moving from Nacos: moving-from-nacos.md
-  - 从 Nacos 迁移: moving-from-nacos.zh.md
-  - A first service mesh: service-mesh.md
-  - Envoy and gRPC: xds.md
-  - Traffic rules: traffic.md
-  - Services in DNS: dns.md
-  - Keys and values: kv.md
-  - History: history.md
-  - See the mesh: dashboard.md
-  - Metrics and alerts: metrics.md
-  - Tokens and TLS: security.md
-  - Encryption keys: keys.md
-  - When things fail: failure-model.md
-  - How it works: how-it-works.md
-  - A tour of the code: tour.md
-  - Measurements: measurements.md
-  - Papers: literature.md
-  - Python reference: reference.md
+  - Run peers: start/peers.md
+  - Register and look up instances: start/instances.md
+  - The HTTP interface: reference/http.md
+  - A peer in your program: guides/embed/python.md
+  - A program beside a peer: guides/embed/attach.md
+  - A peer of another process: guides/embed/remote.md
+  - HTTP clients: guides/embed/clients.md
+  - Balance calls: guides/embed/balance.md
+  - Services that a peer registers: guides/run/sources.md
+  - Test your program: guides/embed/testing.md
+  - Rehearse a partition: start/simulate.md
+  - Scenarios: reference/scenarios.md
+  - Health checks: guides/run/health.md
+  - Deploying: guides/run/deploy.md
+  - Running a mesh: guides/run/operations.md
+  - Gateways: guides/integrate/gateways.md
+  - Clients of Eureka: guides/integrate/eureka.md
+  - Clients of Consul: guides/integrate/consul.md
+  - Moving from Consul: guides/move/moving-from-consul.md
+  - Clients of Nacos: guides/integrate/nacos.md
+  - Moving from Nacos: guides/move/moving-from-nacos.md
+  - 从 Nacos 迁移: guides/move/moving-from-nacos.zh.md
+  - A first service mesh: start/service-mesh.md
+  - Envoy and gRPC: guides/integrate/xds.md
+  - Traffic rules: guides/integrate/traffic.md
+  - Services in DNS: guides/integrate/dns.md
+  - Keys and values: guides/run/kv.md
+  - History: guides/run/history.md
+  - See the mesh: guides/run/dashboard.md
+  - Metrics and alerts: guides/run/metrics.md
+  - Tokens and TLS: guides/run/security.md
+  - Encryption keys: guides/run/keys.md
+  - When things fail: explanation/failure-model.md
+  - How it works: explanation/how-it-works.md
+  - A tour of the code: explanation/tour.md
+  - Measurements: explanation/measurements.md
+  - Papers: explanation/literature.md
+  - Python reference: reference/reference.md
 # Adds the README as home page, the table of all metrics, and the docstrings of public names.
 hooks: [tests/support/website.py]
 plugins:

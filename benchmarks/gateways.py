@@ -130,13 +130,13 @@ def kill(kind: Kind, site: Site, load: Load, address: str) -> Mapping[str, float
 
 
 def main() -> None:
-    """Measure all gateways, and print a table for docs/gateways.md."""
+    """Measure all gateways, and print a table for docs/guides/integrate/gateways.md."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("--trials", type=int, default=10, help="deaths for each gateway")
     trials = parser.parse_args().trials
     for kind in KINDS:
         if find_program(kind) is None:
-            sys.exit(f"{kind} needs a program that is missing; see docs/gateways.md")
+            sys.exit(f"{kind} needs a program that is missing; see docs/guides/integrate/gateways.md")
     logging.disable()  # the owner's peer runs in this process
     found: dict[str, list[float]] = {}
     seen = defaultdict[str, list[float]](list)

@@ -114,7 +114,7 @@ OTHER_WORDS = {
 # Commands of other tools for which Gossamer has another way.
 OTHER_WAYS = {
     "reload": "A peer reads its files again when it gets SIGHUP",
-    "snapshot": "A copy of the peer's data directory is a backup (docs/operations.md)",
+    "snapshot": "A copy of the peer's data directory is a backup (docs/guides/run/operations.md)",
     "ui": "The dashboard of a peer is at its HTTP address, such as http://127.0.0.1:8761/",
 }
 

@@ -5,7 +5,7 @@ x-peer: &peer
   image: gossamer
   # Each peer joins all three, so they find each other in any order, and after any restart.
   # Every container on this network can change the registry over HTTP.  To prevent that, use tokens:
-  # docs/security.md.
+  # docs/guides/run/security.md.
   environment:
     GOSSAMER_JOIN: peer-1,peer-2,peer-3
     GOSSAMER_KEY_FILE: /run/secrets/mesh.key

@@ -14,6 +14,7 @@ import click
 import pytest
 from command_line import gossamer
 from http_services import http_services
+from manual import manual_page, manual_pages
 from processes import eventually, peers_in
 from web_servers import free_port, servers_in
 
@@ -22,7 +23,7 @@ from gossamer.cli import main
 from gossamer.peers import format_address
 
 _ROOT = Path(__file__).resolve().parents[1]
-_PAGES = [_ROOT / "README.md", *sorted((_ROOT / "docs").glob("*.md"))]
+_PAGES = [_ROOT / "README.md", *manual_pages()]
 
 
 def _blocks(page: Path, language: str) -> list[str]:
@@ -94,7 +95,7 @@ def test_scenarios_in_the_pages_print_the_output_that_follows(
     page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """When the simulator's words or results change, correct the pages."""
-    text = _ROOT / "docs" / page
+    text = manual_page(page)
     [example] = [each for each in _blocks(text, "") if each.startswith("$ gossamer simulate ./")]
     command, *shown = example.splitlines()
     _, *words = shlex.split(command.removeprefix("$ "))
@@ -112,7 +113,7 @@ def test_scenarios_in_the_pages_print_the_output_that_follows(
 @pytest.mark.parametrize("page", ["peers.md", "dns.md"])
 def test_settings_in_the_pages_are_accepted(page: str, tmp_path: Path) -> None:
     """A peer accepts the settings file that the page shows."""
-    (block,) = _blocks(_ROOT / "docs" / page, "toml")
+    (block,) = _blocks(manual_page(page), "toml")
     (tmp_path / "peer.toml").write_text(block)
     assert PeerConfig.from_toml(tmp_path / "peer.toml") != PeerConfig()
 
@@ -139,8 +140,8 @@ def test_links_in_the_pages_lead_to_files() -> None:
 
 
 def test_the_tour_leads_to_code_that_is_there() -> None:
-    """When you move a file or rename a function that docs/tour.md names, correct the page."""
-    page = (_ROOT / "docs" / "tour.md").read_text()
+    """When you move a file or rename a function that docs/explanation/tour.md names, correct the page."""
+    page = manual_page("tour.md").read_text()
     stops = re.findall(r"^\| `(\S+\.py)` \| (?:`(\w+)`)?", page, re.MULTILINE)
     assert len(stops) >= 10
     for path, name in stops:
@@ -164,8 +165,8 @@ def test_files_of_the_repository_that_the_pages_name_exist() -> None:
 
 
 def test_the_reference_has_every_public_name() -> None:
-    """When you add a name to a public module, add it to docs/reference.md."""
-    page = (_ROOT / "docs" / "reference.md").read_text()
+    """When you add a name to a public module, add it to docs/reference/reference.md."""
+    page = manual_page("reference.md").read_text()
     cells = re.findall(r"^\| (`.+?`) \|", page, re.MULTILINE)
     listed = [name for cell in cells for name in re.findall(r"`(gossamer\.\S+)`", cell)]
     # The package itself lists each name twice, once for type checkers.
@@ -205,16 +206,16 @@ def test_the_website_is_built_without_a_warning(tmp_path: Path) -> None:
         command, cwd=_ROOT, capture_output=True, text=True, timeout=300, check=False
     )
     assert result.returncode == 0, result.stderr
-    assert "gossamer.Peer.lookup" in (tmp_path / "reference" / "index.html").read_text()
-    assert "gossamer_uptime_seconds" in (tmp_path / "metrics" / "index.html").read_text()
-    assert 'href="peers/"' in (tmp_path / "index.html").read_text()
+    assert "gossamer.Peer.lookup" in (tmp_path / "reference/reference/index.html").read_text()
+    assert "gossamer_uptime_seconds" in (tmp_path / "guides/run/metrics/index.html").read_text()
+    assert 'href="start/peers/"' in (tmp_path / "index.html").read_text()
 
 
 @pytest.mark.processes
 @pytest.mark.long
 def test_the_tests_in_the_pages_pass(tmp_path: Path) -> None:
-    """You can copy each test in docs/testing.md into your own suite."""
-    page = _ROOT / "docs" / "testing.md"
+    """You can copy each test in docs/guides/embed/testing.md into your own suite."""
+    page = manual_page("testing.md")
     for number, block in enumerate(_blocks(page, "python")):
         (tmp_path / f"test_{number}.py").write_text(block)
     (scenario,) = _blocks(page, "toml")
@@ -240,8 +241,8 @@ def test_the_tests_in_the_pages_pass(tmp_path: Path) -> None:
 @pytest.mark.long
 @pytest.mark.processes
 def test_the_examples_of_http_clients_run(tmp_path: Path) -> None:
-    """Each program in docs/clients.md prints the response of an instance."""
-    blocks = _blocks(_ROOT / "docs" / "clients.md", "python")
+    """Each program in docs/guides/embed/clients.md prints the response of an instance."""
+    blocks = _blocks(manual_page("clients.md"), "python")
     assert len(blocks) == 3
     with peers_in(tmp_path) as peers, http_services("o1") as (service,):
         seed = peers.start("seed")
@@ -256,13 +257,13 @@ def test_the_examples_of_http_clients_run(tmp_path: Path) -> None:
 
 @pytest.mark.sockets
 def test_the_clients_of_a_peer_elsewhere_run(capsys: pytest.CaptureFixture[str]) -> None:
-    """The programs in docs/remote.md work with the address of a running peer."""
-    programs = _blocks(_ROOT / "docs" / "remote.md", "python")[:2]
+    """The programs in docs/guides/embed/remote.md work with the address of a running peer."""
+    programs = _blocks(manual_page("remote.md"), "python")[:2]
     with run_in_thread(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
         assert peer.http_address is not None
         for program in programs:
             there = program.replace("10.0.0.5:8761", format_address(peer.http_address))
-            exec(compile(there, "docs/remote.md", "exec"), {})
+            exec(compile(there, "docs/guides/embed/remote.md", "exec"), {})
     assert capsys.readouterr().out == "http://10.0.0.9:8080\n0 instances\n"
 
 

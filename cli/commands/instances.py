@@ -111,7 +111,7 @@ STATUSES = ("UP", "OUT_OF_SERVICE", "DOWN", "STARTING")
     metavar="CHECK",
     callback=checks,
     help="Add a health check, such as http=/health, tcp, grpc or ttl=30s; repeatable"
-    " (docs/health.md).",
+    " (docs/guides/run/health.md).",
 )
 @securing_options
 @stamp_option

@@ -93,7 +93,7 @@ _SECTIONS = {
     "--http-token-file",
     metavar="FILE",
     shell_complete=suggest_files,
-    help="File with HTTP tokens and what each of them permits (docs/security.md).  [default: all"
+    help="File with HTTP tokens and what each of them permits (docs/guides/run/security.md).  [default: all"
     " clients may do everything]",
 )
 @click.option(
@@ -119,25 +119,25 @@ _SECTIONS = {
     "--consul",
     multiple=True,
     metavar="HOST:PORT",
-    help="Serve Consul's HTTP API here; repeatable (docs/consul.md).  [default: off]",
+    help="Serve Consul's HTTP API here; repeatable (docs/guides/integrate/consul.md).  [default: off]",
 )
 @click.option(
     "--nacos",
     multiple=True,
     metavar="HOST:PORT",
-    help="Serve clients of Nacos here; repeatable (docs/nacos.md).  [default: off]",
+    help="Serve clients of Nacos here; repeatable (docs/guides/integrate/nacos.md).  [default: off]",
 )
 @click.option(
     "--xds",
     multiple=True,
     metavar="HOST:PORT",
-    help="Serve discovery for Envoy and gRPC here (xDS); repeatable (docs/xds.md).  [default: off]",
+    help="Serve discovery for Envoy and gRPC here (xDS); repeatable (docs/guides/integrate/xds.md).  [default: off]",
 )
 @click.option(
     "--dns",
     multiple=True,
     metavar="HOST:PORT",
-    help="Serve DNS here, on UDP and TCP; repeatable (docs/dns.md).  [default: off]",
+    help="Serve DNS here, on UDP and TCP; repeatable (docs/guides/integrate/dns.md).  [default: off]",
 )
 @click.option(
     "--dns-domain",
@@ -167,14 +167,14 @@ _SECTIONS = {
     "--containers",
     metavar="URL",
     help="Register the containers of this engine, such as unix:///run/podman/podman.sock"
-    " (docs/sources.md).",
+    " (docs/guides/run/sources.md).",
 )
 @click.option(
     "--kubernetes",
     is_flag=True,
     default=None,
     help="Register the labelled services of the Kubernetes cluster around the peer"
-    " (docs/sources.md).",
+    " (docs/guides/run/sources.md).",
 )
 @click.option(
     "--data-dir",

@@ -19,7 +19,7 @@ from .client import PeerClient
 from .failures import NegativeAnswer
 from .output import brief
 
-# By the `why` of an event; docs/history.md lists them.
+# By the `why` of an event; docs/guides/run/history.md lists them.
 _CAUSES = {
     "deregistered": "it was deregistered at {by}",
     "lease-over": "its lease ran out without a heartbeat",

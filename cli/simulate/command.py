@@ -381,7 +381,7 @@ def simulate() -> None:
     The simulator runs the real protocol code on a virtual clock. A minute of a hundred peers takes
     seconds, and the same seed repeats a run packet by packet.
 
-    SCENARIO is one of the names below, or the path of a TOML file (docs/scenarios.md).
+    SCENARIO is one of the names below, or the path of a TOML file (docs/reference/scenarios.md).
     The exit code is 1 if the peers did not agree at the end, or the run missed an expectation of
     the scenario.
     """

@@ -34,7 +34,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Lookups at {{ $labels.instance }} may be out of date or incomplete: {{ $labels.code }}."
-          action: Run "gossamer info" at this peer for the full reason, and look up its code in docs/failure-model.md.
+          action: Run "gossamer info" at this peer for the full reason, and look up its code in docs/explanation/failure-model.md.
 
       - alert: GossamerNotConverging
         expr: >-

@@ -61,7 +61,7 @@ class HistoryEvent(Copyable):
     """Unix seconds in the mesh's time."""
     kind: EventKind
     change: str
-    """The change in one word; `docs/history.md` lists them."""
+    """The change in one word; `docs/guides/run/history.md` lists them."""
     text: str
     """A sentence for people, without a full stop."""
     why: str | None = None

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 from command_line import LIMIT, gossamer, spawn
+from manual import manual_page
 from processes import Peers, eventually, peers_in
 
 from gossamer import PeerConfig, open_peer
@@ -82,7 +83,7 @@ def test_a_template_in_another_encoding_is_named_with_its_line(template: Path) -
 
 def test_a_template_may_use_the_filters_of_lookups(template: Path) -> None:
     """The example and all filters of the manual work."""
-    page = (Path(__file__).parents[2] / "docs" / "gateways.md").read_text()
+    page = manual_page("gateways.md").read_text()
     (shown,) = re.findall(r"```jinja\n(.*?)```", page, re.DOTALL)
     pools = pools_of(ONE, make_instance(port=9, tags=["v2", "eu"], zone="z2", metadata={"a": "b"}))
     template.write_text(shown)

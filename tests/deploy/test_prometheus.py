@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from manual import manual_page
 from measured import all_metrics
 from needed import needs
 from trio.testing import MockClock
@@ -18,7 +19,7 @@ _ROOT = Path(__file__).resolve().parents[2]
 _DEPLOY = _ROOT / "deploy"
 _RULES = _DEPLOY / "prometheus" / "gossamer.rules.yml"
 _DASHBOARD = _DEPLOY / "grafana" / "gossamer.json"
-_PAGE = _ROOT / "docs" / "metrics.md"
+_PAGE = manual_page("metrics.md")
 
 needs_promtool = needs("promtool")
 
@@ -65,7 +66,7 @@ async def test_queries_use_metrics_and_labels_that_exist(
 
 
 def test_each_alert_says_what_to_do() -> None:
-    """Each alert tells the operator how to react, and docs/metrics.md lists it."""
+    """Each alert tells the operator how to react, and docs/guides/run/metrics.md lists it."""
     for alert in _alerts():
         assert alert.keys() >= {"alert", "expr", "labels", "annotations"}
         assert yaml.safe_dump(alert["annotations"]).startswith("action: ")

@@ -1,6 +1,6 @@
 """A real Eureka server and a peer get the same requests; the tests compare the responses by field.
 
-Every difference is in the table of docs/eureka.md, or has its reason beside it here.
+Every difference is in the table of docs/guides/integrate/eureka.md, or has its reason beside it here.
 """
 
 import json
@@ -14,10 +14,11 @@ from xml.etree import ElementTree as ET
 import pytest
 from eureka import as_xml
 from eureka_programs import ROOT, Spring
+from manual import manual_page
 from processes import peers_in
 
 LIFE: Final = ROOT / "tests" / "support" / "eureka_life.json"
-PAGE: Final = ROOT / "docs" / "eureka.md"
+PAGE: Final = manual_page("eureka.md")
 
 JSON: Final = {"Accept": "application/json"}
 COMPACT: Final = {**JSON, "X-Eureka-Accept": "compact"}
@@ -155,7 +156,7 @@ def _in_xml(element: ET.Element, path: str) -> Iterator[tuple[str, str]]:
 
 
 def differences(said: Said, theirs: Answer, ours: Answer) -> Iterator[str]:
-    """Yield the differences between two responses, in the words of docs/eureka.md's table."""
+    """Yield the differences between two responses, in the words of docs/guides/integrate/eureka.md's table."""
     if theirs.status != ours.status:
         segments = said.path.partition("?")[0].split("/")[2:]
         if segments[0] == "apps" and segments[1:] != ["delta"]:
@@ -261,7 +262,7 @@ def compare(both: tuple[str, str], said: Said) -> tuple[set[str], str]:
 
 
 def test_peers_answer_as_a_real_eureka_server(both: tuple[str, str]) -> None:
-    """The table of docs/eureka.md lists exactly the differences that exist."""
+    """The table of docs/guides/integrate/eureka.md lists exactly the differences that exist."""
     seen: dict[str, str] = {}
     for said in [*recorded(), *by_hand()]:
         found, answers = compare(both, said)

@@ -1,6 +1,6 @@
 """A Consul agent and a peer get the same requests; the tests compare the responses by field.
 
-The last table of docs/consul.md lists the differences, each with its reason.
+The last table of docs/guides/integrate/consul.md lists the differences, each with its reason.
 """
 
 import json
@@ -16,13 +16,13 @@ import dns.rcode
 import dns.rdatatype
 import pytest
 from consul_programs import LIMIT, NODE, Agent, Answer, address, agent_in, ask, needs_consul
-from eureka_programs import ROOT
 from http_services import HttpService
+from manual import manual_page
 from processes import RunningPeer, eventually, peers_in
 
 pytestmark = needs_consul
 
-PAGE: Final = ROOT / "docs" / "consul.md"
+PAGE: Final = manual_page("consul.md")
 REQUESTS: Final = Path(__file__).with_name("consul_requests.txt")
 MISTAKES: Final = Path(__file__).with_name("consul_mistakes.txt")
 HEADERS: Final = ("Content-Type", "Allow", "X-Consul-")
@@ -128,7 +128,7 @@ def peer(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningPeer]:
 
 
 def test_peers_answer_as_a_real_agent(agent: Agent, peer: RunningPeer) -> None:
-    """The table of docs/consul.md lists exactly the differences that exist."""
+    """The table of docs/guides/integrate/consul.md lists exactly the differences that exist."""
     seen: dict[str, str] = {}
     real, own = Player(agent.http), Player(address(peer, "consul"))
     for line in [*requests(REQUESTS), *requests(MISTAKES)]:
@@ -280,7 +280,7 @@ def resolve(server: str, name: str, kind: str) -> tuple[str, list[str]]:
 
 
 def test_names_below_consul_resolve_as_at_a_real_agent(agent: Agent, peer: RunningPeer) -> None:
-    """Names have the same addresses and ports; docs/dns.md explains weights and targets."""
+    """Names have the same addresses and ports; docs/guides/integrate/dns.md explains weights and targets."""
     registrations = [
         {"ID": "atlas-1", "Tags": ["v1"], "Port": 8001, "Address": "127.0.0.5"},
         {"ID": "atlas-2", "Tags": ["v2"], "Port": 8002},

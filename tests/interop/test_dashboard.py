@@ -17,6 +17,7 @@ import pytest
 from command_line import spawn
 from eureka_programs import ROOT
 from gateway_programs import find_program
+from manual import manual_page
 from needed import only_all
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 from processes import eventually, peers_in
@@ -341,7 +342,7 @@ def test_it_works_behind_a_proxy_and_below_a_path(
 
 def settings_of(program: str, peer: str) -> str:
     """Return the manual's settings for a proxy in front of a peer."""
-    manual = (ROOT / "docs" / "security.md").read_text()
+    manual = manual_page("security.md").read_text()
     settings = manual.partition(f"```{program}\n")[2].partition("```")[0]
     assert settings.count("127.0.0.1:8761") > 0
     return settings.replace("127.0.0.1:8761", peer)

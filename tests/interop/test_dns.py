@@ -13,16 +13,17 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from eureka_programs import BUILD, ROOT
+from eureka_programs import BUILD
 from lab import Host, Lab, open_lab
 from lab_peers import LabPeer
+from manual import manual_page
 from namespaces import needs_namespaces
 from processes import eventually
 
 pytestmark = needs_namespaces()
 
 ORDERS = "orders.service.gossamer"
-PAGE = (ROOT / "docs" / "dns.md").read_text()
+PAGE = manual_page("dns.md").read_text()
 LIMIT = 60.0
 PORT = "8600"
 COREDNS = BUILD / "coredns"

@@ -1,4 +1,4 @@
-"""The migration from real Eureka servers to peers that docs/eureka.md describes."""
+"""The migration from real Eureka servers to peers that docs/guides/integrate/eureka.md describes."""
 
 import json
 import re
@@ -9,8 +9,9 @@ from typing import Any
 import yaml
 from command_line import spawn
 from eureka import instance
-from eureka_programs import QUICK, ROOT, Programs, Spring, later_port
+from eureka_programs import QUICK, Programs, Spring, later_port
 from importing import await_event, importing
+from manual import manual_page
 from needed import only_all
 from processes import Peers, RunningPeer, eventually, meanwhile
 
@@ -31,7 +32,7 @@ def sources(peer: RunningPeer) -> dict[str, set[str]]:
 
 def documented(servers: list[int], mesh: list[RunningPeer]) -> dict[str, Any]:
     """Return the page's settings for Spring's clients meanwhile, with these addresses."""
-    page = (ROOT / "docs" / "eureka.md").read_text()
+    page = manual_page("eureka.md").read_text()
     (block,) = re.findall(r"```yaml\n([^`]*availability-zones[^`]*)```", page)
     for number, port in enumerate(servers, 1):
         block = block.replace(f"eureka-{number}:8761", f"localhost:{port}")

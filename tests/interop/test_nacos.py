@@ -1,6 +1,6 @@
 """Peers get what clients sent to real Nacos servers; the tests compare the answers by field.
 
-The last table of docs/nacos.md lists the differences, each with its reason.
+The last table of docs/guides/integrate/nacos.md lists the differences, each with its reason.
 `nacos/README.md` says where the transcripts come from, and what their lines mean.
 """
 
@@ -18,12 +18,12 @@ from threading import Thread
 from typing import Any, Final
 
 import grpc
-from eureka_programs import ROOT
+from manual import manual_page
 from nacos_programs import nacos_port
 from nacos_wire import REQUEST, STREAM, decode, encode, raw_channel
 from processes import Peers
 
-PAGE: Final = ROOT / "docs" / "nacos.md"
+PAGE: Final = manual_page("nacos.md")
 TRANSCRIPTS: Final = sorted(Path(__file__).with_name("nacos").glob("*.jsonl"))
 # In place of the password in the transcripts, since a token is longer.
 SECRET: Final = "secret-of-sixteen"
@@ -238,7 +238,7 @@ def _by_name(items: list[Any]) -> dict[str, Any]:
 
 
 def test_peers_answer_as_real_servers(peers: Peers, tmp_path: Path) -> None:
-    """The table of docs/nacos.md lists exactly the differences that exist."""
+    """The table of docs/guides/integrate/nacos.md lists exactly the differences that exist."""
     tokens = tmp_path / "tokens.toml"
     tokens.touch(0o600)
     tokens.write_text(f'[nacos]\ntoken = "{SECRET}"\nscopes = {SCOPES}\n')

@@ -8,7 +8,7 @@ A caller calls the service by name, without retries, and after each such call th
    one call that it has accepted. A connection may be refused if direct calls are refused too, but
    not at the start and the stop: then the server must not be listed.
 
-With `GOSSAMER_INTEROP=1`, `pytest -s` prints all rows of the table in docs/python.md.
+With `GOSSAMER_INTEROP=1`, `pytest -s` prints all rows of the table in docs/guides/embed/python.md.
 """
 
 import http.client

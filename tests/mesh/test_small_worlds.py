@@ -17,6 +17,7 @@ from exploring import (
     search,
     try_in_order,
 )
+from manual import manual_page
 from plans import all_plans, sixes
 from promises import ALL, LIMITS, LIVES
 from small_world import KINDS, SmallWorld
@@ -25,7 +26,6 @@ from gossamer.gossip.membership import OwnLife
 from gossamer.gossip.membership._suspicions import Suspicions
 from gossamer.peers.runtime.storage import PartChange, RegistryFile, StoredState, WriteBatch
 
-_DOCS = Path(__file__).parents[2] / "docs"
 _PLANS = [
     Plan(read_trace("register 0, namesake 0, crash 0, wait"), peers=2),
     Plan(read_trace("register 0, backup 0, deregister 1, recover 0"), peers=2),
@@ -126,7 +126,7 @@ def test_a_disk_in_memory_has_the_content_of_a_real_one(tmp_path: Path) -> None:
 
 def test_the_promises_are_those_of_the_manual() -> None:
     """A promise that the manual words differently would no longer be the one that users read."""
-    page = (_DOCS / "failure-model.md").read_text()
+    page = manual_page("failure-model.md").read_text()
     promised, _, limited = page.partition("## What it does not promise")
     assert [promise for promise in ALL if f"- **{promise}" not in promised] == []
     assert [limit for limit in LIMITS if f"- **{limit}" not in limited] == []

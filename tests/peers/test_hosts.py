@@ -1,4 +1,4 @@
-"""Peers in servers that fork, reload and end by signals, embedded as docs/python.md shows."""
+"""Peers in servers that fork, reload and end by signals, embedded as docs/guides/embed/python.md shows."""
 
 import asyncio
 import http.client
@@ -16,13 +16,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from manual import manual_page
 from processes import eventually
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
 
 pytestmark = pytest.mark.processes
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "python.md"
+PAGE = manual_page("python.md")
 # In seconds. Tests stop waiting as soon as the condition is true.
 LIMIT = 60.0
 

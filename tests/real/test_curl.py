@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from certificates import certificate_for
+from manual import manual_page
 from needed import needs
 from processes import eventually, peers_in
 
@@ -62,7 +63,7 @@ def test_curl_with_a_token_over_tls(tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", ["http.md", "kv.md"])
 def test_the_requests_of_a_page(name: str, tmp_path: Path) -> None:
     """All requests of the page succeed at a new peer, in their order."""
-    page = (Path(__file__).resolve().parents[2] / "docs" / name).read_text()
+    page = manual_page(name).read_text()
     requests = re.findall(r"^curl .*$", page, re.MULTILINE)
     assert len(requests) >= 5
     with peers_in(tmp_path) as peers:

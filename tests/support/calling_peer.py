@@ -63,7 +63,7 @@ class Made:
 
 
 class Calls:
-    """Calls one service as `docs/balance.md` says, and records the calls."""
+    """Calls one service as `docs/guides/embed/balance.md` says, and records the calls."""
 
     def __init__(self, peer: Peer, zone: str, caller: ServiceCaller) -> None:
         self._peer = peer

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import yaml
+from manual import manual_page
 
 DEPLOY: Final = Path(__file__).resolve().parents[2] / "deploy"
 UNITS: Final = sorted(DEPLOY.glob("*.service"))
@@ -16,7 +17,7 @@ COMPOSE: Final = DEPLOY / "compose.yaml"
 WORKLOADS: Final = ("StatefulSet", "DaemonSet", "Deployment")
 _CONTAINERFILE: Final = DEPLOY / "Containerfile"
 _MANIFESTS: Final = sorted((DEPLOY / "kubernetes").glob("*.yaml"))
-_PAGE: Final = DEPLOY.parent / "docs" / "deploy.md"
+_PAGE: Final = manual_page("deploy.md")
 
 Json = dict[str, Any]
 

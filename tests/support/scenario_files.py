@@ -2,8 +2,10 @@
 
 from pathlib import Path
 
+from manual import manual_page
+
 _ROOT = Path(__file__).parents[2]
-DOCUMENT = _ROOT / "docs" / "scenarios.md"
+DOCUMENT = manual_page("scenarios.md")
 
 
 def complete_example() -> str:

@@ -1,6 +1,6 @@
 """A mesh of two to four peers with disks, perhaps beside another mesh, and the events in it.
 
-Wherever a promise is not checked, `excuses` names the limit in `docs/failure-model.md`.
+Wherever a promise is not checked, `excuses` names the limit in `docs/explanation/failure-model.md`.
 """
 
 from collections.abc import Callable, Mapping, Sequence

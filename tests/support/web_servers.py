@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from manual import manual_page
+
 StartServer = Callable[..., subprocess.Popen[bytes]]
 """Starts `python -m …` with the given arguments."""
 
@@ -23,8 +25,8 @@ def free_port() -> int:
 
 
 def documented(module: str, service: str, port: str, seed: str) -> str:
-    """Return the program in docs/python.md that uses a module, adapted to a mesh on loopback."""
-    page = (Path(__file__).resolve().parents[2] / "docs" / "python.md").read_text()
+    """Return the program in docs/guides/embed/python.md that uses a module, adapted to a mesh on loopback."""
+    page = manual_page("python.md").read_text()
     blocks: list[str] = re.findall(r"^```python\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
     (program,) = (each for each in blocks if f"gossamer.contrib.{module} " in each)
     for theirs, ours in (

@@ -22,7 +22,7 @@ def on_files(files: Files, *, config: MkDocsConfig) -> None:
 
 def on_page_markdown(markdown: str, *, page: Page, **_: object) -> str:
     """Return the Markdown of a page, with its generated parts."""
-    match page.file.src_uri:
+    match Path(page.file.src_uri).name:
         case "metrics.md":
             return "\n".join([markdown, "", *_metrics(), ""])
         case "reference.md":

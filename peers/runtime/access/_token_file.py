@@ -96,10 +96,10 @@ SHORTEST = 16
 LONGEST = 1024
 _ENTRIES = ("token", "certificate", "scopes")
 # Each with whether a name follows it after a colon. The table of operations
-# (`peers/model/api/_operations.py`) uses them; docs/security.md has a row for each.
+# (`peers/model/api/_operations.py`) uses them; docs/guides/run/security.md has a row for each.
 _SCOPES = {"read": False, "register": True, "operate": False, "kv": True, "traffic": True}
 _FILES = SecretFiles(
-    "http_token_file", "token file", "see docs/security.md for what it contains", size=1 << 20
+    "http_token_file", "token file", "see docs/guides/run/security.md for what it contains", size=1 << 20
 )
 
 

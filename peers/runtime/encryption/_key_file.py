@@ -46,7 +46,7 @@ _FILES = SecretFiles(
 )
 _HEAD = """\
 # The keys of a Gossamer mesh: every process that can read this file can read and forge its traffic.
-# 'gossamer keys' changes it; see docs/keys.md.
+# 'gossamer keys' changes it; see docs/guides/run/keys.md.
 """
 
 _KNOWN = {"use", "plain", "decided", "keys"}

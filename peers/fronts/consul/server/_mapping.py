@@ -1,6 +1,6 @@
 """How instances and peers correspond to Consul's services, checks and nodes, in both directions.
 
-docs/consul.md has the same as a table.
+docs/guides/integrate/consul.md has the same as a table.
 
 Consul needs an id to be unique only within a node, and many programs use one id on every host. So
 the id in the registry is `ID@ADDRESS`. A service that registers again at another peer, after its

@@ -1,15 +1,15 @@
-"""The examples of docs/balance.md do what the page says."""
+"""The examples of docs/guides/embed/balance.md do what the page says."""
 
 import re
-from pathlib import Path
 from typing import Any, get_args
 
 from balanced import Shown, instance
+from manual import manual_page
 
 from gossamer.balance import Balancer, PolicyName
 from gossamer.peers import Instance
 
-_PAGE = (Path(__file__).resolve().parents[4] / "docs" / "balance.md").read_text()
+_PAGE = manual_page("balance.md").read_text()
 
 
 async def test_the_examples_run() -> None:

@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.long, pytest.mark.extras]
 
 
 class Token(NamedTuple):
-    """The scopes of a token, and the things that docs/security.md says they cover."""
+    """The scopes of a token, and the things that docs/guides/run/security.md says they cover."""
 
     scopes: Sequence[str] = ()
     reads: Sequence[str] = ()

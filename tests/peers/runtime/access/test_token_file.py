@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 import trio
+from manual import manual_page
 from trio.testing import MockClock
 
 from gossamer.peers import ConfigError, PeerConfig
@@ -61,8 +62,8 @@ def test_a_file_that_others_may_open_is_refused(tmp_path: Path) -> None:
 
 
 def test_the_documented_files_are_read(tmp_path: Path) -> None:
-    """The examples in docs/security.md are valid token files."""
-    page = (Path(__file__).parents[4] / "docs" / "security.md").read_text()
+    """The examples in docs/guides/run/security.md are valid token files."""
+    page = manual_page("security.md").read_text()
     first, second = re.findall(r"```toml\n(.*?)```", page, re.DOTALL)
     tokens = read_tokens(write(tmp_path / "tokens.toml", first + second))
     assert tokens.anonymous.allow("register", "orders")

@@ -1,0 +1,22 @@
+"""Finds the pages of the manual by name, so that no test knows their folders."""
+
+from pathlib import Path
+from typing import Final
+
+DOCS: Final = next(
+    each / "docs" for each in Path(__file__).resolve().parents if (each / "mkdocs.yml").exists()
+)
+
+
+def manual_pages() -> list[Path]:
+    """Return all pages; fail if there are none, since a test of no pages would pass."""
+    pages = sorted(DOCS.rglob("*.md"))
+    assert pages, f"{DOCS} has no pages"
+    return pages
+
+
+def manual_page(name: str) -> Path:
+    """Return the only page with a file name, such as `dns.md`."""
+    found = [page for page in manual_pages() if page.name == name]
+    assert len(found) == 1, f"{DOCS} has {len(found)} pages named {name}"
+    return found[0]

@@ -48,7 +48,7 @@ from gossamer.cli.bench.process import real_mesh
 
 sys.path.insert(0, str(HERE.parent / "tests" / "support"))
 
-from processes import RunningPeer, eventually
+from real.processes import RunningPeer, eventually
 
 PATIENCE = 60.0
 PROGRAM = "from gossamer.cli import main; main()"

@@ -29,8 +29,8 @@ from checkouts import HERE, cpu, memory, quantile
 
 sys.path.insert(0, str(HERE.parent / "tests" / "support"))
 
-from consul_programs import address, agent_in, ask
-from processes import Peers
+from real.processes import Peers
+from vendors.consul_programs import address, agent_in, ask
 
 # In seconds.
 LONGEST = 60.0

@@ -29,9 +29,9 @@ from http_load import Asked, send
 
 sys.path.insert(0, str(HERE.parent / "tests" / "support"))
 
-from consul_programs import LIMIT, PROGRAMS, address, ask
-from eureka_programs import Program, ends, later_port
-from processes import Peers, eventually
+from real.processes import Peers, eventually
+from vendors.consul_programs import LIMIT, PROGRAMS, address, ask
+from vendors.eureka_programs import Program, ends, later_port
 
 PROCESSES, SERVERS = 8, 3
 

@@ -40,8 +40,8 @@ from xds_clients import LIMIT, Rows, print_rows, show, spawning, start_peers
 
 sys.path.append(str(HERE.parent / "tests" / "support"))
 
-from eureka_programs import BUILD, later_port
-from processes import GOSSAMER, RunningPeer, eventually
+from real.processes import GOSSAMER, RunningPeer, eventually
+from vendors.eureka_programs import BUILD, later_port
 
 # Instances
 

@@ -31,8 +31,8 @@ from checkouts import HERE, quantile
 
 sys.path.insert(0, str(HERE.parent / "tests" / "support"))
 
-from eureka_programs import Client, Programs, Spring, later_port
-from processes import Peers, eventually
+from real.processes import Peers, eventually
+from vendors.eureka_programs import Client, Programs, Spring, later_port
 
 WAYS = ("asked", "fetched", "called")
 # Between two clients of Eureka's servers there are three caches of 30 s in a row.

@@ -30,8 +30,8 @@ from checkouts import HERE, quantile
 
 sys.path.insert(0, str(HERE.parent / "tests" / "support"))
 
-from gateway_programs import Kind, Load, Site, find_program
-from processes import Peers, eventually
+from real.processes import Peers, eventually
+from vendors.gateway_programs import Kind, Load, Site, find_program
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.peers import TcpCheck
@@ -136,7 +136,9 @@ def main() -> None:
     trials = parser.parse_args().trials
     for kind in KINDS:
         if find_program(kind) is None:
-            sys.exit(f"{kind} needs a program that is missing; see docs/guides/integrate/gateways.md")
+            sys.exit(
+                f"{kind} needs a program that is missing; see docs/guides/integrate/gateways.md"
+            )
     logging.disable()  # the owner's peer runs in this process
     found: dict[str, list[float]] = {}
     seen = defaultdict[str, list[float]](list)

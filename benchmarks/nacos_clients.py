@@ -32,9 +32,9 @@ from checkouts import HERE, cpu, memory, quantile
 
 sys.path.insert(0, str(HERE.parent / "tests" / "support"))
 
-from nacos_programs import nacos_port
-from nacos_wire import OWN_CONNECTION, REQUEST, STREAM, encode
-from processes import Peers
+from real.processes import Peers
+from vendors.nacos_programs import nacos_port
+from vendors.nacos_wire import OWN_CONNECTION, REQUEST, STREAM, encode
 
 # In seconds.
 LONGEST = 60.0

@@ -42,8 +42,8 @@ from gossamer.simulations.scenario import load_scenario
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "support"))
 
-from lab import Host, Lab, open_lab
-from namespaces import unavailable
+from real.lab import Host, Lab, open_lab
+from real.namespaces import unavailable
 from reality_calls import clean_up_at_sigterm, compare as compare_calls
 
 Figures = defaultdict[str, list[float]]

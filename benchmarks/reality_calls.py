@@ -34,10 +34,10 @@ from gossamer.simulations.scenario import peer_zones
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "support"))
 
-import calling_peer
-from calling_peer import Plan, Records
-from lab import Host, open_lab
-from namespaces import unavailable
+from real import calling_peer
+from real.calling_peer import Plan, Records
+from real.lab import Host, open_lab
+from real.namespaces import unavailable
 
 SCENARIO = str(Path(__file__).with_name("two_zones.toml"))
 CORES = len(os.sched_getaffinity(0))

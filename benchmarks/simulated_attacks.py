@@ -8,8 +8,8 @@ import sys
 from collections.abc import Callable
 from dataclasses import replace
 
-from liars import invent, tell
-from registries import Registries
+from virtual.liars import invent, tell
+from virtual.registries import Registries
 
 from gossamer.gossip import Status
 from gossamer.gossip.messages import encode_delta

@@ -29,8 +29,8 @@ from pings import Pinger
 
 sys.path.append(str(HERE.parent / "tests" / "support"))
 
-from eureka_programs import later_port
-from processes import Peers, RunningPeer, eventually
+from real.processes import Peers, RunningPeer, eventually
+from vendors.eureka_programs import later_port
 
 # In seconds.
 LIMIT = 30.0

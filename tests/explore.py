@@ -1,7 +1,7 @@
 """Searches small meshes for a broken promise: `make explore`, for ten minutes by default.
 
 Each mesh has two to four peers and a few events, which happen in all orders, the shortest first
-(`support/exploring.py`). First each event is followed by any other one; then come meshes with six
+(`support/campaigns/exploring.py`). First each event is followed by any other one; then come meshes with six
 events. If a promise of `docs/explanation/failure-model.md` is broken, the events are printed as a story, with
 the command that repeats them; the exit code is then 1.
 
@@ -21,7 +21,7 @@ import click
 
 sys.path.insert(0, str(Path(__file__).parent / "support"))
 
-from exploring import (
+from campaigns.exploring import (
     Breach,
     Found,
     Plan,
@@ -33,12 +33,12 @@ from exploring import (
     tell,
     try_in_order,
 )
-from plans import all_plans, pairs, samples
-from small_world import KINDS
+from campaigns.plans import all_plans, pairs, samples
+from campaigns.small_world import KINDS
 
 _TEST = '''"""Found by `make explore`."""
 
-from exploring import broken_rule
+from campaigns.exploring import broken_rule
 
 
 def test_no_promise_is_broken() -> None:

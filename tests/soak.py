@@ -2,12 +2,12 @@
 
 Each run prints its own seed, with which you can repeat it alone; the first seed determines all.
 The kinds of runs alternate: a mesh in which anything happens, with all invariants checked after
-each step (`support/world.py`); a partition of some form and length with 64 peers, and changes on
-both sides (`support/cuts.py`); the crash of most members, also while one invents others
-(`support/losses.py`); restarts of whole peers with and without disks, while clients write
-(`support/restarting.py`); two meshes whose peers move between them with their disks
-(`support/moving.py`); processes that are frozen and thawed (`support/freezing.py`); keys that
-come and go until limits are reached (`support/filling.py`); visitors (`support/visitors.py`). At
+each step (`support/virtual/world.py`); a partition of some form and length with 64 peers, and changes on
+both sides (`support/virtual/cuts.py`); the crash of most members, also while one invents others
+(`support/campaigns/losses.py`); restarts of whole peers with and without disks, while clients write
+(`support/campaigns/restarting.py`); two meshes whose peers move between them with their disks
+(`support/campaigns/moving.py`); processes that are frozen and thawed (`support/campaigns/freezing.py`); keys that
+come and go until limits are reached (`support/campaigns/filling.py`); visitors (`support/campaigns/visitors.py`). At
 the end it prints a table, and exits with 1 if any run failed.
 """
 
@@ -27,15 +27,15 @@ from rich.table import Table
 
 sys.path.insert(0, str(Path(__file__).parent / "support"))
 
-from cuts import FORMS, survive
-from filling import fill_often
-from freezing import freeze_often
-from losses import lose_most
-from moving import move_often
-from random_actions import live_through
-from restarting import restart_often
-from visitors import come_and_go
-from world import World
+from campaigns.filling import fill_often
+from campaigns.freezing import freeze_often
+from campaigns.losses import lose_most
+from campaigns.moving import move_often
+from campaigns.restarting import restart_often
+from campaigns.visitors import come_and_go
+from virtual.cuts import FORMS, survive
+from virtual.random_actions import live_through
+from virtual.world import World
 
 STEPS = 150
 # The number of peers, the seconds of partition, and the seconds until all must agree after it.

@@ -12,11 +12,11 @@ from urllib.request import urlopen
 
 import click
 import pytest
-from command_line import gossamer
-from http_services import http_services
 from manual import manual_page, manual_pages
-from processes import eventually, peers_in
-from web_servers import free_port, servers_in
+from real.command_line import gossamer
+from real.http_services import http_services
+from real.processes import eventually, peers_in
+from real.web_servers import free_port, servers_in
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.cli import main

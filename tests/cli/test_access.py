@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from certificates import certificate_for
-from command_line import gossamer
+from real.command_line import gossamer
+from samples.certificates import certificate_for
 
 from gossamer import PeerConfig, run_in_thread
 

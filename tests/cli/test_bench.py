@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from command_line import gossamer
+from real.command_line import gossamer
 
 from gossamer.cli.bench.cost import _divide, _PhaseWork
 from gossamer.cli.bench.process import real_mesh

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from command_line import LIMIT, gossamer, in_terminal, spawn
+from real.command_line import LIMIT, gossamer, in_terminal, spawn
 from rich.console import Console
 
 from gossamer.cli.demo import command

@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 
 import pytest
-from command_line import gossamer, spawn
-from processes import eventually, peers_in
+from real.command_line import gossamer, spawn
+from real.processes import eventually, peers_in
 
 pytestmark = pytest.mark.processes
 

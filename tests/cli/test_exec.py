@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from command_line import gossamer
-from processes import GOSSAMER, RunningPeer, eventually, peers_in
+from real.command_line import gossamer
+from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
 
 pytestmark = pytest.mark.processes
 

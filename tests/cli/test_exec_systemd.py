@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from processes import GOSSAMER
+from real.processes import GOSSAMER
 
 pytestmark = [
     pytest.mark.processes,

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from command_line import gossamer
+from real.command_line import gossamer
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.cli.simulate._mesh_file import Mesh, Peer, RoundTrip, Service, left_out, mesh_file

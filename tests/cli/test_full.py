@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from command_line import gossamer, stranger
-from processes import peers_in
+from real.command_line import gossamer, stranger
+from real.processes import peers_in
 
 
 @pytest.mark.processes

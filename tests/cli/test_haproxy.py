@@ -5,9 +5,9 @@ import socket
 from pathlib import Path
 
 import pytest
-from command_line import LIMIT, gossamer, spawn
-from processes import eventually, peers_in
-from web_servers import free_port
+from real.command_line import LIMIT, gossamer, spawn
+from real.processes import eventually, peers_in
+from real.web_servers import free_port
 
 from gossamer.cli.gateways._haproxy import (
     HaproxyServer,

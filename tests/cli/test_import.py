@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 import trio
-from command_line import LIMIT, gossamer, spawn
-from old_registry import ANSWERS, old_registry
-from processes import RunningPeer, eventually, peers_in
+from real.command_line import LIMIT, gossamer, spawn
+from real.processes import RunningPeer, eventually, peers_in
+from releases.versions import earlier_version
 from trio.testing import MockClock
-from versions import earlier_version
+from vendors.old_registry import ANSWERS, old_registry
 
 from gossamer.cli.importing._consul import Answer, ConsulRegistry
 from gossamer.cli.importing._entries import ForeignEntry

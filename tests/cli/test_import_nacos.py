@@ -9,11 +9,11 @@ from urllib.parse import urlencode
 from urllib.request import Request, urlopen
 
 import pytest
-from command_line import LIMIT, gossamer
-from importing import await_event, importing
-from processes import Peers, RunningPeer, eventually, meanwhile, peers_in
-from recorded_nacos import recorded_nacos
-from web_servers import free_port
+from real.command_line import LIMIT, gossamer
+from real.importing import await_event, importing
+from real.processes import Peers, RunningPeer, eventually, meanwhile, peers_in
+from real.web_servers import free_port
+from vendors.recorded_nacos import recorded_nacos
 
 from gossamer.cli.importing._eureka import Away
 from gossamer.cli.importing._nacos import NacosServers

@@ -11,8 +11,8 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from command_line import gossamer, in_terminal
-from processes import Peers, RunningPeer, eventually, everywhere, peers_in
+from real.command_line import gossamer, in_terminal
+from real.processes import Peers, RunningPeer, eventually, everywhere, peers_in
 
 from gossamer.peers import read_key_file
 

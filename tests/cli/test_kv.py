@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from command_line import gossamer, spawn
-from processes import RunningPeer, eventually, peers_in
+from real.command_line import gossamer, spawn
+from real.processes import RunningPeer, eventually, peers_in
 
 pytestmark = pytest.mark.processes
 

@@ -6,8 +6,8 @@ import signal
 from pathlib import Path
 
 import pytest
-from command_line import gossamer, in_terminal, spawn
-from processes import eventually, peers_in
+from real.command_line import gossamer, in_terminal, spawn
+from real.processes import eventually, peers_in
 
 from gossamer.cli.common.output import natural
 

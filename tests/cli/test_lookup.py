@@ -4,8 +4,8 @@ import random
 from collections.abc import Iterator
 
 import pytest
-from command_line import gossamer
-from processes import RunningPeer, peers_in
+from real.command_line import gossamer
+from real.processes import RunningPeer, peers_in
 
 from gossamer.cli.commands.lookup import choose
 from gossamer.peers.balancing.policies import Chooser

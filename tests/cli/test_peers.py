@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from command_line import LIMIT, gossamer, in_terminal, spawn
-from needed import needs
-from processes import GOSSAMER, Peers, RunningPeer, eventually, everywhere, peers_in
+from real.command_line import LIMIT, gossamer, in_terminal, spawn
+from real.needed import needs
+from real.processes import GOSSAMER, Peers, RunningPeer, eventually, everywhere, peers_in
 
 from gossamer.cli.common.output import moment
 

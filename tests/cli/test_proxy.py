@@ -4,7 +4,7 @@ import socket
 import sys
 
 import pytest
-from command_line import gossamer
+from real.command_line import gossamer
 from trio._core import _thread_cache
 
 from gossamer.cli.exec._proxy import run_envoy

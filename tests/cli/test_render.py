@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 import trio
-from command_line import LIMIT, gossamer, spawn
 from manual import manual_page
-from processes import Peers, eventually, peers_in
+from real.command_line import LIMIT, gossamer, spawn
+from real.processes import Peers, eventually, peers_in
 
 from gossamer import PeerConfig, open_peer
 from gossamer.cli.common.client import read_peer

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from command_line import LIMIT, gossamer, spawn
-from needed import needs
-from processes import GOSSAMER, Peers, eventually, peers_in
+from real.command_line import LIMIT, gossamer, spawn
+from real.needed import needs
+from real.processes import GOSSAMER, Peers, eventually, peers_in
 
 pytestmark = pytest.mark.processes
 

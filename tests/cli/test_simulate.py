@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from click.shell_completion import ShellComplete
-from command_line import LIMIT, gossamer, in_terminal, spawn
-from reports import partition_report
+from real.command_line import LIMIT, gossamer, in_terminal, spawn
+from samples.reports import partition_report
 
 from gossamer.cli import main
 from gossamer.cli.common.progress import remaining

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from command_line import LIMIT
-from processes import GOSSAMER, RunningPeer, eventually, peers_in
+from real.command_line import LIMIT
+from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
 
 from gossamer.cli.common.streams import ROOM, Unhurried
 

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from command_line import LIMIT, Outcome, gossamer, in_terminal, spawn
-from processes import eventually
+from real.command_line import LIMIT, Outcome, gossamer, in_terminal, spawn
+from real.processes import eventually
 
 from gossamer.cli.common.progress import describe
 from gossamer.cli.simulate._sweep_table import Figures

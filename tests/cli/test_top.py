@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from command_line import LIMIT, gossamer
-from processes import GOSSAMER, Peers, eventually
+from real.command_line import LIMIT, gossamer
+from real.processes import GOSSAMER, Peers, eventually
 from rich.console import Console
 
 from gossamer.cli.common.client import PeerClient, read_peer

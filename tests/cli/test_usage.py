@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import click
 import pytest
-from command_line import gossamer, stranger
+from real.command_line import gossamer, stranger
 
 from gossamer.cli import main
 from gossamer.cli.commands import lookup, mesh

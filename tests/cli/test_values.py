@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 import pytest
-from command_line import gossamer, in_terminal
-from processes import RunningPeer, peers_in
+from real.command_line import gossamer, in_terminal
+from real.processes import RunningPeer, peers_in
 
 pytestmark = pytest.mark.processes
 

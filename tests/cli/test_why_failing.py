@@ -3,9 +3,9 @@
 from typing import Any
 
 import pytest
-from canned_peer import canned_peer
-from command_line import gossamer
+from real.command_line import gossamer
 from rich.console import Console
+from virtual.canned_peer import canned_peer
 
 from gossamer.cli.common.client import PeerClient, read_peer
 from gossamer.cli.common.failures import NegativeAnswer

@@ -3,8 +3,8 @@
 from typing import Any
 
 import pytest
-from canned_peer import canned_peer
-from command_line import gossamer
+from real.command_line import gossamer
+from virtual.canned_peer import canned_peer
 
 from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.peers.model import EventFilter

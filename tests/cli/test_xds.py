@@ -4,13 +4,13 @@ import json
 from pathlib import Path
 
 import pytest
-from command_line import gossamer
+from real.command_line import gossamer
 
 
 @pytest.mark.extras
 def test_envoy_checks_the_names_of_its_peers(tmp_path: Path) -> None:
     """By itself it would accept each certificate of the authority, also that of another client."""
-    from certificates import certificate_for
+    from samples.certificates import certificate_for
 
     ca = str(certificate_for("authority", tmp_path))
     peers = ("--peer", "peer.example:1", "--peer", "[0:0::1]:1")

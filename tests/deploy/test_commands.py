@@ -5,9 +5,9 @@ from pathlib import Path
 
 import click
 import pytest
-from command_line import LIMIT
-from deployed import DEPLOY, command_lines, health_check
-from processes import GOSSAMER, peers_in
+from real.command_line import LIMIT
+from real.processes import GOSSAMER, peers_in
+from samples.deployed import DEPLOY, command_lines, health_check
 
 from gossamer.cli import main
 from gossamer.peers import PeerConfig

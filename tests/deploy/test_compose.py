@@ -2,7 +2,7 @@
 
 import pytest
 import yaml
-from deployed import COMPOSE, composed
+from samples.deployed import COMPOSE, composed
 
 from gossamer import PeerConfig
 

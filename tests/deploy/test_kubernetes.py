@@ -7,7 +7,7 @@ import pytest
 pytest.importorskip("kubernetes_validate")
 
 import kubernetes_validate  # type: ignore[import-untyped]
-from deployed import WORKLOADS, manifests, peer_container
+from samples.deployed import WORKLOADS, manifests, peer_container
 
 pytestmark = pytest.mark.extras
 

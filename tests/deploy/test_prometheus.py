@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 import yaml
 from manual import manual_page
-from measured import all_metrics
-from needed import needs
+from real.needed import needs
+from samples.measured import all_metrics
 from trio.testing import MockClock
 
 from gossamer.gossip import Kind, Metric

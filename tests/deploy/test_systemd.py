@@ -5,8 +5,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from deployed import UNITS
-from needed import needs
+from real.needed import needs
+from samples.deployed import UNITS
 
 
 @pytest.mark.processes

@@ -13,7 +13,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from processes import RunningPeer, eventually, peers_in
+from real.processes import RunningPeer, eventually, peers_in
 
 _EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 _COMMANDS = re.findall(r"^PORT=.+$", (_EXAMPLES / "README.md").read_text(), re.MULTILINE)

@@ -3,14 +3,14 @@
 import random
 
 import pytest
-from cores import (
+from hypothesis import given, settings, strategies as st
+from virtual.cores import (
     EPOCH,
     Link,
     exchange,
     gossip,
     held,
 )
-from hypothesis import given, settings, strategies as st
 
 from gossamer.gossip import Gossip, Joined, PartChanged, Status
 from gossamer.gossip.dissemination import REGISTRY

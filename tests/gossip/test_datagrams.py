@@ -1,7 +1,9 @@
 """Datagrams from an unreliable network: damaged, foreign, misplaced, or valid but senseless."""
 
 import pytest
-from cores import (
+from hypothesis import given, settings, strategies as st
+from samples.forms import later_message
+from virtual.cores import (
     EPOCH,
     ROOT,
     SEAL,
@@ -15,8 +17,6 @@ from cores import (
     held,
     without_notices,
 )
-from forms import later_message
-from hypothesis import given, settings, strategies as st
 
 from gossamer.gossip import Gossip, Status
 from gossamer.gossip.envelope import ChecksumSeal, Refused

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from random import Random
 
 import pytest
-from captured import SEAL, TARGET, capture, record
-from cores import without_notices
+from campaigns.captured import SEAL, TARGET, capture, record
+from campaigns.mutations import bytes_changed, value_changed
 from hypothesis import HealthCheck, Phase, given, note, settings, strategies as st
-from mutations import bytes_changed, value_changed
+from virtual.cores import without_notices
 
 from gossamer.gossip import Address, Exchange, Gossip, Status, decode
 from gossamer.gossip.messages import Ask, Denied, PartEntries, decode_body

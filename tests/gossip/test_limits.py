@@ -1,7 +1,18 @@
 """Limits for exchanges, and for the records that a peer stores for all owners."""
 
 import pytest
-from cores import EPOCH, NOW, SEAL, Bench, address_of, delta, exchange, gossip, held, open_exchange
+from virtual.cores import (
+    EPOCH,
+    NOW,
+    SEAL,
+    Bench,
+    address_of,
+    delta,
+    exchange,
+    gossip,
+    held,
+    open_exchange,
+)
 
 from gossamer.gossip import Exchange, Gossip, GossipConfig, Places, encode
 from gossamer.gossip.messages import Done, Members, PartEntries, Want

@@ -1,9 +1,9 @@
 """Records that are too large are refused at registration; large ones are sent by a stream."""
 
 import pytest
-from http_wire import open_peer_lab
 from trio.testing import MockClock
-from whole_peers import open_town, until
+from virtual.http_wire import open_peer_lab
+from virtual.whole_peers import open_town, until
 
 from gossamer.peers import METADATA_VALUE_LENGTH, RECORD_BYTES, BadInput, GossamerError
 from gossamer.peers.state.registry._record_format import decode_record, encode_record

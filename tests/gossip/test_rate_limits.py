@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from cores import EPOCH, Bench, about, address_of, datagram, delta
+from virtual.cores import EPOCH, Bench, about, address_of, datagram, delta
 
 from gossamer.gossip import Address, GossipConfig
 from gossamer.gossip._rate_limits import Rates

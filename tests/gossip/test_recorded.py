@@ -4,9 +4,9 @@ from dataclasses import replace
 from random import Random
 
 import pytest
-from cores import Bench, gossip, open_exchange
-from keys import key, ring
-from recorded import EPOCH, ROOT, forms, recorded
+from releases.recorded import EPOCH, ROOT, forms, recorded
+from samples.keys import key, ring
+from virtual.cores import Bench, gossip, open_exchange
 
 from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.envelope.keyed_seal import KeyedSeal

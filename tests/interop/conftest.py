@@ -5,8 +5,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from eureka_programs import Programs, Spring, later_port
-from processes import Peers
+from real.processes import Peers
+from vendors.eureka_programs import Programs, Spring, later_port
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

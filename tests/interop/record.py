@@ -1,6 +1,6 @@
 """Record the requests of real Eureka clients, and the responses of a real Eureka server.
 
-    python tests/interop/record.py     # after `make interop`; writes tests/support/eureka_life.json
+    python tests/interop/record.py     # after `make interop`; writes tests/support/vendors/eureka_life.json
 
 The clients register, renew, fetch, go out of service and back, and stop.
 Heartbeats and fetches that differ only in their times are recorded once per response.
@@ -21,10 +21,10 @@ from typing import Any, Final
 ROOT: Final = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests" / "support"))
 
-from eureka_programs import QUICK, Programs, later_port  # noqa: E402
-from processes import eventually  # noqa: E402
+from real.processes import eventually  # noqa: E402
+from vendors.eureka_programs import QUICK, Programs, later_port  # noqa: E402
 
-LIFE: Final = ROOT / "tests" / "support" / "eureka_life.json"
+LIFE: Final = ROOT / "tests" / "support" / "vendors" / "eureka_life.json"
 HEADERS: Final = ("Accept", "Content-Type", "X-Eureka-Accept")
 _TIME = re.compile(r"\d{13}")
 

@@ -12,12 +12,12 @@ from typing import Any, Final, NamedTuple
 from xml.etree import ElementTree as ET
 
 import pytest
-from eureka import as_xml
-from eureka_programs import ROOT, Spring
 from manual import manual_page
-from processes import peers_in
+from real.processes import peers_in
+from vendors.eureka import as_xml
+from vendors.eureka_programs import ROOT, Spring
 
-LIFE: Final = ROOT / "tests" / "support" / "eureka_life.json"
+LIFE: Final = ROOT / "tests" / "support" / "vendors" / "eureka_life.json"
 PAGE: Final = manual_page("eureka.md")
 
 JSON: Final = {"Accept": "application/json"}

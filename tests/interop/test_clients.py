@@ -1,9 +1,9 @@
 """Small Eureka clients in Python and JavaScript, with peers in place of a Eureka server."""
 
 import pytest
-from eureka_programs import Client, Programs
-from needed import only_all
-from processes import Peers, RunningPeer, eventually
+from real.needed import only_all
+from real.processes import Peers, RunningPeer, eventually
+from vendors.eureka_programs import Client, Programs
 
 LIMIT = 60.0
 

@@ -15,10 +15,10 @@ import dns.query
 import dns.rcode
 import dns.rdatatype
 import pytest
-from consul_programs import LIMIT, NODE, Agent, Answer, address, agent_in, ask, needs_consul
-from http_services import HttpService
 from manual import manual_page
-from processes import RunningPeer, eventually, peers_in
+from real.http_services import HttpService
+from real.processes import RunningPeer, eventually, peers_in
+from vendors.consul_programs import LIMIT, NODE, Agent, Answer, address, agent_in, ask, needs_consul
 
 pytestmark = needs_consul
 

@@ -5,8 +5,12 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
-from command_line import gossamer
-from consul_programs import (
+from real.command_line import gossamer
+from real.http_services import HttpService
+from real.needed import needs, only_all
+from real.processes import Peers, RunningPeer, eventually
+from real.web_servers import free_port
+from vendors.consul_programs import (
     LIMIT,
     Client,
     Language,
@@ -18,12 +22,8 @@ from consul_programs import (
     needs_consul,
     spring_service,
 )
-from eureka_programs import Programs, ends
-from gateway_programs import Load, Site
-from http_services import HttpService
-from needed import needs, only_all
-from processes import Peers, RunningPeer, eventually
-from web_servers import free_port
+from vendors.eureka_programs import Programs, ends
+from vendors.gateway_programs import Load, Site
 
 pytestmark = needs_consul
 

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from command_line import gossamer
-from consul_programs import Agent, address, agent_in, ask, needs_consul
-from eureka_programs import Program
-from importing import await_event, importing
-from processes import Peers, RunningPeer, eventually, meanwhile
-from web_servers import free_port
+from real.command_line import gossamer
+from real.importing import await_event, importing
+from real.processes import Peers, RunningPeer, eventually, meanwhile
+from real.web_servers import free_port
+from vendors.consul_programs import Agent, address, agent_in, ask, needs_consul
+from vendors.eureka_programs import Program
 
 pytestmark = needs_consul
 

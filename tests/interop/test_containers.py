@@ -10,10 +10,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from command_line import gossamer
-from needed import needs
-from processes import eventually, peers_in
-from web_servers import free_port
+from real.command_line import gossamer
+from real.needed import needs
+from real.processes import eventually, peers_in
+from real.web_servers import free_port
 
 pytestmark = [
     pytest.mark.processes,

@@ -14,14 +14,14 @@ from urllib.parse import urlsplit
 from urllib.request import Request, urlopen
 
 import pytest
-from command_line import spawn
-from eureka_programs import ROOT
-from gateway_programs import find_program
 from manual import manual_page
-from needed import only_all
 from playwright.sync_api import Browser, Page, expect, sync_playwright
-from processes import eventually, peers_in
-from web_servers import free_port
+from real.command_line import spawn
+from real.needed import only_all
+from real.processes import eventually, peers_in
+from real.web_servers import free_port
+from vendors.eureka_programs import ROOT
+from vendors.gateway_programs import find_program
 
 # Long, because a busy machine renders slowly.
 LIMIT = 30_000

@@ -13,12 +13,12 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from eureka_programs import BUILD
-from lab import Host, Lab, open_lab
-from lab_peers import LabPeer
 from manual import manual_page
-from namespaces import needs_namespaces
-from processes import eventually
+from real.lab import Host, Lab, open_lab
+from real.lab_peers import LabPeer
+from real.namespaces import needs_namespaces
+from real.processes import eventually
+from vendors.eureka_programs import BUILD
 
 pytestmark = needs_namespaces()
 

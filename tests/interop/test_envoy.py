@@ -15,12 +15,12 @@ from typing import Any
 from urllib.error import HTTPError
 
 import pytest
-from eureka_programs import later_port
-from lab import QUICK, open_lab
-from namespaces import unavailable
-from needed import only_all
-from processes import GOSSAMER, Peers, RunningPeer, eventually, meanwhile
-from xds_programs import ENVOY, Instance, Shop
+from real.lab import QUICK, open_lab
+from real.namespaces import unavailable
+from real.needed import only_all
+from real.processes import GOSSAMER, Peers, RunningPeer, eventually, meanwhile
+from vendors.eureka_programs import later_port
+from vendors.xds_programs import ENVOY, Instance, Shop
 
 LIMIT = 60.0
 PATH = "/v1/services/orders/instances"

@@ -18,10 +18,10 @@ from urllib.parse import quote
 from urllib.request import Request, urlopen
 
 import pytest
-from certificates import identity
-from eureka_programs import CLIENTS, Program, ends, later_port
-from processes import GOSSAMER, Peers, eventually
-from xds_programs import ENVOY, Shop, bootstrap
+from real.processes import GOSSAMER, Peers, eventually
+from samples.certificates import identity
+from vendors.eureka_programs import CLIENTS, Program, ends, later_port
+from vendors.xds_programs import ENVOY, Shop, bootstrap
 
 LIMIT = 60.0
 TOKEN, ADMIN = "team-0123456789abcdef", "admin-0123456789abcdef"

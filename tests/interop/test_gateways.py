@@ -13,10 +13,10 @@ from urllib.error import HTTPError, URLError
 from urllib.request import Request, urlopen
 
 import pytest
-from gateway_programs import DEPLOY, LIMIT, PROGRAMS, Edge, Kind, Load, Site, find_program
-from namespaces import unavailable
-from needed import only_all
-from processes import Peers, eventually
+from real.namespaces import unavailable
+from real.needed import only_all
+from real.processes import Peers, eventually
+from vendors.gateway_programs import DEPLOY, LIMIT, PROGRAMS, Edge, Kind, Load, Site, find_program
 
 from gossamer.cli.gateways._output_file import OutputFile
 from gossamer.cli.gateways._pools import Pools

@@ -7,9 +7,9 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
-from control_plane import PROGRAMS, ControlPlane, control_plane_in
-from hanging_proxy import hanging_proxy
-from processes import eventually
+from real.hanging_proxy import hanging_proxy
+from real.processes import eventually
+from vendors.control_plane import PROGRAMS, ControlPlane, control_plane_in
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
 from gossamer.peers.runtime.sources.kubernetes import Cluster

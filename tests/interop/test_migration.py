@@ -7,13 +7,13 @@ from http.client import HTTPConnection
 from typing import Any
 
 import yaml
-from command_line import spawn
-from eureka import instance
-from eureka_programs import QUICK, Programs, Spring, later_port
-from importing import await_event, importing
 from manual import manual_page
-from needed import only_all
-from processes import Peers, RunningPeer, eventually, meanwhile
+from real.command_line import spawn
+from real.importing import await_event, importing
+from real.needed import only_all
+from real.processes import Peers, RunningPeer, eventually, meanwhile
+from vendors.eureka import instance
+from vendors.eureka_programs import QUICK, Programs, Spring, later_port
 
 LIMIT = 60.0
 NAMES = ("audit", "orders", "payments", "stock")

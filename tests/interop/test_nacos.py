@@ -19,9 +19,9 @@ from typing import Any, Final
 
 import grpc
 from manual import manual_page
-from nacos_programs import nacos_port
-from nacos_wire import REQUEST, STREAM, decode, encode, raw_channel
-from processes import Peers
+from real.processes import Peers
+from vendors.nacos_programs import nacos_port
+from vendors.nacos_wire import REQUEST, STREAM, decode, encode, raw_channel
 
 PAGE: Final = manual_page("nacos.md")
 TRANSCRIPTS: Final = sorted(Path(__file__).with_name("nacos").glob("*.jsonl"))

@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Literal
 
 import pytest
-from consul_programs import Client as ConsulClient, address, ask, dig
-from eureka_programs import Programs, ends
-from nacos_programs import KINDS, Client, nacos_port, spring_service
-from needed import only_all
-from processes import Peers, RunningPeer, eventually, meanwhile
-from prometheus_program import Prometheus
+from real.needed import only_all
+from real.processes import Peers, RunningPeer, eventually, meanwhile
+from vendors.consul_programs import Client as ConsulClient, address, ask, dig
+from vendors.eureka_programs import Programs, ends
+from vendors.nacos_programs import KINDS, Client, nacos_port, spring_service
+from vendors.prometheus_program import Prometheus
 
 Failure = Literal["killed", "frozen", "stopped"]
 

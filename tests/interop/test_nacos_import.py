@@ -7,11 +7,11 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from consul_programs import ask
-from importing import importing
-from nacos_programs import Client, Kind, nacos_port, spring_service
-from needed import only_all
-from processes import Peers, eventually, meanwhile
+from real.importing import importing
+from real.needed import only_all
+from real.processes import Peers, eventually, meanwhile
+from vendors.consul_programs import ask
+from vendors.nacos_programs import Client, Kind, nacos_port, spring_service
 
 LIMIT = 60.0
 

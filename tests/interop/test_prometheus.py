@@ -7,9 +7,9 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from eureka_programs import ROOT
-from processes import Peers, RunningPeer, eventually
-from prometheus_program import Prometheus
+from real.processes import Peers, RunningPeer, eventually
+from vendors.eureka_programs import ROOT
+from vendors.prometheus_program import Prometheus
 
 # Prometheus looks for new targets at most every 5 s.
 LIMIT = 60.0

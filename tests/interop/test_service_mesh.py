@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
-from eureka_programs import ROOT
-from processes import eventually, meanwhile
-from xds_programs import ENVOY
+from real.processes import eventually, meanwhile
+from vendors.eureka_programs import ROOT
+from vendors.xds_programs import ENVOY
 
 LIMIT = 60.0
 EAST, WEST = 8001, 8002

@@ -2,8 +2,8 @@
 
 from functools import partial
 
-from eureka_programs import QUICK, Programs, Spring
-from processes import Peers, RunningPeer, eventually, meanwhile
+from real.processes import Peers, RunningPeer, eventually, meanwhile
+from vendors.eureka_programs import QUICK, Programs, Spring
 
 LIMIT = 60.0
 

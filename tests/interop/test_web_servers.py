@@ -26,10 +26,10 @@ from importlib.machinery import PathFinder
 from pathlib import Path
 
 import httpx
-import processes
 import pytest
-from needed import only_all
-from web_servers import documented, free_port, servers_in
+from real import processes
+from real.needed import only_all
+from real.web_servers import documented, free_port, servers_in
 
 from gossamer import NoInstanceError, PeerConfig, ThreadedPeer, run_in_thread
 from gossamer.contrib.httpx import transport

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from lab import QUICK, Lab, open_lab
+from real.lab import QUICK, Lab, open_lab
 
 
 @pytest.fixture

@@ -5,11 +5,11 @@ import time
 from pathlib import Path
 
 import pytest
-from lab import Lab
-from lab_peers import LabPeer
-from namespaces import needs_namespaces, only_lab
-from processes import eventually, everywhere, throughout
-from relay import Shape
+from real.lab import Lab
+from real.lab_peers import LabPeer
+from real.namespaces import needs_namespaces, only_lab
+from real.processes import eventually, everywhere, throughout
+from real.relay import Shape
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 

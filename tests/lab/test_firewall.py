@@ -4,10 +4,10 @@ import socket
 import subprocess
 
 import pytest
-from deployed import blocks
-from lab import HTTP_PORT, Lab
-from namespaces import needs_namespaces
-from processes import eventually, everywhere
+from real.lab import HTTP_PORT, Lab
+from real.namespaces import needs_namespaces
+from real.processes import eventually, everywhere
+from samples.deployed import blocks
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 

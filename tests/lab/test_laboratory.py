@@ -10,12 +10,12 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 
-import lab as lab_module
 import pytest
-from lab import Host, Lab, open_lab
-from namespaces import needs_namespaces
-from processes import eventually
-from relay import Shape
+from real import lab as lab_module
+from real.lab import Host, Lab, open_lab
+from real.namespaces import needs_namespaces
+from real.processes import eventually
+from real.relay import Shape
 
 pytestmark = needs_namespaces()
 
@@ -159,7 +159,7 @@ def test_a_clock_can_be_stepped_while_a_peer_runs(lab: Lab) -> None:
 
 _KILLED = """
 import os, pathlib, signal, sys
-from lab import open_lab
+from real.lab import open_lab
 with open_lab(pathlib.Path(sys.argv[1])) as lab:
     host = lab.host()
     print(host.namespace, host.peer("left").process.pid, flush=True)
@@ -169,7 +169,7 @@ with open_lab(pathlib.Path(sys.argv[1])) as lab:
 
 def test_what_a_killed_test_left_is_removed_by_the_next(tmp_path: Path) -> None:
     """Opening another laboratory ends the hosts and peers of a killed test."""
-    path = os.pathsep.join([str(Path(lab_module.__file__).parent), *sys.path])
+    path = os.pathsep.join([str(Path(lab_module.__file__).parents[1]), *sys.path])
     killed = subprocess.run(
         [sys.executable, "-c", _KILLED, str(tmp_path)],
         capture_output=True,

@@ -5,10 +5,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from lab import Host, Lab
-from lab_peers import LabPeer
-from namespaces import needs_namespaces, only_lab
-from processes import eventually, everywhere, throughout
+from real.lab import Host, Lab
+from real.lab_peers import LabPeer
+from real.namespaces import needs_namespaces, only_lab
+from real.processes import eventually, everywhere, throughout
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 

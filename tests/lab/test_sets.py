@@ -3,12 +3,12 @@
 from pathlib import Path
 
 import pytest
-from command_line import gossamer
-from deployed import manifests, peer_container
-from lab import Host, Lab
-from lab_peers import LabPeer
-from namespaces import needs_namespaces
-from processes import eventually, everywhere
+from real.command_line import gossamer
+from real.lab import Host, Lab
+from real.lab_peers import LabPeer
+from real.namespaces import needs_namespaces
+from real.processes import eventually, everywhere
+from samples.deployed import manifests, peer_container
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 

@@ -7,11 +7,11 @@ import time
 from pathlib import Path
 
 import pytest
-from command_line import gossamer
-from lab import PORT, Host, Lab
-from lab_peers import LabPeer
-from namespaces import needs_namespaces, only_lab
-from processes import eventually, everywhere, throughout
+from real.command_line import gossamer
+from real.lab import PORT, Host, Lab
+from real.lab_peers import LabPeer
+from real.namespaces import needs_namespaces, only_lab
+from real.processes import eventually, everywhere, throughout
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 

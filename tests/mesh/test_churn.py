@@ -1,8 +1,8 @@
 """Peers that join and leave without end, around a stable core."""
 
 import pytest
-from seeds import SOAK
-from visitors import come_and_go
+from campaigns.visitors import come_and_go
+from virtual.seeds import SOAK
 
 from gossamer.simulations import Mesh
 

@@ -1,7 +1,7 @@
 """Epochs and clocks that are wrong, were corrected, or were wrong once."""
 
 import pytest
-from seeds import trial_seeds
+from virtual.seeds import trial_seeds
 
 from gossamer.gossip import ClockRefused, EpochLowered, Status
 from gossamer.simulations import Mesh, SimulatedPeer

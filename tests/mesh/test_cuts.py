@@ -1,8 +1,8 @@
 """Partitions of many forms and lengths, with a registry at each peer: the state after healing."""
 
 import pytest
-from cuts import FORMS, survive
-from seeds import SOAK, trial_seeds
+from virtual.cuts import FORMS, survive
+from virtual.seeds import SOAK, trial_seeds
 
 # Cases that take minutes of processor time; the campaign of `make soak` includes them.
 soak = pytest.mark.skipif(not SOAK, reason="for a soak")

@@ -3,7 +3,7 @@
 from statistics import median
 
 import pytest
-from seeds import trial_seeds
+from virtual.seeds import trial_seeds
 
 from gossamer.gossip import MemberFailed, MemberSuspected, Status
 from gossamer.simulations import Mesh, SimulatedPeer

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 import pytest
-from future import FAMILY, LATER, TAIL, NextVersion
-from registries import Registries
+from virtual.future import FAMILY, LATER, TAIL, NextVersion
+from virtual.registries import Registries
 
 from gossamer.gossip import Capability, Status, VersionRefused
 from gossamer.gossip.envelope import PROTOCOL_VERSION, ChecksumSeal, ForeignVersion

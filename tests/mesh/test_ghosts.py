@@ -1,7 +1,7 @@
 """A member that invents other members: they are soon dropped, and the mesh works as usual."""
 
 import pytest
-from liars import invent
+from virtual.liars import invent
 
 from gossamer.gossip import Status
 from gossamer.simulations import Mesh

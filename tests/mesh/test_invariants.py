@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 import pytest
-from invariants import (
+from virtual.invariants import (
     DatagramLimit,
     Monotony,
     Removal,

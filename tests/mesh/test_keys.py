@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from keys import KeyHolders, key, ring
+from samples.keys import KeyHolders, key, ring
 
 from gossamer.gossip import (
     PLAIN,

@@ -3,7 +3,7 @@
 from collections import Counter
 
 import pytest
-from cores import EPOCH, NOW, SEAL, address_of, datagram, gossip, held
+from virtual.cores import EPOCH, NOW, SEAL, address_of, datagram, gossip, held
 
 from gossamer.gossip import VALUE_LIMIT, Exchange, Gossip, encode
 from gossamer.gossip.messages import Ping, encode_delta

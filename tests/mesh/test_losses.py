@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 import pytest
-from losses import lose_most
+from campaigns.losses import lose_most
 
 from gossamer.gossip import MemberFailed, Status
 from gossamer.simulations import Mesh, SimulatedPeer, host_address

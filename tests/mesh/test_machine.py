@@ -9,9 +9,9 @@ from random import Random
 import pytest
 from hypothesis import settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
-from random_actions import live_through
-from seeds import SOAK, trial_seeds
-from world import World
+from virtual.random_actions import live_through
+from virtual.seeds import SOAK, trial_seeds
+from virtual.world import World
 
 _who = st.integers(0, 7)
 _which = st.integers(0, 30)
@@ -189,8 +189,8 @@ def test_a_run_with_faults_is_the_same_under_every_hash_seed() -> None:
     """Trace, model and duration depend only on the seed, not on the order of hashes."""
     program = (
         "from random import Random\n"
-        "from random_actions import live_through\n"
-        "from world import World\n"
+        "from virtual.random_actions import live_through\n"
+        "from virtual.world import World\n"
         "world = World(11, 6, keyed=True, later=22)\n"
         "took = live_through(world, Random(11), 60)\n"
         "print(world.mesh.digest, took, sorted(world.done.items()))\n"

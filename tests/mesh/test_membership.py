@@ -1,7 +1,7 @@
 """Joining, crashing, leaving, pausing and restarting, with cores in virtual time."""
 
 import pytest
-from seeds import trial_seeds
+from virtual.seeds import trial_seeds
 
 from gossamer.gossip import (
     Joined,

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from seeds import trial_seeds
+from virtual.seeds import trial_seeds
 
 from gossamer.gossip import MeshesMerged, Status, StrangeMeshMet
 from gossamer.simulations import Lag, Mesh, SimulatedPeer, host_address

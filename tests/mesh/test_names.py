@@ -1,7 +1,7 @@
 """Two processes with one name, wherever and however they meet: only one keeps it."""
 
 import pytest
-from seeds import trial_seeds
+from virtual.seeds import trial_seeds
 
 from gossamer.gossip import Address, NameConflict, NameTaken, Status
 from gossamer.simulations import Kind, Mesh, SimulatedPeer, host_address

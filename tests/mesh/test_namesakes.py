@@ -3,7 +3,7 @@
 from itertools import permutations, product
 
 import pytest
-from registries import Registries
+from virtual.registries import Registries
 
 from gossamer.gossip import EarlierMesh, NameTaken
 from gossamer.gossip.messages import Delta, encode_delta

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 import pytest
-from seeds import trial_seeds
+from virtual.seeds import trial_seeds
 
 from gossamer.gossip import (
     Event,

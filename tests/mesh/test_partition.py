@@ -1,7 +1,7 @@
 """Partitions of every form, which heal without a command, with cores in virtual time."""
 
 import pytest
-from seeds import trial_seeds
+from virtual.seeds import trial_seeds
 
 from gossamer.gossip import MemberFailed, Status
 from gossamer.simulations import Block, Cut, Hold, Lag, Loss, Mesh, SimulatedPeer

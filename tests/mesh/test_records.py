@@ -1,7 +1,7 @@
 """Publishing, withdrawing and repairing records, with cores in virtual time."""
 
 import pytest
-from seeds import trial_seeds
+from virtual.seeds import trial_seeds
 
 from gossamer.gossip import PartChanged, PreviousLife, RecordTooLarge
 from gossamer.simulations import Loss, Mesh, SimulatedPeer

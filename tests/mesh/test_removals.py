@@ -3,8 +3,8 @@
 from typing import Any
 
 import pytest
-from liars import invent
-from seeds import trial_seeds
+from virtual.liars import invent
+from virtual.seeds import trial_seeds
 
 from gossamer.gossip import Status
 from gossamer.simulations import Mesh

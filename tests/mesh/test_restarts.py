@@ -1,7 +1,7 @@
 """Restarts of one peer, of all, and one after another: no living member is listed as dead."""
 
 import pytest
-from registries import Registries
+from virtual.registries import Registries
 
 from gossamer.gossip import MemberFailed, Status
 from gossamer.peers import Registration

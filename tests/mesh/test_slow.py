@@ -3,7 +3,7 @@
 from random import Random
 
 import pytest
-from seeds import trial_seeds
+from virtual.seeds import trial_seeds
 
 from gossamer.gossip import MemberFailed, Status
 from gossamer.simulations import Mesh, SimulatedPeer

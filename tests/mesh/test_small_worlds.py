@@ -3,10 +3,8 @@
 from itertools import takewhile
 from pathlib import Path
 
-import promises
 import pytest
-from disks import MemoryFile
-from exploring import (
+from campaigns.exploring import (
     Breach,
     Event,
     Plan,
@@ -17,10 +15,12 @@ from exploring import (
     search,
     try_in_order,
 )
+from campaigns.plans import all_plans, sixes
+from campaigns.small_world import KINDS, SmallWorld
 from manual import manual_page
-from plans import all_plans, sixes
-from promises import ALL, LIMITS, LIVES
-from small_world import KINDS, SmallWorld
+from virtual import promises
+from virtual.disks import MemoryFile
+from virtual.promises import ALL, LIMITS, LIVES
 
 from gossamer.gossip.membership import OwnLife
 from gossamer.gossip.membership._suspicions import Suspicions

@@ -5,7 +5,7 @@ import random
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import alive, all_see, open_town, status, until
+from virtual.whole_peers import alive, all_see, open_town, status, until
 
 from gossamer.peers import BadInput, Changed, Conflict, IdTaken, Instance, NotFound, Peer
 

@@ -7,11 +7,11 @@ from typing import Protocol
 import httpx
 import pytest
 import trio
-from http_services import http_services
-from planted import PlantedError
-from processes import eventually
+from real.http_services import http_services
+from real.processes import eventually
 from trio.testing import MockClock
-from whole_peers import open_town, until
+from virtual.planted import PlantedError
+from virtual.whole_peers import open_town, until
 
 import gossamer.asyncio
 from gossamer import (

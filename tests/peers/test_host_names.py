@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import Town, open_town, until
+from virtual.whole_peers import Town, open_town, until
 
 from gossamer.peers import Peer
 from gossamer.peers.runtime.health import CheckTarget

@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 from manual import manual_page
-from processes import eventually
+from real.processes import eventually
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import open_town
+from virtual.whole_peers import open_town
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.asyncio import open_peer

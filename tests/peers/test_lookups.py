@@ -3,7 +3,7 @@
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import alive, open_town, until
+from virtual.whole_peers import alive, open_town, until
 
 from gossamer.peers import (
     BadInput,

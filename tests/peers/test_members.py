@@ -3,7 +3,7 @@
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import open_town, until, wall
+from virtual.whole_peers import open_town, until, wall
 
 from gossamer import __version__
 from gossamer.peers import MemberInfo, Peer

@@ -5,7 +5,7 @@ import random
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import (
+from virtual.whole_peers import (
     PORT,
     alive,
     all_see,

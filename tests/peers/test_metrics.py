@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 import trio
-from keys import key, ring
-from registries import Registries
+from samples.keys import key, ring
 from trio.testing import MockClock
-from whole_peers import Town, open_town, status, until
+from virtual.registries import Registries
+from virtual.whole_peers import Town, open_town, status, until
 
 from gossamer.gossip import Distribution, Kind, Metric, by_key
 from gossamer.peers import Peer

@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import pytest
-from http_wire import open_peer_lab
 from trio.testing import MockClock
-from whole_peers import open_town
+from virtual.http_wire import open_peer_lab
+from virtual.whole_peers import open_town
 
 from gossamer.peers import BadInput, NotFound, Peer, PeerConfig
 from gossamer.peers.model.api import within

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 import trio
-from keys import key, ring
-from whole_peers import PORT, Town, alive, all_see, ids, open_town, status, until
+from samples.keys import key, ring
+from virtual.whole_peers import PORT, Town, alive, all_see, ids, open_town, status, until
 
 from gossamer.peers import BadInput, Conflict, NotFound, Peer
 from gossamer.peers.model import ConfigError

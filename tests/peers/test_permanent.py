@@ -7,13 +7,12 @@ import shutil
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
-import consul
-import nacos
 import pytest
 import trio
-from http_wire import open_peer_lab
 from trio.testing import MockClock, memory_stream_pair
-from whole_peers import PORT, Town, alive, open_town, schedule_by_seed
+from vendors import consul, nacos
+from virtual.http_wire import open_peer_lab
+from virtual.whole_peers import PORT, Town, alive, open_town, schedule_by_seed
 
 from gossamer.peers import BadInput, Peer
 from gossamer.peers.model import Registration

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from keys import key, ring
-from planted import PlantedError
+from samples.keys import key, ring
 from trio.testing import MockClock
-from whole_peers import ids, open_town, status, until
+from virtual.planted import PlantedError
+from virtual.whole_peers import ids, open_town, status, until
 
 from gossamer.gossip import Event, Follower, PartChanged, Runner
 from gossamer.peers import Peer

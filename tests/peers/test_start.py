@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import PORT, alive, ids, open_town, schedule_by_seed, until, wall
+from virtual.whole_peers import PORT, alive, ids, open_town, schedule_by_seed, until, wall
 
 from gossamer.gossip import Address, Gossip
 from gossamer.peers import ConfigError, Conflict, PeerConfig, format_address, open_peer

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 import trio
-from keys import key, ring
+from samples.keys import key, ring
 
 from gossamer.peers import (
     BadInput,

@@ -11,9 +11,9 @@ from unittest.mock import MagicMock
 
 import pytest
 import trio
-from balanced import Shown, instance, lookup
+from samples.balanced import Shown, instance, lookup
 from trio.testing import MockClock
-from whole_peers import Town, open_town, until
+from virtual.whole_peers import Town, open_town, until
 
 from gossamer.balance import Balancer
 from gossamer.peers import BadInput, NoInstanceError

@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 import trio
-from http_services import http_services
+from real.http_services import http_services
 
 from gossamer import (
     HttpCheck,

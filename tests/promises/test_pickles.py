@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any, get_type_hints
 
 import pytest
-from pickles import contents
+from releases.pickles import contents
 
 import gossamer
 from gossamer._moved import _PATHS
 
-# tests/support/pickles.py wrote it.
+# tests/support/releases/pickles.py wrote it.
 _STORED = pickle.loads((Path(__file__).parent / "stored" / "b654ab5f.pickle").read_bytes())
 _PUBLIC = ["gossamer", "gossamer.asyncio", "gossamer.balance", "gossamer.client"]
 _PUBLIC += ["gossamer.testing"]

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 import trio
 from click.testing import CliRunner
-from versions import extract
-from whole_peers import until
+from releases.versions import extract
+from virtual.whole_peers import until
 
 from gossamer import Peer, PeerConfig, open_peer, run_in_thread
 from gossamer.cli import main

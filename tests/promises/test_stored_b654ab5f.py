@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 import trio
-from versions import extract
-from whole_peers import until
+from releases.versions import extract
+from virtual.whole_peers import until
 
 from gossamer import PeerConfig, open_peer
 

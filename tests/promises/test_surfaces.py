@@ -1,6 +1,6 @@
 """Everything that earlier versions offered to programs and shells still works in the same way.
 
-`surfaces/` has a list for each version, made from its source by `tests/support/surface.py`.
+`surfaces/` has a list for each version, made from its source by `tests/support/releases/surface.py`.
 """
 
 import inspect
@@ -11,7 +11,7 @@ from inspect import Parameter, Signature
 from pathlib import Path
 
 import pytest
-import surface
+from releases import surface
 
 from gossamer.cli import main
 

@@ -15,10 +15,10 @@ pytest.importorskip("envoy")
 
 import grpc
 from envoy.service.discovery.v3.discovery_pb2 import DiscoveryRequest
-from grpc_clients import ask, connected, converse
-from nacos_grpc import decode, encode
-from processes import everywhere, peers_in
-from xds_streams import ENDPOINTS, ROUTE
+from real.grpc_clients import ask, connected, converse
+from real.processes import everywhere, peers_in
+from vendors.nacos_grpc import decode, encode
+from vendors.xds_streams import ENDPOINTS, ROUTE
 
 pytestmark = [pytest.mark.processes, pytest.mark.extras]
 

@@ -7,10 +7,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from certificates import certificate_for
 from manual import manual_page
-from needed import needs
-from processes import eventually, peers_in
+from real.needed import needs
+from real.processes import eventually, peers_in
+from samples.certificates import certificate_for
 
 pytestmark = [pytest.mark.processes, needs("curl")]
 TOKENS = '[orders]\ntoken = "{}"\nscopes = ["read", "register:orders"]\n'

@@ -6,7 +6,7 @@ from http.client import RemoteDisconnected
 from pathlib import Path
 
 import pytest
-from processes import RunningPeer, eventually
+from real.processes import RunningPeer, eventually
 
 from gossamer.peers import parse_address
 

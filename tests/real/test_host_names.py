@@ -4,8 +4,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from processes import GOSSAMER, RunningPeer, eventually
-from versions import earlier_version
+from real.processes import GOSSAMER, RunningPeer, eventually
+from releases.versions import earlier_version
 
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 

@@ -4,8 +4,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from processes import GOSSAMER, RunningPeer, eventually, everywhere
-from versions import earlier_version
+from real.processes import GOSSAMER, RunningPeer, eventually, everywhere
+from releases.versions import earlier_version
 
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 

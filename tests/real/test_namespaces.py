@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from faults import Transport
-from lab import QUICK, Host, Lab, open_lab
-from lab_peers import LabPeer
-from namespaces import needs_namespaces
-from processes import eventually, everywhere
+from real.faults import Transport
+from real.lab import QUICK, Host, Lab, open_lab
+from real.lab_peers import LabPeer
+from real.namespaces import needs_namespaces
+from real.processes import eventually, everywhere
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 

@@ -4,9 +4,9 @@ import json
 from pathlib import Path
 
 import pytest
-from command_line import gossamer
-from processes import GOSSAMER, RunningPeer, eventually, peers_in, throughout
-from versions import earlier_version
+from real.command_line import gossamer
+from real.processes import GOSSAMER, RunningPeer, eventually, peers_in, throughout
+from releases.versions import earlier_version
 
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 

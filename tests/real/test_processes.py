@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from processes import Peers, RunningPeer, eventually, everywhere, peers_in
+from real.processes import Peers, RunningPeer, eventually, everywhere, peers_in
 
 pytestmark = pytest.mark.processes
 

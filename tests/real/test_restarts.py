@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from namespaces import only_lab
-from processes import RunningPeer, eventually, everywhere
+from real.namespaces import only_lab
+from real.processes import RunningPeer, eventually, everywhere
 
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 

@@ -6,8 +6,8 @@ from unicodedata import normalize
 from urllib.parse import quote
 
 import pytest
-from processes import GOSSAMER, RunningPeer, eventually
-from versions import earlier_version
+from real.processes import GOSSAMER, RunningPeer, eventually
+from releases.versions import earlier_version
 
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 

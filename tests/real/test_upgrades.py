@@ -12,12 +12,12 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
-from processes import GOSSAMER, RunningPeer, eventually, everywhere
-from versions import extract
+from real.processes import GOSSAMER, RunningPeer, eventually, everywhere
+from releases.versions import extract
 
 pytestmark = [pytest.mark.processes, pytest.mark.long]
 
-_ARCHIVE = Path(__file__).parents[1] / "support" / "earlier_version.tar.xz"
+_ARCHIVE = Path(__file__).parents[1] / "support" / "releases" / "earlier_version.tar.xz"
 _START = "import sys; sys.path.insert(0, {!r}); from gossamer.cli import main; main()"
 # In seconds, for a busy machine.
 _SOON = 120.0

@@ -4,11 +4,11 @@ import json
 from pathlib import Path
 
 import pytest
-from lab import HTTP_PORT, PORT, QUICK, Host, open_lab
-from lab_peers import LabPeer
-from namespaces import needs_namespaces
-from processes import GOSSAMER, eventually
-from versions import earlier_version
+from real.lab import HTTP_PORT, PORT, QUICK, Host, open_lab
+from real.lab_peers import LabPeer
+from real.namespaces import needs_namespaces
+from real.processes import GOSSAMER, eventually
+from releases.versions import earlier_version
 
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 

@@ -6,10 +6,10 @@ from tempfile import TemporaryDirectory
 
 import trio
 import trio.testing
-from measured import all_metrics
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
+from samples.measured import all_metrics
 
 _README = Path(__file__).resolve().parents[2] / "README.md"
 

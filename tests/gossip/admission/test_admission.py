@@ -1,6 +1,6 @@
 """Which incoming exchanges are served."""
 
-from cores import NOW, context
+from virtual.cores import NOW, context
 
 from gossamer.gossip.sync._open_exchanges import Admission
 

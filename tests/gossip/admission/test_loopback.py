@@ -1,7 +1,7 @@
 """Peers that advertise a loopback address form a mesh of their own, on one host."""
 
 import pytest
-from cores import NOW, Bench, about, converse, exchange, gossip
+from virtual.cores import NOW, Bench, about, converse, exchange, gossip
 
 from gossamer.gossip import AddressShared, Gossip, LoopbackMet
 

@@ -1,6 +1,6 @@
 """Which epochs are plausible."""
 
-from cores import EPOCH, NOW
+from virtual.cores import EPOCH, NOW
 
 from gossamer.gossip.context import Epochs, MeshClock
 

@@ -1,8 +1,8 @@
 """The mesh's time: the median of the clocks that a peer knows."""
 
 import pytest
-from cores import EPOCH, NOW
 from hypothesis import given, strategies as st
+from virtual.cores import EPOCH, NOW
 
 from gossamer.gossip.context import MeshClock
 

@@ -1,7 +1,7 @@
 """Refused input: how it is counted, and which refusals are reported to the operator."""
 
 import pytest
-from cores import NOW, address_of
+from virtual.cores import NOW, address_of
 
 from gossamer.gossip import Address, Event, KeyRefused
 from gossamer.gossip.context import RefusalCounts

@@ -1,6 +1,6 @@
 """The fingerprint of a peer's members and records."""
 
-from cores import NOW, about, context
+from virtual.cores import NOW, about, context
 
 
 def test_equal_knowledge_has_equal_roots() -> None:

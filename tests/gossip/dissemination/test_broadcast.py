@@ -6,9 +6,9 @@ from string import ascii_lowercase
 from typing import Any
 
 import pytest
-from cores import EPOCH, NOW, Bench, about, address_of, delta
 from hypothesis import given, settings, strategies as st
-from keys import key, ring, sealer
+from samples.keys import key, ring, sealer
+from virtual.cores import EPOCH, NOW, Bench, about, address_of, delta
 
 from gossamer.gossip import Status
 from gossamer.gossip.dissemination import MEMBERSHIP, REGISTRY, UNKNOWN

@@ -1,8 +1,8 @@
 """Updates of kinds that only later versions understand."""
 
 import pytest
-from cores import EPOCH, Bench, about, gossip
 from hypothesis import given, strategies as st
+from virtual.cores import EPOCH, Bench, about, gossip
 
 from gossamer.gossip.dissemination import UnknownUpdates
 from gossamer.gossip.messages import LaterUpdate, decode_update

@@ -3,7 +3,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from hypothesis import given, strategies as st
-from keys import key, ring, sealer
+from samples.keys import key, ring, sealer
 
 from gossamer.gossip import PLAIN
 from gossamer.gossip.envelope import ChecksumSeal, ForeignKey, Refused

@@ -1,6 +1,6 @@
 import pytest
 from hypothesis import given, strategies as st
-from keys import key, ring
+from samples.keys import key, ring
 
 from gossamer.gossip import PLAIN, Key, KeyRing, SettingError
 

@@ -3,7 +3,8 @@
 from itertools import pairwise
 
 import pytest
-from cores import (
+from samples.keys import key, ring, sealer
+from virtual.cores import (
     EPOCH,
     NOW,
     ROOT,
@@ -14,7 +15,6 @@ from cores import (
     exchange,
     gossip,
 )
-from keys import key, ring, sealer
 
 from gossamer.gossip import (
     Absence,

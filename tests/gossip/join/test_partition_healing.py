@@ -1,7 +1,7 @@
 """Finding members again that were declared dead."""
 
 import pytest
-from cores import (
+from virtual.cores import (
     Bench,
     Link,
     about,

@@ -1,7 +1,7 @@
 """Wrong clocks are reported as events, once each."""
 
 import pytest
-from cores import EPOCH, NOW, Bench
+from virtual.cores import EPOCH, NOW, Bench
 
 from gossamer.gossip import ClockDiffers, TimeCorrected
 from gossamer.gossip.messages import Ack, Greeting, Ping, Wish

@@ -1,8 +1,8 @@
 """Many accusations in one table, as they arrive from the other side of a healed partition."""
 
 import pytest
-from cores import EPOCH, Bench, about, address_of
 from hypothesis import given, settings, strategies as st
+from virtual.cores import EPOCH, Bench, about, address_of
 
 from gossamer.gossip import MemberSuspected, Status
 from gossamer.gossip.membership._suspicions import _MANY, _NOTIFIED, _PATIENCE

@@ -4,7 +4,7 @@ from itertools import product
 from typing import Any
 
 import pytest
-from cores import EPOCH, ROOT, SEAL, Bench, about, address_of
+from virtual.cores import EPOCH, ROOT, SEAL, Bench, about, address_of
 
 from gossamer.gossip import REFUSAL, MemberFailed, MemberReturned, MemberSuspected, Status, encode
 from gossamer.gossip.context import ProbeExchange

@@ -1,6 +1,6 @@
 """Leaving: members get a notice, until enough have acknowledged it or the time is over."""
 
-from cores import ROOT, Bench, about
+from virtual.cores import ROOT, Bench, about
 
 from gossamer.gossip import LeaveCompleted, MemberLeft, Status
 from gossamer.gossip.messages import Ack, LeaveNotice, Ping

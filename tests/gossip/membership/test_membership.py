@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from cores import EPOCH, Bench, about, address_of
 from hypothesis import given, settings, strategies as st
+from virtual.cores import EPOCH, Bench, about, address_of
 
 from gossamer.gossip import (
     EpochRaised,

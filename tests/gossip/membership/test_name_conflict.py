@@ -1,7 +1,7 @@
 """How a peer treats another process with the same name."""
 
 import pytest
-from cores import EPOCH, Bench, about, address_of, converse, gossip
+from virtual.cores import EPOCH, Bench, about, address_of, converse, gossip
 
 from gossamer.gossip import NameTaken, PreviousLife
 from gossamer.gossip.messages import Ping, encode_head

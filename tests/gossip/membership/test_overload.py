@@ -1,7 +1,7 @@
 """An overloaded peer says so, and the other members give it more time, within bounds."""
 
 import pytest
-from cores import Bench, about, address_of, context
+from virtual.cores import Bench, about, address_of, context
 
 from gossamer.gossip import ConditionChanged, Member, Status
 from gossamer.gossip.membership._overload import Patience

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from cores import EPOCH, ROOT, SEAL, Bench, about
+from virtual.cores import EPOCH, ROOT, SEAL, Bench, about
 
 from gossamer.gossip import (
     IsolationChanged,

@@ -6,7 +6,7 @@ Each behaviour is tested with the default setting, and with the part switched of
 from typing import Any
 
 import pytest
-from cores import EPOCH, Bench, Sent, about, address_of
+from virtual.cores import EPOCH, Bench, Sent, about, address_of
 
 from gossamer.gossip import (
     GossipConfig,

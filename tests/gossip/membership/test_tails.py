@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from cores import EPOCH, NOW, SEAL, Bench, about, open_exchange
+from virtual.cores import EPOCH, NOW, SEAL, Bench, about, open_exchange
 
 from gossamer.gossip import Exchange, Status, encode
 from gossamer.gossip.messages import Ack, Members, Ping, decode_update

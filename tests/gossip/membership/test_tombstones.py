@@ -1,6 +1,6 @@
 """Tombstones: the epochs of forgotten members."""
 
-from cores import EPOCH, NOW, about, context
+from virtual.cores import EPOCH, NOW, about, context
 
 from gossamer.gossip import MemberForgotten, Status
 from gossamer.gossip.membership._tombstones import Tombstones

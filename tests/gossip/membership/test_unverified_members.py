@@ -1,7 +1,7 @@
 """Members that this peer knows only from other members' updates."""
 
 import pytest
-from cores import EPOCH, Bench, about
+from virtual.cores import EPOCH, Bench, about
 
 from gossamer.gossip import MemberFailed, Status
 from gossamer.gossip.messages import Ping

@@ -1,8 +1,8 @@
 """The frames of an exchange: each is decoded as it was encoded, and invalid ones are refused."""
 
 import pytest
-from forms import later_frame
 from hypothesis import given, strategies as st
+from samples.forms import later_frame
 
 from gossamer.gossip.messages import (
     FINGERPRINT_SIZE,

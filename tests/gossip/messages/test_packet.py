@@ -2,8 +2,8 @@ import contextlib
 from collections.abc import Callable
 
 import pytest
-from forms import later_message
 from hypothesis import given, strategies as st
+from samples.forms import later_message
 
 from gossamer.gossip.envelope import Refused
 from gossamer.gossip.messages import (

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from cores import EPOCH, ROOT, Bench, about, address_of
+from virtual.cores import EPOCH, ROOT, Bench, about, address_of
 
 from gossamer.gossip import MemberOutOfReach, MemberSuspected, Status
 from gossamer.gossip.messages import Ack, Ping, PingReq

@@ -1,7 +1,7 @@
 """A peer detects that no member reaches its address, and the others do not accuse it."""
 
 import pytest
-from cores import ROOT, Bench, about, address_of
+from virtual.cores import ROOT, Bench, about, address_of
 
 from gossamer.gossip import MemberSuspected, ReachChanged, SeenElsewhere, Status
 from gossamer.gossip.messages import Ack, Ping

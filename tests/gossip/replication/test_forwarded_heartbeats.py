@@ -1,7 +1,7 @@
 """Renewals: heartbeats that a peer forwards to the owners of leases."""
 
 import pytest
-from cores import Bench, about
+from virtual.cores import Bench, about
 
 from gossamer.gossip import LeasesRenewed, RenewalsHeard, Status
 from gossamer.gossip.messages import MARKS_LIMIT, Ack, Renew

@@ -1,6 +1,6 @@
 """Deltas that wait for an earlier one."""
 
-from cores import EPOCH, NOW, context
+from virtual.cores import EPOCH, NOW, context
 
 from gossamer.gossip.context import Outcome
 from gossamer.gossip.messages import Delta

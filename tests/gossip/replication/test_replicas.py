@@ -3,8 +3,8 @@
 from typing import Any
 
 import pytest
-from cores import EPOCH, NOW, Bench, about, converse, delta, gossip
 from hypothesis import given, settings, strategies as st
+from virtual.cores import EPOCH, NOW, Bench, about, converse, delta, gossip
 
 from gossamer.gossip import (
     KEY_LIMIT,

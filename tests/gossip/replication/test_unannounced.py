@@ -1,7 +1,7 @@
 """Records that arrive before their life is announced, or whose life is never announced."""
 
 import pytest
-from cores import EPOCH, Bench, about, delta
+from virtual.cores import EPOCH, Bench, about, delta
 
 from gossamer.gossip import Status
 from gossamer.gossip.messages import Delta, encode_head

@@ -1,6 +1,6 @@
 """Receipts: the proof that other members store a published record."""
 
-from cores import EPOCH, Bench, Link, about, delta, gossip
+from virtual.cores import EPOCH, Bench, Link, about, delta, gossip
 
 from gossamer.gossip import Status
 from gossamer.gossip.messages import ReceiptReply, ReceiptRequest

@@ -3,7 +3,7 @@
 from itertools import pairwise
 
 import pytest
-from cores import Bench, about, address_of, declare_dead
+from virtual.cores import Bench, about, address_of, declare_dead
 
 from gossamer.gossip import Exchange
 from gossamer.gossip.messages import Ping

@@ -1,7 +1,7 @@
 """Pings outside the probes, and what follows their answers."""
 
 import pytest
-from cores import (
+from virtual.cores import (
     EPOCH,
     ROOT,
     Bench,

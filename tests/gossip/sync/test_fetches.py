@@ -1,6 +1,6 @@
 """Fetches of parts from the peer that announced them."""
 
-from cores import (
+from virtual.cores import (
     EPOCH,
     NOW,
     Bench,

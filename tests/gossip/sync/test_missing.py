@@ -2,7 +2,7 @@
 
 from itertools import pairwise
 
-from cores import EPOCH, NOW, Bench, converse, delta, gossip
+from virtual.cores import EPOCH, NOW, Bench, converse, delta, gossip
 
 from gossamer.gossip import ConditionChanged, MissingChanged, Status
 from gossamer.gossip.messages import encode_head

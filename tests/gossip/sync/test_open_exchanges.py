@@ -1,6 +1,6 @@
 """How many exchanges run at a time, and which peers may start one."""
 
-from cores import (
+from virtual.cores import (
     EPOCH,
     NOW,
     SEAL,

@@ -4,7 +4,9 @@ import random
 from typing import Any
 
 import pytest
-from cores import (
+from hypothesis import given, settings, strategies as st
+from samples.keys import key, ring, sealer
+from virtual.cores import (
     EPOCH,
     NOW,
     SEAL,
@@ -17,8 +19,6 @@ from cores import (
     held,
     open_exchange,
 )
-from hypothesis import given, settings, strategies as st
-from keys import key, ring, sealer
 
 from gossamer.gossip import FRAME_LIMIT, Address, Gossip, Joined, PartChanged, encode
 from gossamer.gossip.messages import (

@@ -1,7 +1,7 @@
 """Assembling snapshots from pieces, and comparing heads."""
 
 import pytest
-from cores import EPOCH, NOW, context
+from virtual.cores import EPOCH, NOW, context
 
 from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import Dissemination

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 import pytest
-from cores import EPOCH, NOW, ROOT, SEAL, Bench, about, address_of
+from virtual.cores import EPOCH, NOW, ROOT, SEAL, Bench, about, address_of
 
 from gossamer.gossip import encode
 from gossamer.gossip.messages import (

@@ -3,8 +3,19 @@
 from collections.abc import Callable
 
 import pytest
-from cores import EPOCH, NOW, ROOT, SEAL, Bench, about, converse, gossip, held, open_exchange
-from forms import later_frame
+from samples.forms import later_frame
+from virtual.cores import (
+    EPOCH,
+    NOW,
+    ROOT,
+    SEAL,
+    Bench,
+    about,
+    converse,
+    gossip,
+    held,
+    open_exchange,
+)
 
 from gossamer.gossip import Exchange, encode
 from gossamer.gossip.messages import (

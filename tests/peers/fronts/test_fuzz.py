@@ -14,8 +14,8 @@ from typing import Any
 
 import h11
 import pytest
-from capped import memory_capped, time_capped
-from mutations import bytes_changed
+from campaigns.capped import memory_capped, time_capped
+from campaigns.mutations import bytes_changed
 
 from gossamer.peers.fronts.consul.server._filter import ENTRY, read_filter
 from gossamer.peers.fronts.nacos.server._grpc_payload import (

@@ -3,12 +3,12 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from consul import open_client
-from eureka import Client, instance
-from http_wire import Wire, serve_lab
-from resolvers import open_resolver
 from trio.testing import MockClock
-from whole_peers import open_town
+from vendors.consul import open_client
+from vendors.eureka import Client, instance
+from virtual.http_wire import Wire, serve_lab
+from virtual.resolvers import open_resolver
+from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.eureka import EurekaMount

@@ -2,15 +2,13 @@
 
 from collections.abc import AsyncIterator
 
-import consul
-import eureka
-import nacos
 import pytest
-from http_wire import serve_lab
-from nacos_grpc import serving
-from resolvers import open_resolver
 from trio.testing import MockClock
-from whole_peers import PORT, Town, open_town
+from vendors import consul, eureka, nacos
+from vendors.nacos_grpc import serving
+from virtual.http_wire import serve_lab
+from virtual.resolvers import open_resolver
+from virtual.whole_peers import PORT, Town, open_town
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount

@@ -3,8 +3,8 @@ import random
 import pytest
 import trio
 from hypothesis import given, strategies as st
-from three_hosts import A, B, C, Talk, World
 from trio.testing import MockClock
+from virtual.three_hosts import A, B, C, Talk, World
 
 from gossamer.simulations import (
     Bandwidth,

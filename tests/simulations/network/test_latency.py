@@ -2,7 +2,7 @@ from itertools import pairwise
 
 import pytest
 from hypothesis import given, strategies as st
-from three_hosts import A, B, C, World
+from virtual.three_hosts import A, B, C, World
 
 from gossamer.simulations import ConstantLatency, LogNormalLatency, UniformLatency, ZoneLatency
 

@@ -3,7 +3,7 @@ from math import inf, nan
 
 import pytest
 from hypothesis import given, strategies as st
-from three_hosts import A, B, C, Talk, World
+from virtual.three_hosts import A, B, C, Talk, World
 
 from gossamer.simulations import (
     Address,

@@ -4,7 +4,7 @@ from dataclasses import replace
 from functools import cache
 
 import pytest
-from reports import END, HEAL, STEP, partition_report
+from samples.reports import END, HEAL, STEP, partition_report
 
 from gossamer.simulations.report import (
     CallSeries,

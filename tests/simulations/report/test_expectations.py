@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from reports import partition_report
+from samples.reports import partition_report
 
 from gossamer.simulations.report import (
     Reach,

@@ -8,7 +8,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
-from reports import partition_report
+from samples.reports import partition_report
 
 from gossamer.simulations import MissingExtra
 from gossamer.simulations.report import (

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from reports import partition_report
+from samples.reports import partition_report
 
 from gossamer.simulations.report import (
     HealingTimes,

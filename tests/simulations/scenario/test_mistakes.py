@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 from hypothesis import given, strategies as st
-from scenario_files import complete_example
+from samples.scenario_files import complete_example
 
 from gossamer.simulations.scenario import ScenarioError, load_scenario
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from scenario_files import DOCUMENT, complete_example
+from samples.scenario_files import DOCUMENT, complete_example
 
 from gossamer.gossip import GossipConfig
 from gossamer.simulations.scenario import (

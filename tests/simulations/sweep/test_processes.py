@@ -7,7 +7,7 @@ from multiprocessing import active_children
 from pathlib import Path
 
 import pytest
-from processes import eventually
+from real.processes import eventually
 
 from gossamer.simulations.sweep import (
     Failed,

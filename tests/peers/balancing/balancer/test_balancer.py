@@ -11,7 +11,7 @@ from typing import Any, get_args
 
 import pytest
 import trio
-from balanced import Shown, instance
+from samples.balanced import Shown, instance
 
 from gossamer.asyncio import open_peer
 from gossamer.balance import Balancer, PolicyName
@@ -97,7 +97,7 @@ def test_a_forked_process_begins_anew() -> None:
     """
     program = """
 import os, sys, threading, warnings
-from balanced import Shown, instance
+from samples.balanced import Shown, instance
 from gossamer.asyncio import open_peer
 from gossamer.balance import Balancer
 warnings.simplefilter("ignore")

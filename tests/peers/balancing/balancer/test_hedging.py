@@ -5,7 +5,7 @@ import random
 
 import pytest
 import trio
-from balanced import Shown, instance
+from samples.balanced import Shown, instance
 from trio.testing import MockClock
 
 from gossamer.balance import Balancer

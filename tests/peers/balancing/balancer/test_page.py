@@ -3,8 +3,8 @@
 import re
 from typing import Any, get_args
 
-from balanced import Shown, instance
 from manual import manual_page
+from samples.balanced import Shown, instance
 
 from gossamer.balance import Balancer, PolicyName
 from gossamer.peers import Instance

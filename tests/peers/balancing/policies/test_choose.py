@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import get_args
 
 import pytest
-from balanced import instance, lookup
 from hypothesis import given, strategies as st
+from samples.balanced import instance, lookup
 
 from gossamer.peers.balancing.policies import Chooser, PolicyName, name_slip
 from gossamer.peers.model import (

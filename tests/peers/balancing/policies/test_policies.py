@@ -5,8 +5,8 @@ from collections import Counter
 from math import ceil, sqrt
 
 import pytest
-from balanced import instance
 from hypothesis import assume, given, settings, strategies as st
+from samples.balanced import instance
 
 from gossamer.peers.balancing.policies import PICKERS, Maglev, Ring, Target
 

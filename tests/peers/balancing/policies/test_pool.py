@@ -7,9 +7,9 @@ from math import ceil
 from typing import Any
 
 import pytest
-from balanced import instance, lookup
 from hypothesis import given, settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
+from samples.balanced import instance, lookup
 
 from gossamer.peers.balancing.policies import PICKERS, Pool, Rules, Target
 from gossamer.peers.balancing.policies._picker import Picker

@@ -1,7 +1,7 @@
 """Calls stay in their zone while it has the capacity, and no zone is overloaded."""
 
-from balanced import instance
 from hypothesis import given, strategies as st
+from samples.balanced import instance
 
 from gossamer.peers.balancing.policies import Target
 from gossamer.peers.balancing.policies._chooser import spread

@@ -1,8 +1,8 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from consul import Client, open_client
-from whole_peers import Town, open_town
+from vendors.consul import Client, open_client
+from virtual.whole_peers import Town, open_town
 
 from gossamer.peers import Peer
 

@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import pytest
-from consul import Client, open_client
 from trio.testing import MockClock
-from whole_peers import Town
+from vendors.consul import Client, open_client
+from virtual.whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.runtime.access import Gatekeeper

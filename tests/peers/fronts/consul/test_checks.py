@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 import trio
-from consul import Client, open_client
 from trio.testing import MockClock
-from whole_peers import Town, until
+from vendors.consul import Client, open_client
+from virtual.whole_peers import Town, until
 
 from gossamer.peers import Peer
 

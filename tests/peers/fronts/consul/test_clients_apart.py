@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 import trio
-from consul import Client, open_client
 from trio.testing import MockClock
-from whole_peers import Town
+from vendors.consul import Client, open_client
+from virtual.whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.consul.server._ids import Ids

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 import trio
-from consul import open_client
 from trio.testing import MockClock
-from whole_peers import Town, until
+from vendors.consul import open_client
+from virtual.whole_peers import Town, until
 
 from gossamer.peers import PeerConfig
 from gossamer.peers.runtime.access import Gatekeeper

@@ -2,8 +2,8 @@
 
 import pytest
 import trio
-from consul import Client
 from trio.testing import MockClock, wait_all_tasks_blocked
+from vendors.consul import Client
 
 from gossamer.peers import Peer
 

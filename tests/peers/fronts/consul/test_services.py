@@ -3,9 +3,9 @@
 from typing import Any
 
 import trio
-from consul import Client, open_client
 from trio.testing import MockClock
-from whole_peers import Town, status, until
+from vendors.consul import Client, open_client
+from virtual.whole_peers import Town, status, until
 
 from gossamer.peers import Peer
 

@@ -2,9 +2,9 @@
 
 import pytest
 import trio
-from consul import Client, open_client
 from trio.testing import MockClock, wait_all_tasks_blocked
-from whole_peers import Town
+from vendors.consul import Client, open_client
+from virtual.whole_peers import Town
 
 from gossamer.peers import Peer
 

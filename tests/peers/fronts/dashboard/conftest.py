@@ -1,8 +1,8 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from http_wire import Wire, serve_lab
-from whole_peers import open_town
+from virtual.http_wire import Wire, serve_lab
+from virtual.whole_peers import open_town
 
 from gossamer.peers.fronts.dashboard import DashboardMount
 from gossamer.peers.system.http import HttpFront

@@ -5,8 +5,8 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from http_wire import Wire
 from trio.testing import MockClock
+from virtual.http_wire import Wire
 
 from gossamer.peers.fronts import dashboard
 

@@ -10,8 +10,8 @@ import pytest
 
 pytest.importorskip("playwright")
 
-from needed import missing
 from playwright.sync_api import Browser, Page, Route, expect, sync_playwright
+from real.needed import missing
 
 from gossamer.peers.fronts import dashboard
 

@@ -1,8 +1,8 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from resolvers import Resolver, open_resolver
-from whole_peers import Town, open_town
+from virtual.resolvers import Resolver, open_resolver
+from virtual.whole_peers import Town, open_town
 
 from gossamer.peers import Peer
 

@@ -8,9 +8,9 @@ import dns.name
 import dns.rcode
 import pytest
 import trio
-from resolvers import HOST, Resolver, open_resolver
 from trio.testing import MockClock
-from whole_peers import Town, open_town, until
+from virtual.resolvers import HOST, Resolver, open_resolver
+from virtual.whole_peers import Town, open_town, until
 
 from gossamer.peers import Peer, Registration
 from gossamer.peers.fronts.dns import DnsOffer

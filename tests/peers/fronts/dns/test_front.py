@@ -7,7 +7,7 @@ import dns.rcode
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import Town, wall
+from virtual.whole_peers import Town, wall
 
 from gossamer.gossip import Address
 from gossamer.peers import ConfigError, Peer, PeerConfig, format_address, open_peer

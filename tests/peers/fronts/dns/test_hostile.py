@@ -13,9 +13,9 @@ from random import Random
 import dns.exception
 import dns.message
 import pytest
-from capped import memory_capped, time_capped
-from mutations import bytes_changed
-from resolvers import HOST, Resolver
+from campaigns.capped import memory_capped, time_capped
+from campaigns.mutations import bytes_changed
+from virtual.resolvers import HOST, Resolver
 
 from gossamer.peers import Peer
 

@@ -2,9 +2,9 @@
 
 import pytest
 import trio
-from resolvers import Resolver, open_resolver
 from trio.testing import MockClock
-from whole_peers import Town, until
+from virtual.resolvers import Resolver, open_resolver
+from virtual.whole_peers import Town, until
 
 from gossamer.peers import Peer
 

@@ -6,8 +6,8 @@ import dns.flags
 import dns.message
 import pytest
 import trio
-from resolvers import HOST, Resolver, open_resolver
 from trio.testing import MockClock
+from virtual.resolvers import HOST, Resolver, open_resolver
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.dns import DnsFront

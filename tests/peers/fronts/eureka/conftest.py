@@ -1,8 +1,8 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from eureka import Client, open_clients
-from whole_peers import Town, open_town
+from vendors.eureka import Client, open_clients
+from virtual.whole_peers import Town, open_town
 
 from gossamer.peers import Peer
 

@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 import pytest
-from eureka import Client, as_xml, instance
+from vendors.eureka import Client, as_xml, instance
 
 from gossamer.peers import Peer
 

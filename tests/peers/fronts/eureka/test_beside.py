@@ -3,10 +3,10 @@
 import logging
 
 import pytest
-from eureka import Client, instance
-from http_wire import serve_lab
 from trio.testing import MockClock
-from whole_peers import Town
+from vendors.eureka import Client, instance
+from virtual.http_wire import serve_lab
+from virtual.whole_peers import Town
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.eureka import BesideEureka, EurekaMount

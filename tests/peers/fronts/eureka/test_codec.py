@@ -5,8 +5,8 @@ from typing import Any
 from xml.etree import ElementTree
 
 import pytest
-from eureka import as_xml, instance
 from hypothesis import given, strategies as st
+from vendors.eureka import as_xml, instance
 
 from gossamer.peers.fronts.eureka import read_instance
 from gossamer.peers.fronts.eureka._encodings import FORMS, parse_xml, write_xml

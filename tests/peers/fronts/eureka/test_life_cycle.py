@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 import trio
-from eureka import Client, instance
 from trio.testing import MockClock
+from vendors.eureka import Client, instance
 
 from gossamer.peers import Peer
 

@@ -1,8 +1,8 @@
 """Eureka clients and other interfaces see each other's instances."""
 
-from eureka import Client, instance
 from trio.testing import MockClock
-from whole_peers import until
+from vendors.eureka import Client, instance
+from virtual.whole_peers import until
 
 from gossamer.peers import Peer
 

@@ -7,10 +7,10 @@ from typing import Any
 from xml.etree import ElementTree
 
 import trio
-from eureka import Client
 from trio.testing import MockClock
+from vendors.eureka import Client
 
-LIFE = Path(__file__).parents[3] / "support" / "eureka_life.json"
+LIFE = Path(__file__).parents[3] / "support" / "vendors" / "eureka_life.json"
 
 
 def values(document: Any, path: str = "") -> Iterator[tuple[str, object]]:

@@ -1,8 +1,8 @@
 """Overrides, metadata and late messages, at one peer."""
 
 import trio
-from eureka import Client, instance
 from trio.testing import MockClock
+from vendors.eureka import Client, instance
 
 from gossamer.peers import Peer
 

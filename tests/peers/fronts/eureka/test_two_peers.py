@@ -2,8 +2,8 @@
 
 import pytest
 import trio
-from eureka import instance, open_clients
 from trio.testing import MockClock
+from vendors.eureka import instance, open_clients
 
 from gossamer.peers import Peer
 from gossamer.testing import memory_mesh

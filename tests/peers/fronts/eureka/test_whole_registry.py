@@ -5,8 +5,8 @@ import json
 
 import pytest
 import trio
-from eureka import Client, instance
 from trio.testing import MockClock
+from vendors.eureka import Client, instance
 
 from gossamer.peers import Peer
 from gossamer.peers.model import KnownStatus

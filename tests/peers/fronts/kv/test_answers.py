@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 import trio
-from whole_peers import open_town
+from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.kv._answers import SLICE_BYTES, Listed, ListQuestion, Lists

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 import trio
-from http_wire import Lab, Wire, serve_lab
 from trio.testing import MockClock
-from whole_peers import open_town
+from virtual.http_wire import Lab, Wire, serve_lab
+from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.kv import KeyValueMount, NoLocks

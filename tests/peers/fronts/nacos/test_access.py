@@ -4,9 +4,9 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
-from nacos import Client, open_client
 from trio.testing import MockClock
-from whole_peers import Town
+from vendors.nacos import Client, open_client
+from virtual.whole_peers import Town
 
 from gossamer.peers import PeerConfig
 

@@ -5,9 +5,9 @@ from urllib.parse import quote
 
 import pytest
 import trio
-from nacos import Client
 from trio.testing import MockClock
-from whole_peers import Town, until
+from vendors.nacos import Client
+from virtual.whole_peers import Town, until
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.nacos.server import Settings

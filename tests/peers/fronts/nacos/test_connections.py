@@ -2,7 +2,7 @@
 
 import trio
 from trio.testing import MockClock
-from whole_peers import Town, all_see, until
+from virtual.whole_peers import Town, all_see, until
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.nacos.server import Naming, Service

@@ -9,8 +9,8 @@ import pytest
 pytest.importorskip("grpc")
 
 import trio
-from grpc_clients import ask, connected, in_thread
-from nacos_grpc import decode, encode
+from real.grpc_clients import ask, connected, in_thread
+from vendors.nacos_grpc import decode, encode
 
 from gossamer.peers import ConfigError, PeerConfig, open_peer
 

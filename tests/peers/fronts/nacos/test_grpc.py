@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 import trio
 from hypothesis import given, strategies as st
-from nacos_grpc import GrpcClient, hosts, serving
 from trio.testing import MockClock
-from whole_peers import until
+from vendors.nacos_grpc import GrpcClient, hosts, serving
+from virtual.whole_peers import until
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.nacos.server._grpc_payload import Malformed, read_payload, write_payload

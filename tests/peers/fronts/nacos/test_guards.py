@@ -8,10 +8,10 @@ from urllib.parse import urlencode
 
 import pytest
 import trio
-from nacos import Client, open_client
-from nacos_grpc import serving
 from trio.testing import MockClock
-from whole_peers import until
+from vendors.nacos import Client, open_client
+from vendors.nacos_grpc import serving
+from virtual.whole_peers import until
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.model import Registration

@@ -4,9 +4,9 @@ import json
 from dataclasses import replace
 
 import trio
-from nacos import Client
 from trio.testing import MockClock
-from whole_peers import Town
+from vendors.nacos import Client
+from virtual.whole_peers import Town
 
 from gossamer.peers import Peer
 from gossamer.peers.model import Registration

@@ -7,10 +7,10 @@ from urllib.parse import quote_plus, urlencode
 
 import pytest
 import trio
-from nacos import Client
-from nacos_grpc import GrpcClient, encode, hosts, serving
 from trio.testing import MockClock
-from whole_peers import until
+from vendors.nacos import Client
+from vendors.nacos_grpc import GrpcClient, encode, hosts, serving
+from virtual.whole_peers import until
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.nacos.server import _pacing

@@ -3,9 +3,9 @@
 from functools import partial
 
 import trio
-from nacos import Client
 from trio.testing import MockClock
-from whole_peers import until
+from vendors.nacos import Client
+from virtual.whole_peers import until
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.nacos.server import Naming, Service

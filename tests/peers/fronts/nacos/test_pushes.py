@@ -5,8 +5,8 @@ import socket
 
 import pytest
 import trio
-from nacos import open_client
 from trio.testing import MockClock
+from vendors.nacos import open_client
 
 from gossamer.peers import Peer
 

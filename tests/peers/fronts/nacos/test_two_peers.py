@@ -1,9 +1,9 @@
 """Clients of version 1, which send each request to any server of their list."""
 
 import trio
-from nacos import open_client
 from trio.testing import MockClock
-from whole_peers import Town
+from vendors.nacos import open_client
+from virtual.whole_peers import Town
 
 
 async def test_beats_may_reach_another_peer_than_the_registration(

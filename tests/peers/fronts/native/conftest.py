@@ -1,8 +1,8 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from http_wire import Wire, open_peer_lab
-from whole_peers import Town, open_town
+from virtual.http_wire import Wire, open_peer_lab
+from virtual.whole_peers import Town, open_town
 
 from gossamer.peers import Peer
 

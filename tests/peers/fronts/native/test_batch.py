@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 import trio
-from http_wire import Wire
+from virtual.http_wire import Wire
 
 from gossamer.peers import Peer
 

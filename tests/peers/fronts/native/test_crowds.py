@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 import trio
-from http_wire import Lab, Wire, serve_lab
 from trio.testing import MockClock
+from virtual.http_wire import Lab, Wire, serve_lab
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount

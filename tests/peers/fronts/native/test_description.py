@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 import trio
-from http_wire import serve_lab
-from whole_peers import Town
+from virtual.http_wire import serve_lab
+from virtual.whole_peers import Town
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.kv import KeyValueMount

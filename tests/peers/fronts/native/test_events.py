@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 import trio
-from http_wire import Wire, open_peer_lab
 from trio.testing import MockClock, wait_all_tasks_blocked
-from whole_peers import Town
+from virtual.http_wire import Wire, open_peer_lab
+from virtual.whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.runtime.access import Gatekeeper

@@ -2,9 +2,9 @@
 
 import pytest
 import trio
-from http_wire import Wire, open_peer_lab
 from trio.testing import MockClock
-from whole_peers import Town, ids, until
+from virtual.http_wire import Wire, open_peer_lab
+from virtual.whole_peers import Town, ids, until
 
 from gossamer.peers import Peer
 

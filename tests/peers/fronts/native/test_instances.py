@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 import trio
-from http_wire import Wire, open_peer_lab
 from trio.testing import MockClock
-from whole_peers import Town, until
+from virtual.http_wire import Wire, open_peer_lab
+from virtual.whole_peers import Town, until
 
 from gossamer.peers import Peer
 

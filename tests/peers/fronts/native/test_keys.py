@@ -5,10 +5,10 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from http_wire import Wire, open_peer_lab
-from keys import key, ring
+from samples.keys import key, ring
 from trio.testing import MockClock
-from whole_peers import Town, alive, open_town, until
+from virtual.http_wire import Wire, open_peer_lab
+from virtual.whole_peers import Town, alive, open_town, until
 
 from gossamer.gossip import PLAIN
 from gossamer.peers import Conflict, Peer, read_key_file, write_key_file

@@ -1,8 +1,8 @@
 """Lookups by the native routes: filters, errors and cached answers."""
 
 import pytest
-from http_wire import Wire
 from trio.testing import MockClock
+from virtual.http_wire import Wire
 
 from gossamer.peers import Peer
 

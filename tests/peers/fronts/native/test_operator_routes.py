@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 import trio
-from http_wire import Wire, open_lab, open_peer_lab
 from trio.testing import MockClock
-from whole_peers import Town, alive, status, until
+from virtual.http_wire import Wire, open_lab, open_peer_lab
+from virtual.whole_peers import Town, alive, status, until
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount

@@ -6,9 +6,9 @@ from unittest.mock import patch
 
 import pytest
 import trio
-from http_wire import Reply, Wire, open_peer_lab
 from trio.testing import MockClock, wait_all_tasks_blocked
-from whole_peers import Town, alive, until
+from virtual.http_wire import Reply, Wire, open_peer_lab
+from virtual.whole_peers import Town, alive, until
 
 from gossamer.peers import Peer
 from gossamer.peers.model import MemberInfo, MemberJson

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 import trio
-from consul import open_client
-from http_wire import Wire
-from whole_peers import Town
+from vendors.consul import open_client
+from virtual.http_wire import Wire
+from virtual.whole_peers import Town
 
 from gossamer.peers import Peer, Registration
 from gossamer.peers.model import ServiceSummary

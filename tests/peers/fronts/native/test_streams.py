@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 import trio
-from http_wire import Lab, Reply, Wire, open_peer_lab
 from trio.testing import MockClock, wait_all_tasks_blocked
-from whole_peers import Town, until
+from virtual.http_wire import Lab, Reply, Wire, open_peer_lab
+from virtual.whole_peers import Town, until
 
 from gossamer.peers import Peer
 

@@ -3,9 +3,9 @@
 import json
 
 import pytest
-from http_wire import Wire, serve_lab
 from trio.testing import MockClock
-from whole_peers import Town
+from virtual.http_wire import Wire, serve_lab
+from virtual.whole_peers import Town
 
 from gossamer.peers import Peer, Registration
 from gossamer.peers.fronts.prometheus import PrometheusMount

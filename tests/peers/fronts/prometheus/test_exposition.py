@@ -4,13 +4,13 @@ import subprocess
 
 import pytest
 import trio
-from http_wire import Wire, serve_lab
-from needed import needs
 from prometheus_client import REGISTRY
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as read_openmetrics
 from prometheus_client.parser import text_string_to_metric_families as read_text
+from real.needed import needs
 from trio.testing import MockClock
-from whole_peers import Town, until
+from virtual.http_wire import Wire, serve_lab
+from virtual.whole_peers import Town, until
 
 from gossamer.gossip import Distribution
 from gossamer.peers import Peer

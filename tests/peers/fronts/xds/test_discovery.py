@@ -10,8 +10,8 @@ pytest.importorskip("envoy")
 
 import trio
 from trio.testing import MockClock
-from whole_peers import Town, open_town, until
-from xds_streams import CLUSTER, ENDPOINTS, LISTENER, ROUTE, discovering, places, read
+from vendors.xds_streams import CLUSTER, ENDPOINTS, LISTENER, ROUTE, discovering, places, read
+from virtual.whole_peers import Town, open_town, until
 
 from gossamer.peers import Peer
 

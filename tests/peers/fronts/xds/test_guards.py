@@ -10,10 +10,19 @@ import pytest
 pytest.importorskip("envoy")
 
 import trio
-from http_wire import serve_lab
 from trio.testing import MockClock
-from whole_peers import open_town
-from xds_streams import CLUSTER, ENDPOINTS, LISTENER, ROUTE, XdsStream, discovering, places, read
+from vendors.xds_streams import (
+    CLUSTER,
+    ENDPOINTS,
+    LISTENER,
+    ROUTE,
+    XdsStream,
+    discovering,
+    places,
+    read,
+)
+from virtual.http_wire import serve_lab
+from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.xds import _pacing, _requests

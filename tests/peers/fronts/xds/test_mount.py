@@ -7,10 +7,10 @@ import pytest
 pytest.importorskip("envoy")
 
 import trio
-from http_wire import Reply, Wire, serve_lab
 from trio.testing import MockClock
-from whole_peers import open_town
-from xds_streams import ENDPOINTS, ROUTE, discovering
+from vendors.xds_streams import ENDPOINTS, ROUTE, discovering
+from virtual.http_wire import Reply, Wire, serve_lab
+from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount

@@ -16,8 +16,8 @@ from trio.testing import MockClock
 
 pytest.importorskip("envoy")
 
-from all_requests import Entry, Http, Request, all_clusters, entries
-from guarded_peer import MARKERS, NAMESPACES, OWNER, GuardedPeer, open_guarded_peer
+from virtual.all_requests import Entry, Http, Request, all_clusters, entries
+from virtual.guarded_peer import MARKERS, NAMESPACES, OWNER, GuardedPeer, open_guarded_peer
 
 pytestmark = [pytest.mark.long, pytest.mark.extras]
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 import trio
-from certificates import certificate_for
-from http_wire import Lab, Wire, open_peer_lab
+from samples.certificates import certificate_for
 from trio.testing import MockClock
-from whole_peers import open_town
+from virtual.http_wire import Lab, Wire, open_peer_lab
+from virtual.whole_peers import open_town
 
 from gossamer.peers import ConfigError, PeerConfig
 from gossamer.peers.runtime.access import Gatekeeper

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 import trio
-from eureka import instance
-from guarded_peer import OWNER, open_guarded_peer
-from http_wire import Lab, Reply, serve_lab
 from trio.testing import MockClock
-from whole_peers import open_town
+from vendors.eureka import instance
+from virtual.guarded_peer import OWNER, open_guarded_peer
+from virtual.http_wire import Lab, Reply, serve_lab
+from virtual.whole_peers import open_town
 
 from gossamer.gossip import SetAside
 from gossamer.peers import BadInput, Peer, PeerConfig

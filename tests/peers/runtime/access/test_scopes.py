@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 import trio
-from eureka import instance
-from http_wire import Lab, Reply, Wire, open_peer_lab, serve_lab
 from trio.testing import MockClock
-from whole_peers import open_town, until
+from vendors.eureka import instance
+from virtual.http_wire import Lab, Reply, Wire, open_peer_lab, serve_lab
+from virtual.whole_peers import open_town, until
 
 from gossamer.peers import PeerConfig
 from gossamer.peers.fronts.eureka import EurekaMount

@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 from hypothesis import given, settings, strategies as st
-from keys import key, ring
+from samples.keys import key, ring
 
 from gossamer.gossip import PLAIN, KeyRing
 from gossamer.peers import BadInput, ConfigError, make_key, read_key_file, write_key_file

@@ -1,7 +1,7 @@
 """This version reads the key records of the first version."""
 
-from keys import key
-from recorded import recorded
+from releases.recorded import recorded
+from samples.keys import key
 
 from gossamer.peers.runtime.encryption._key_decisions import Verb
 from gossamer.peers.runtime.encryption._key_records import decode_key_record

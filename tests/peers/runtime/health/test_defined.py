@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 import trio
 import trio.lowlevel
-from http_wire import open_peer_lab
 from trio.testing import MockClock
-from whole_peers import open_town, schedule_by_seed, until
+from virtual.http_wire import open_peer_lab
+from virtual.whole_peers import open_town, schedule_by_seed, until
 
 from gossamer.peers import BadInput, NotFound, Peer
 from gossamer.peers.model import CheckDefinition, CheckState, CheckStatus, Registration

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 import pytest
-from processes import eventually
+from real.processes import eventually
 
 from gossamer import BadInput
 from gossamer.asyncio import open_peer

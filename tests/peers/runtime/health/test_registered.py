@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import open_town, until
+from virtual.whole_peers import open_town, until
 
 from gossamer.peers import BadInput, Instance, Peer
 from gossamer.peers.runtime.health import ServiceFields

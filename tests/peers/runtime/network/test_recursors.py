@@ -6,7 +6,7 @@ import dns.message
 import dns.rcode
 import pytest
 import trio
-from name_server import NameServer
+from real.name_server import NameServer
 
 from gossamer.gossip import Address
 from gossamer.peers.runtime.network import find_addresses

@@ -5,7 +5,7 @@ from collections import deque
 import pytest
 import trio
 from trio.testing import MockClock, memory_stream_pair
-from whole_peers import PORT, alive, open_town, schedule_by_seed, until
+from virtual.whole_peers import PORT, alive, open_town, schedule_by_seed, until
 
 from gossamer.gossip import FRAME_LIMIT
 from gossamer.peers.runtime.network import converse

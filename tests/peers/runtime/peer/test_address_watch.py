@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import PORT, Town, alive, open_town, schedule_by_seed, until
+from virtual.whole_peers import PORT, Town, alive, open_town, schedule_by_seed, until
 
 from gossamer.peers import ConfigError, Peer
 

@@ -1,7 +1,7 @@
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import all_see, ids, open_town, until
+from virtual.whole_peers import all_see, ids, open_town, until
 
 from gossamer.gossip import Gossip, RecordTooLarge
 from gossamer.peers import BadInput, Changed, NotFound, Unavailable

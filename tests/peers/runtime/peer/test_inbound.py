@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import PORT, Town, alive, open_town, schedule_by_seed, until
+from virtual.whole_peers import PORT, Town, alive, open_town, schedule_by_seed, until
 
 from gossamer.gossip import Exchange, Member, Status
 from gossamer.peers.runtime.peer._driver import HOSTS_LIMIT, HURRY, INBOUND_LIMIT, Inbound

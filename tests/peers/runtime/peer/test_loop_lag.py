@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import Town, open_town, until
+from virtual.whole_peers import Town, open_town, until
 
 from gossamer.gossip import Distribution
 from gossamer.peers import Peer

@@ -5,7 +5,7 @@ import logging
 from pathlib import Path
 
 import pytest
-from cores import gossip
+from virtual.cores import gossip
 
 from gossamer.gossip import EpochRaised, Joined, NameTaken
 from gossamer.peers.runtime.peer import epoch_file, event_log, mesh_file

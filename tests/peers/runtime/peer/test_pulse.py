@@ -12,7 +12,7 @@ from textwrap import dedent
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import wall
+from virtual.whole_peers import wall
 
 from gossamer import Lookup, Peer, PeerConfig, open_peer
 from gossamer.balance import Balancer

@@ -4,7 +4,7 @@ from collections import Counter
 
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
-from whole_peers import open_town
+from virtual.whole_peers import open_town
 
 from gossamer.peers.runtime.peer._watches import WOKEN_PER_PASS
 

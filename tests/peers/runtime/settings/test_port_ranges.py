@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 from trio.testing import MockClock
-from whole_peers import open_town, wall
+from virtual.whole_peers import open_town, wall
 
 from gossamer.peers import ConfigError, PeerConfig, open_peer
 from gossamer.peers.runtime.settings import ports_to_try

@@ -7,7 +7,7 @@ from email.utils import format_datetime
 
 import pytest
 import trio
-from json_api import JsonApi, Said
+from real.json_api import JsonApi, Said
 from trio.testing import MockClock
 
 from gossamer.peers.runtime.sources import Api, Refusal, Unanswered

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 import trio
-from json_api import JsonApi, Said, Told
+from real.json_api import JsonApi, Said, Told
 from trio.testing import MockClock
-from whole_peers import ids, open_town, until
+from virtual.whole_peers import ids, open_town, until
 
 from gossamer.peers import ConfigError
 from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, read_checks

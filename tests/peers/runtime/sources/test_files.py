@@ -10,7 +10,7 @@ from unicodedata import normalize
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import ids, open_town, until
+from virtual.whole_peers import ids, open_town, until
 
 from gossamer.peers import ConfigError, Instance, Peer, PeerConfig, open_peer
 from gossamer.peers.model import Registration

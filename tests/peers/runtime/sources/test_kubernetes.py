@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 import trio
-from json_api import Said
-from slices_api import SLICES, SlicesApi, endpoint, failure, piece
+from real.json_api import Said
 from trio.testing import MockClock
-from whole_peers import Town, ids, open_town, until
+from vendors.slices_api import SLICES, SlicesApi, endpoint, failure, piece
+from virtual.whole_peers import Town, ids, open_town, until
 
 from gossamer.peers import ConfigError, Peer
 from gossamer.peers.model.api import Catalog

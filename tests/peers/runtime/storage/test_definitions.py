@@ -6,8 +6,8 @@ from pathlib import Path
 from stat import S_IMODE
 
 import trio
-from cores import gossip
 from trio.testing import MockClock
+from virtual.cores import gossip
 
 from gossamer.gossip import Gossip
 from gossamer.peers.runtime.storage import (

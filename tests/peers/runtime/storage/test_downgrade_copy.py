@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import ids, open_town, until
+from virtual.whole_peers import ids, open_town, until
 
 from gossamer.peers import Peer
 from gossamer.peers.model import Registration

@@ -6,7 +6,7 @@ from base64 import b64decode
 from pathlib import Path
 
 from trio.testing import MockClock
-from whole_peers import ids, open_town
+from virtual.whole_peers import ids, open_town
 
 # Written by a peer `p1` of the first version with a disk: instances a and b, and an override of b.
 _RECORDED = Path(__file__).with_name("recorded.json")

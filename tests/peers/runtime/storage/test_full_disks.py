@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import open_town, schedule_by_seed, until
+from virtual.whole_peers import open_town, schedule_by_seed, until
 
 from gossamer.peers import Peer, Unavailable
 from gossamer.peers.model import Registration

@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 import pytest
 import trio
-from http_wire import serve_lab
 from trio.testing import MockClock
-from whole_peers import Town, open_town, until
+from virtual.http_wire import serve_lab
+from virtual.whole_peers import Town, open_town, until
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.kv import KeyValueMount

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 import trio
-from restarting import Work
+from campaigns.restarting import Work
 from trio.testing import MockClock
-from whole_peers import Town, alive, open_town, schedule_by_seed, until
+from virtual.whole_peers import Town, alive, open_town, schedule_by_seed, until
 
 _PEERS = 4
 _CLIENTS = 4

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import Town, open_town, status, until
+from virtual.whole_peers import Town, open_town, status, until
 
 from gossamer.peers import Peer
 from gossamer.peers.model import Registration

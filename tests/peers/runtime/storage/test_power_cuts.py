@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from needed import missing
+from real.needed import missing
 
 from gossamer.peers.runtime.storage import open_file
 

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 import trio
-from http_wire import open_peer_lab
 from trio.testing import MockClock
-from whole_peers import alive, ids, open_town, schedule_by_seed, status, until
+from virtual.http_wire import open_peer_lab
+from virtual.whole_peers import alive, ids, open_town, schedule_by_seed, status, until
 
 from gossamer.gossip import Status
 from gossamer.peers import BadInput, ConfigError, Peer, Unavailable

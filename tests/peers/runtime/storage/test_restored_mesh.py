@@ -7,9 +7,18 @@ from pathlib import Path
 
 import pytest
 import trio
-from http_wire import open_peer_lab
 from trio.testing import MockClock
-from whole_peers import Town, alive, all_see, ids, open_town, schedule_by_seed, status, until
+from virtual.http_wire import open_peer_lab
+from virtual.whole_peers import (
+    Town,
+    alive,
+    all_see,
+    ids,
+    open_town,
+    schedule_by_seed,
+    status,
+    until,
+)
 
 from gossamer.peers import Peer
 from gossamer.peers.model import NotFound, Registration

@@ -10,7 +10,7 @@ from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 import pytest
-from keys import key, ring
+from samples.keys import key, ring
 
 from gossamer.peers import ConfigError, PeerConfig, write_key_file
 from gossamer.peers.runtime.encryption import KeyFile

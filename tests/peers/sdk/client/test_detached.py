@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from processes import eventually
+from real.processes import eventually
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.client import Unreachable, attach

@@ -1,7 +1,7 @@
 from collections.abc import Iterator
 
 import pytest
-from http_services import Register
+from real.http_services import Register
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
 

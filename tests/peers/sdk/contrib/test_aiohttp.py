@@ -12,8 +12,8 @@ import pytest
 pytest.importorskip("aiohttp")
 
 import aiohttp
-from certificates import certificate_for
-from http_services import Register, http_services, rules
+from real.http_services import Register, http_services, rules
+from samples.certificates import certificate_for
 
 from gossamer import BadInput, NoInstanceError, ThreadedPeer
 from gossamer.contrib.aiohttp import connector

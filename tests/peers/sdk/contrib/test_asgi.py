@@ -14,10 +14,10 @@ import pytest
 pytest.importorskip("starlette")
 
 import httpx
-from http_services import http_services
-from processes import eventually
+from real.http_services import http_services
+from real.processes import eventually
+from real.web_servers import documented, free_port, servers_in
 from starlette.applications import Starlette
-from web_servers import documented, free_port, servers_in
 
 import gossamer.asyncio
 from gossamer import BadInput, PeerConfig, ThreadedPeer

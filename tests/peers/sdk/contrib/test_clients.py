@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 from anyio.from_thread import start_blocking_portal
-from certificates import certificate_for
-from http_services import Register, http_services, rules
-from processes import eventually
+from real.http_services import Register, http_services, rules
+from real.processes import eventually
+from samples.certificates import certificate_for
 
 from gossamer import BadInput, Instance, NoInstanceError, PeerConfig, ThreadedPeer, run_in_thread
 from gossamer.balance import Balancer

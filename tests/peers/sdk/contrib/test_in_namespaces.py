@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from http_services import Register, http_services
+from real.http_services import Register, http_services
 
 from gossamer import BadInput, PeerConfig, WaitTimeout, run_in_thread
 from gossamer.balance import Balancer

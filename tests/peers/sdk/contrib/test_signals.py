@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 import trio
-from processes import eventually
+from real.processes import eventually
 
 from gossamer import ThreadedPeer
 from gossamer.contrib.django import register

@@ -3,7 +3,7 @@
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import alive, ids, schedule_by_seed, status, until
+from virtual.whole_peers import alive, ids, schedule_by_seed, status, until
 
 from gossamer import BadInput, Lookup, Peer
 from gossamer.testing import memory_mesh

@@ -4,7 +4,7 @@ import pytest
 import trio
 from hypothesis import given, strategies as st
 from trio.testing import MockClock
-from whole_peers import open_town, until
+from virtual.whole_peers import open_town, until
 
 from gossamer.gossip import Histogram
 from gossamer.peers.state.history._convergence import SAMPLES, between, quantile

@@ -1,7 +1,7 @@
 """Keys that end with an instance, whichever peers own the key and the instance."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import GossipConfig
 from gossamer.peers.model import BadInput, NotFound

@@ -4,8 +4,8 @@ Afterwards all peers have the same ones, and no value is lost.
 """
 
 import pytest
-from instant_mesh import InstantMesh
-from planted import PlantedError, collecting
+from virtual.instant_mesh import InstantMesh
+from virtual.planted import PlantedError, collecting
 
 LEFT, RIGHT = range(6_000), range(4_000, 10_000)
 BOTH = LEFT[4_000:]

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from trio.testing import MockClock
-from whole_peers import open_town, until
+from virtual.whole_peers import open_town, until
 
 
 async def test_keys_survive_the_end_of_all_peers(autojump_clock: MockClock, tmp_path: Path) -> None:

@@ -5,7 +5,7 @@ No write is lost that two running peers have.
 
 import pytest
 from hypothesis import given, settings, strategies as st
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.state.kv._merge import HISTORY
 

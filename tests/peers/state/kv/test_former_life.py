@@ -3,7 +3,7 @@
 from math import inf
 
 import pytest
-from instant_mesh import InstantMesh, InstantPeer
+from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import PreviousLife
 from gossamer.peers.state.kv._merge import END_REMEMBERED_MS

@@ -6,7 +6,7 @@ from shutil import rmtree
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import PORT, Town, alive, open_town, until
+from virtual.whole_peers import PORT, Town, alive, open_town, until
 
 from gossamer.peers import Peer
 

@@ -1,7 +1,7 @@
 """The encoding of writes: later versions can read it, and this version reads later additions."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import encode
 from gossamer.peers.state.kv._chunks import cut

@@ -6,8 +6,8 @@ Parts have 400 records here, so that a test reaches their limits soon.
 from random import Random
 
 import pytest
-from instant_mesh import UNIX, InstantMesh, InstantPeer
-from seeds import trial_seeds
+from virtual.instant_mesh import UNIX, InstantMesh, InstantPeer
+from virtual.seeds import trial_seeds
 
 from gossamer.peers.model import TEXT_TYPE, Unavailable
 from gossamer.peers.state.kv._record_format import make_write, record_key

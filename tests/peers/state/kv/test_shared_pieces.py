@@ -1,7 +1,7 @@
 """Several keys with the same large value share its pieces."""
 
 import pytest
-from instant_mesh import InstantMesh, InstantPeer
+from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import PreviousLife
 from gossamer.peers.state.kv._chunks import PIECES

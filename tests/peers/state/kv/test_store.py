@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from instant_mesh import UNIX, InstantMesh
+from virtual.instant_mesh import UNIX, InstantMesh
 
 from gossamer.gossip import PART_RECORDS
 from gossamer.peers.model import (

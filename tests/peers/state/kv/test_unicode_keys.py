@@ -3,7 +3,7 @@
 from unicodedata import normalize
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 COMPOSED, APART = normalize("NFC", "app/größe"), normalize("NFD", "app/größe")
 

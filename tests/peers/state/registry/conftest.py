@@ -1,5 +1,5 @@
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 
 @pytest.fixture

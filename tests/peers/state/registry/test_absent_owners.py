@@ -1,7 +1,7 @@
 """Changes to instances whose owner is away, and may return with them."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import NotFound
 

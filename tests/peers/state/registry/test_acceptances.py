@@ -1,7 +1,7 @@
 """Losses that an operator accepts at one peer."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import Registration
 

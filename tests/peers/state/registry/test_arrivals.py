@@ -1,6 +1,6 @@
 """The time that registrations take from one peer to another."""
 
-from registries import Registries
+from virtual.registries import Registries
 
 from gossamer.gossip import Distribution
 from gossamer.simulations import Mesh, SimulatedPeer

@@ -1,7 +1,7 @@
 """Large changes of a part are read in slices, so that the peer is not blocked."""
 
 import pytest
-from registries import Registries
+from virtual.registries import Registries
 
 from gossamer.gossip import PartChanged
 from gossamer.peers import Registration

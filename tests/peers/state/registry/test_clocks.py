@@ -2,7 +2,7 @@
 
 import pytest
 from hypothesis import given, settings, strategies as st
-from instant_mesh import UNIX, InstantMesh
+from virtual.instant_mesh import UNIX, InstantMesh
 
 from gossamer.peers.model import Registration
 from gossamer.peers.state.registry import Withdrawn

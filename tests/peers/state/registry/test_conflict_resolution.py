@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import pytest
 from hypothesis import given, settings, strategies as st
-from instant_mesh import UNIX, InstantMesh, InstantPeer
+from virtual.instant_mesh import UNIX, InstantMesh, InstantPeer
 
 from gossamer.peers.model import Conflict, Instance, NotFound, Registration
 from gossamer.peers.state.registry._conflict_resolution import View

@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from instant_mesh import InstantMesh, InstantPeer
+from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.peers.model import Changed, Conflict, NotFound, Registration
 from gossamer.peers.state.registry import Contested, Withdrawn

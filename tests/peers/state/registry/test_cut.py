@@ -1,7 +1,7 @@
 """When a possible partition makes a peer's answers degraded, and when this ends."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import MemberForgotten
 from gossamer.peers.model import RegistryConfig

@@ -1,7 +1,7 @@
 """Deregistrations and overrides from any peer, until the owner has adopted them."""
 
 import pytest
-from instant_mesh import UNIX, InstantMesh
+from virtual.instant_mesh import UNIX, InstantMesh
 
 from gossamer.gossip import Status
 from gossamer.peers.model import NotFound, RegistryConfig

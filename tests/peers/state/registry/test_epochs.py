@@ -1,7 +1,7 @@
 """Lookups while a running owner raises its epoch."""
 
 import pytest
-from registries import Registries
+from virtual.registries import Registries
 
 from gossamer.peers.state.registry._record_reader import SLICE
 from gossamer.simulations import Block, Loss, Mesh, SimulatedPeer

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import PART_RECORDS, VALUE_LIMIT, RecordTooLarge
 from gossamer.peers.model import Registration, RegistryConfig, Unavailable

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from itertools import cycle, islice
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import PartChanged
 from gossamer.peers.model import Instance, Registration

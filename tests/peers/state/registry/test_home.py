@@ -1,7 +1,7 @@
 """Instances that register without an address have the address of their peer."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import Registration
 

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import BadInput, Instance, Registration
 from gossamer.peers.state.registry._record_format import decode_record, encode_record, located

@@ -1,8 +1,8 @@
 """Records of later versions pass through peers of this one unchanged, and hide nothing."""
 
 import pytest
-from captured import decoded
-from instant_mesh import InstantMesh, InstantPeer
+from campaigns.captured import decoded
+from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import encode
 from gossamer.peers.state.registry import RecordRefused

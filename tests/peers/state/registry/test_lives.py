@@ -1,7 +1,7 @@
 """Leases when their owner dies, restarts, is suspended, or loses the instance to another peer."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 MINUTE = 60.0
 

@@ -1,6 +1,6 @@
 """Lookups with filters, and the order of their answers."""
 
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import UNFILTERED, Lookup, Registration
 from gossamer.peers.state.registry._lookup_index import Spellings

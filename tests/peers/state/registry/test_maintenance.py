@@ -1,7 +1,7 @@
 """Maintenance: a peer and all its instances are out of service."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import BadInput, Registration
 

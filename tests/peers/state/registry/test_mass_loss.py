@@ -1,7 +1,7 @@
 """Lookups when peers crash, leave, restart, are suspended or cut off."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import Status
 from gossamer.peers.model import Registration

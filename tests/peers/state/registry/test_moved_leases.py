@@ -1,7 +1,7 @@
 """A service with a lease has registered at several peers, whose leases end at different times."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import Registration
 

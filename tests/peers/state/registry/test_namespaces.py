@@ -1,7 +1,7 @@
 """A service in another namespace is another service, for peers of all versions."""
 
 import pytest
-from instant_mesh import InstantMesh, InstantPeer
+from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.peers.model import BadInput, Instance, NotFound, Registration
 

@@ -1,7 +1,7 @@
 """A decision that changed nothing where it was made wins over an earlier change elsewhere."""
 
 import pytest
-from instant_mesh import InstantMesh, InstantPeer
+from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import encode
 from gossamer.peers.model import Registration

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from itertools import permutations
 
 import pytest
-from cores import EPOCH, Bench, about
 from hypothesis import given, strategies as st
+from virtual.cores import EPOCH, Bench, about
 
 from gossamer.gossip.messages import decode_entry
 from gossamer.gossip.messages._updates import SNAPSHOT

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 import pytest
-from instant_mesh import InstantMesh, InstantPeer
+from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.peers.model import BadInput, Registration, RegistryConfig
 

@@ -5,8 +5,8 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from instant_mesh import InstantMesh
-from planted import Planted, PlantedError, collecting
+from virtual.instant_mesh import InstantMesh
+from virtual.planted import Planted, PlantedError, collecting
 
 from gossamer.gossip.util._quarantine import SET_ASIDE_LIMIT
 from gossamer.peers.model import Instance, Registration

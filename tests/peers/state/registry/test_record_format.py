@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from captured import decoded
+from campaigns.captured import decoded
 from hypothesis import given, strategies as st
 
 from gossamer.gossip import STAMP_LIMIT, decode, encode

@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from instant_mesh import InstantMesh, InstantPeer
+from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import encode
 from gossamer.peers.model import TAIL_BYTES, BadInput, Instance, NotFound, Registration

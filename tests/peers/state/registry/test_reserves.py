@@ -1,7 +1,7 @@
 """A registration in reserve follows the later registrations of its service."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import Registration
 

@@ -1,7 +1,7 @@
 """An instance that ended behind a cut does not show again when its owner returns."""
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 
 def cut_off_owner(count: int) -> InstantMesh:

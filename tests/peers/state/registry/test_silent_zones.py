@@ -3,7 +3,7 @@
 import pytest
 import trio
 from trio.testing import MockClock
-from whole_peers import alive, ids, open_town, status, until
+from virtual.whole_peers import alive, ids, open_town, status, until
 
 from gossamer.peers.model import RegistryConfig
 from gossamer.peers.state.registry._self_preservation import Preservation

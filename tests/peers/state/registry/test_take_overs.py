@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from instant_mesh import InstantMesh
+from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import encode
 from gossamer.peers.model import TAIL_BYTES, NotFound, Registration

@@ -3,7 +3,7 @@
 from unicodedata import normalize
 
 import pytest
-from instant_mesh import InstantMesh, InstantPeer
+from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.peers.model import EventFilter, Registration
 

@@ -10,8 +10,8 @@ import trio
 pytest.importorskip("grpc")
 
 import grpc
-from certificates import Identity, identity
-from grpc_clients import ask, connected, converse, in_thread, serving
+from real.grpc_clients import ask, connected, converse, in_thread, serving
+from samples.certificates import Identity, identity
 
 from gossamer.peers import PeerConfig
 from gossamer.peers.runtime.access import Gatekeeper

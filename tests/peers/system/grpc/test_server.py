@@ -10,7 +10,7 @@ pytest.importorskip("grpc")
 
 import grpc
 import trio
-from grpc_clients import ask, connected, converse, in_thread, plain, serving
+from real.grpc_clients import ask, connected, converse, in_thread, plain, serving
 
 from gossamer.peers import ConfigError
 from gossamer.peers.system.grpc import GrpcCall, GrpcHost, GrpcLimits, GrpcStream

@@ -1,8 +1,8 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from http_wire import Lab, SomeApi, Wire, open_lab
-from small_site import LIMITS, Application
+from virtual.http_wire import Lab, SomeApi, Wire, open_lab
+from virtual.small_site import LIMITS, Application
 
 
 @pytest.fixture

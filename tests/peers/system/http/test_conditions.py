@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from http_wire import SomeApi, Wire, open_lab
+from virtual.http_wire import SomeApi, Wire, open_lab
 
 from gossamer.peers.system.http import (
     Pending,

@@ -4,8 +4,8 @@ import logging
 
 import pytest
 import trio
-from http_wire import Wire
-from small_site import Application
+from virtual.http_wire import Wire
+from virtual.small_site import Application
 
 # Rules of HTTP
 

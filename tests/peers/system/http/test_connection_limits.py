@@ -2,9 +2,9 @@
 
 import pytest
 import trio
-from descriptors import descriptor_limit
-from http_wire import Lab, SomeApi, Wire, open_lab
-from small_site import Application, request_of
+from real.descriptors import descriptor_limit
+from virtual.http_wire import Lab, SomeApi, Wire, open_lab
+from virtual.small_site import Application, request_of
 
 from gossamer.peers.system.http import HttpLimits, Remedies
 

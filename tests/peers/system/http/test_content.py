@@ -3,8 +3,8 @@
 import gzip
 
 import pytest
-from http_wire import Wire
-from small_site import LIMITS
+from virtual.http_wire import Wire
+from virtual.small_site import LIMITS
 
 ECHO = "/echo/a"
 

@@ -6,7 +6,7 @@ from collections.abc import Generator
 from typing import NamedTuple
 
 import pytest
-from capped import time_capped
+from campaigns.capped import time_capped
 
 from gossamer.peers.model import numeric, one_name
 from gossamer.peers.system.http import HttpError, SharedAnswers

@@ -6,8 +6,8 @@ from itertools import product
 import h11
 import pytest
 import trio
-from http_wire import Lab
 from hypothesis import given, strategies as st
+from virtual.http_wire import Lab
 
 from gossamer.peers.system.http._fast_path import read_plain
 

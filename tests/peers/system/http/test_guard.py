@@ -1,7 +1,7 @@
 """Requests from web pages of other sites are refused, and requests from programs are not."""
 
 import pytest
-from http_wire import SomeApi, open_lab
+from virtual.http_wire import SomeApi, open_lab
 
 from gossamer.peers.system.http import HttpError, RemoteEnd, Request, Response, Route, is_local
 from gossamer.peers.system.http._request_checks import check_origin

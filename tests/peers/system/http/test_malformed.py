@@ -7,8 +7,8 @@ from queue import SimpleQueue
 import pytest
 import trio
 import trio.testing
-from http_wire import Lab, SomeApi, Wire, open_lab
 from hypothesis import example, given, strategies as st
+from virtual.http_wire import Lab, SomeApi, Wire, open_lab
 
 from gossamer.peers.system.http import HttpLimits, MountedRoutes, Request, Response, Route
 

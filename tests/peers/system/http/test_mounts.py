@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 import trio
-from http_wire import SomeApi, open_lab
+from virtual.http_wire import SomeApi, open_lab
 
 from gossamer.peers.system.http import (
     HttpError,

@@ -2,9 +2,9 @@
 
 import pytest
 import trio
-from http_wire import Lab, SomeApi, Wire, open_lab
-from small_site import Application
 from trio.testing import MockClock, wait_all_tasks_blocked
+from virtual.http_wire import Lab, SomeApi, Wire, open_lab
+from virtual.small_site import Application
 
 from gossamer.peers.system.http import HttpLimits
 

@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 import trio
-from descriptors import no_descriptors
-from http_wire import SomeApi, Wire
-from whole_peers import until
+from real.descriptors import no_descriptors
+from virtual.http_wire import SomeApi, Wire
+from virtual.whole_peers import until
 
 from gossamer.gossip import by_key
 from gossamer.peers import ConfigError, Peer, PeerConfig, open_peer

@@ -1,9 +1,9 @@
 """The server's counters."""
 
 import trio
-from http_wire import SomeApi, serve_lab
 from trio.testing import MockClock
-from whole_peers import open_town
+from virtual.http_wire import SomeApi, serve_lab
+from virtual.whole_peers import open_town
 
 from gossamer.gossip import Distribution
 from gossamer.peers.system.http import HttpFront, Request, Response, Route, Streamed

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 import trio
-from http_wire import SomeApi, Wire
-from small_site import Application
+from virtual.http_wire import SomeApi, Wire
+from virtual.small_site import Application
 
 from gossamer.peers.system.http import HttpServer, Site
 from gossamer.peers.system.http._limits import CHANGES, PIECE_BYTES, REQUESTS, Turns

@@ -2,8 +2,8 @@
 
 import pytest
 import trio
-from http_wire import Lab, Wire
-from small_site import Application
+from virtual.http_wire import Lab, Wire
+from virtual.small_site import Application
 
 
 async def test_a_wait_ends_when_the_client_goes(

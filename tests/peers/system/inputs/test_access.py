@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from certificates import certificate_for
+from samples.certificates import certificate_for
 
 from gossamer import ValueKeys
 from gossamer.gossip import KeyRing

@@ -5,7 +5,7 @@ import threading
 from collections.abc import Iterator
 
 import pytest
-from processes import eventually
+from real.processes import eventually
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.peers.system.log import log_thread

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 import trio
 import trio.lowlevel
-from cores import about, datagram
-from http_wire import SomeApi, open_lab
-from keys import key, ring, sealer
-from small_site import LIMITS, Application
+from samples.keys import key, ring, sealer
 from trio.testing import MockClock
-from whole_peers import PORT, Town, open_town, schedule_by_seed, until, wall
+from virtual.cores import about, datagram
+from virtual.http_wire import SomeApi, open_lab
+from virtual.small_site import LIMITS, Application
+from virtual.whole_peers import PORT, Town, open_town, schedule_by_seed, until, wall
 
 import gossamer.peers
 from gossamer.gossip import (

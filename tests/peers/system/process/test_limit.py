@@ -3,7 +3,7 @@
 import resource
 
 import pytest
-from descriptors import descriptor_limit
+from real.descriptors import descriptor_limit
 
 from gossamer.peers import ConfigError, take_descriptors
 

@@ -4,8 +4,8 @@ import os
 
 import pytest
 import trio
-from descriptors import no_descriptors
-from whole_peers import until
+from real.descriptors import no_descriptors
+from virtual.whole_peers import until
 
 from gossamer.gossip import Absence
 from gossamer.peers import ConfigError, PeerConfig, SocketNetwork, open_peer

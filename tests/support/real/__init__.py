@@ -1,0 +1,1 @@
+"""Real processes, sockets and network namespaces, for tests in real time."""

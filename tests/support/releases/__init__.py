@@ -1,0 +1,1 @@
+"""Earlier versions of Gossamer: their code, their bytes, and their public names."""

@@ -1,0 +1,225 @@
+"""Lists everything that a version offers to programs and shells, one name per line.
+
+PYTHONPATH=VERSION/src python tests/support/releases/surface.py > FILE
+
+gossamer.Peer.find(service, id, *, owner=...)    a call with its arguments
+gossamer.Peer.name                               an attribute, or a name that is not callable
+gossamer.WaitTimeout is TimeoutError             a built-in class that it inherits from
+$ status 3 --clear --reason=                     a command: its largest number of arguments, and
+                                                 its options; `=` marks options with a value
+POST /v1/join <addresses 200 >addresses          a request: its ?parameters, <fields, statuses,
+                                                 and the >fields of its responses
+"""
+
+import ast
+import inspect
+import json
+import pkgutil
+import textwrap
+import typing
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import reduce
+from http.client import HTTPConnection
+from importlib import import_module
+from inspect import Parameter, Signature
+from operator import getitem
+from typing import Any, Unpack, get_args, get_origin
+
+import click
+
+
+class _Default:
+    """Represents any default value: programs rely on its existence, not on its text."""
+
+    def __repr__(self) -> str:
+        return "..."
+
+
+# Programs import these names; only the attributes of classes in the second one are listed.
+_ROOMS = ("gossamer.peers", "gossamer.simulations")
+
+
+# Shells, the modules above and pytest use these modules; programs do not.
+_NOT_IMPORTED = {"gossamer.cli", "gossamer.gossip", "gossamer.pytest_plugin"}
+
+
+def _modules() -> Iterator[str]:
+    yield "gossamer"
+    for folder in ("gossamer", "gossamer.contrib"):
+        with suppress(ModuleNotFoundError):  # that version lacks the folder
+            for each in pkgutil.iter_modules(import_module(folder).__path__, f"{folder}."):
+                if each.name not in _NOT_IMPORTED:
+                    yield each.name
+
+
+def names() -> Iterator[str]:
+    """Yield one line per public Python name."""
+    for name in _modules():
+        module = import_module(name)
+        for public in sorted(getattr(module, "__all__", None) or dir(module)):
+            value = getattr(module, public)
+            if public[0] == "_" or inspect.ismodule(value) or hasattr(typing, public):
+                continue
+            path = f"{name}.{public}"
+            if name == "gossamer.simulations" and inspect.isclass(value):
+                yield from (
+                    line.partition("(")[0]
+                    for line in dict.fromkeys(_of_class(path, value))
+                    if not line.startswith(f"{path}(")
+                )
+            elif name in _ROOMS:
+                yield path
+            elif inspect.isclass(value):
+                yield from _of_class(path, value)
+            elif inspect.isfunction(value):
+                yield f"{path}{signature(value)}"
+            else:
+                yield path
+
+
+def _is_ours(kind: type) -> bool:
+    return kind.__module__.startswith("gossamer")
+
+
+def _of_class(path: str, kind: type) -> Iterator[str]:
+    yield path
+    others = [each for each in kind.__mro__[1:-1] if not _is_ours(each)]
+    yield from (
+        f"{path} is {each.__name__}"
+        for each in others
+        if each.__module__ not in {"abc", "typing"} and each is not BaseException
+    )
+    with suppress(ValueError):  # a built-in constructor has no signature
+        maker = "__init__" if _is_ours(_home(kind, "__init__")) else "__new__"
+        made = getattr(kind, maker)
+        yield f"{path}{signature(made, bound=False)}"
+    attributes = set(_set_by_constructors(kind))
+    for name in dir(kind):
+        if name[0] == "_" or not _is_ours(_home(kind, name)):
+            continue
+        member, plain = getattr(kind, name), inspect.getattr_static(kind, name)
+        if not callable(member) and hasattr(member, "__wrapped__"):
+            # The methods of a client, which send requests to a peer.
+            yield f"{path}.{name}{signature(member.__wrapped__)}"
+        elif inspect.isroutine(member):
+            bound = isinstance(plain, classmethod | staticmethod)
+            yield f"{path}.{name}{signature(member, bound=bound)}"
+        else:
+            attributes.add(name)
+    yield from (f"{path}.{name}" for name in sorted(attributes))
+
+
+def _home(kind: type, name: str) -> type:
+    return next(each for each in kind.__mro__ if name in each.__dict__)
+
+
+def _set_by_constructors(kind: type) -> Iterator[str]:
+    """Yield the public names of `self.NAME = ...` in `__init__`, and of annotations."""
+    for each in filter(_is_ours, kind.__mro__):
+        yield from (name for name in inspect.get_annotations(each) if name[0] != "_")
+        made = each.__dict__.get("__init__")
+        if not inspect.isfunction(made) or made.__code__.co_filename == "<string>":
+            continue
+        for node in ast.walk(ast.parse(textwrap.dedent(inspect.getsource(made)))):
+            match node:
+                case ast.Attribute(ast.Name("self"), name, ast.Store()) if name[0] != "_":
+                    yield name
+
+
+def signature(call: Any, *, bound: bool = True) -> Signature:
+    """Return a signature without types, in which `**fields` is replaced by its keywords."""
+    found = []
+    for each in list(inspect.signature(call).parameters.values())[not bound :]:
+        if each.kind is each.VAR_KEYWORD and get_origin(each.annotation) is Unpack:
+            (fields,) = get_args(each.annotation)
+            found += [
+                Parameter(name, Parameter.KEYWORD_ONLY)
+                if name in fields.__required_keys__
+                else Parameter(name, Parameter.KEYWORD_ONLY, default=_Default())
+                for name in sorted(fields.__required_keys__ | fields.__optional_keys__)
+            ]
+        else:
+            default = each.empty if each.default is each.empty else _Default()
+            found.append(each.replace(annotation=each.empty, default=default))
+    return Signature(found)
+
+
+def commands(command: click.Command, name: str = "") -> Iterator[str]:
+    """Yield one line for a command, and one for each command below it."""
+    context = click.Context(command, info_name=name)
+    if isinstance(command, click.Group):
+        for each in command.list_commands(context):
+            below = command.get_command(context, each)
+            assert below is not None
+            yield from commands(below, f"{name} {each}")
+    options = [each for each in command.params if isinstance(each, click.Option)]
+    arguments = [each for each in command.params if isinstance(each, click.Argument)]
+    most = "any" if any(each.nargs < 0 for each in arguments) else str(len(arguments))
+    shown = sorted(
+        f"{written}{_value(each)}"
+        for each in options
+        for written in (*each.opts, *each.secondary_opts)
+    )
+    yield " ".join([f"${name}", most, *shown])
+
+
+def _value(option: click.Option) -> str:
+    if option.is_flag or option.count:
+        return ""
+    if isinstance(option.type, click.Choice):
+        return "=" + "|".join(map(str, option.type.choices))
+    return "="
+
+
+def requests(document: dict[str, Any]) -> Iterator[str]:
+    """Yield one line per HTTP request in the document at /v1/openapi.json."""
+
+    def fields(
+        schema: dict[str, Any], path: str = "", above: tuple[str, ...] = ()
+    ) -> Iterator[str]:
+        reference = schema.get("$ref")
+        if reference is not None and reference not in above:
+            _, *place = reference.split("/")
+            yield from fields(reduce(getitem, place, document), path, (*above, reference))
+        for each in (*schema.get("anyOf", ()), *schema.get("oneOf", ()), *schema.get("allOf", ())):
+            yield from fields(each, path, above)
+        yield from fields(schema["items"], path, above) if "items" in schema else ()
+        for name, each in schema.get("properties", {}).items():
+            yield f"{path}{name}"
+            yield from fields(each, f"{path}{name}.", above)
+
+    def body(part: dict[str, Any]) -> set[str]:
+        content = part.get("content", {}).get("application/json", {})
+        return set(fields(content.get("schema", {})))
+
+    for path, operations in document["paths"].items():
+        for method, operation in operations.items():
+            asked = [each for each in operation.get("parameters", ()) if each["in"] == "query"]
+            answers = {at: each for at, each in operation["responses"].items() if at[0] == "2"}
+            words = [
+                *(f"?{each['name']}" for each in asked),
+                *(f"<{each}" for each in sorted(body(operation.get("requestBody", {})))),
+                *answers,
+                *(f">{each}" for each in sorted(set().union(*map(body, answers.values())))),
+            ]
+            yield " ".join([method.upper(), path, *words])
+
+
+def description() -> dict[str, Any]:
+    """Return the OpenAPI document of a peer of this version."""
+    from gossamer import PeerConfig, run_in_thread
+
+    with run_in_thread(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
+        assert peer.http_address is not None
+        connection = HTTPConnection(*peer.http_address)
+        connection.request("GET", "/v1/openapi.json")
+        found: dict[str, Any] = json.loads(connection.getresponse().read())
+        connection.close()
+        return found
+
+
+if __name__ == "__main__":
+    from gossamer.cli import main
+
+    print("\n".join([*names(), *commands(main), *requests(description())]))  # noqa: T201

@@ -1,0 +1,36 @@
+"""Earlier versions of Gossamer, taken from the history of the repository."""
+
+import io
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+
+import pytest
+
+_ROOT = Path(__file__).resolve().parents[3]
+# Users run this version; every later version must keep its promises.
+RELEASED = "f97a7a7f8e7d31cc2d1424be2e653be14674d6e0"
+_START = "import sys; sys.path.insert(0, {!r}); from gossamer.cli import main; main()"
+
+
+def extract(archive: tarfile.TarFile, directory: Path) -> None:
+    """Unpack one of our own archives; Debian 12's Python has no filters for that yet."""
+    archive.extraction_filter = getattr(tarfile, "data_filter", None)
+    archive.extractall(directory)
+
+
+def earlier_version(directory: Path, commit: str = RELEASED) -> list[str]:
+    """Extract the source of a version into a directory, and return its `gossamer` command.
+
+    The test is skipped if the git history lacks the version, as in a shallow clone.
+    """
+    parts = ["src", "gossip", "peers", "cli", "simulations"]
+    command = ["git", "-C", str(_ROOT), "archive", "--format=tar", commit, *parts]
+    try:
+        done = subprocess.run(command, check=True, capture_output=True)
+    except (OSError, subprocess.CalledProcessError):
+        pytest.skip(f"there is no {commit[:7]} in the history here: git fetch --unshallow")
+    with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
+        extract(archive, directory)
+    return [sys.executable, "-c", _START.format(str(directory / "src"))]

@@ -1,0 +1,30 @@
+"""All metrics that a peer can have, for tests of pages, alerts and dashboards that use them."""
+
+from pathlib import Path
+
+from virtual.http_wire import serve_lab
+from virtual.whole_peers import open_town
+
+from gossamer.gossip import Metric
+from gossamer.peers.fronts.prometheus import PrometheusMount
+from gossamer.peers.runtime.encryption import write_key_file
+from gossamer.peers.system.http import HttpFront
+from samples.keys import key, ring
+
+
+async def all_metrics(folder: Path) -> list[Metric]:
+    """Return the metrics of a peer with all features, of a degraded one, and of used HTTP."""
+    write_key_file(folder / "keys", ring(key(1)))
+    front = HttpFront([PrometheusMount()])
+    async with open_town() as town:
+        whole = await town.start(
+            1,
+            http="127.0.0.1:0",
+            dns="127.0.0.1:0",
+            key_file=folder / "keys",
+            services_dir=folder,
+        )
+        lost = await town.start(2, join=["10.0.0.9:7940"])
+        async with serve_lab(front.server(lost)) as lab:
+            await lab.connect().get("/v1/sd/prometheus")
+        return [*whole.metrics(), *lost.metrics(), *front.metrics()]

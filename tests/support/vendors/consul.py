@@ -1,0 +1,66 @@
+"""A client of Consul for tests."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import trio
+from virtual.http_wire import Lab, Reply, Wire, serve_lab
+
+from gossamer.peers import Peer, PeerConfig
+from gossamer.peers.fronts.consul.server import ConsulMount
+from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.system.http import HttpFront
+
+
+class Client:
+    """Sends requests to one peer, over one connection."""
+
+    def __init__(self, lab: Lab) -> None:
+        self._lab = lab
+        self.wire: Wire = lab.connect()
+
+    def another(self) -> "Client":
+        """Return a client with a connection of its own."""
+        return Client(self._lab)
+
+    async def get(self, path: str, **headers: str) -> Reply:
+        return await self.wire.get(f"/v1/{path}", **headers)
+
+    async def put(self, path: str, body: object = b"", **headers: str) -> Reply:
+        return await self.wire.ask("PUT", f"/v1/{path}", body, **headers)
+
+    async def read(self, path: str) -> Any:
+        """Return the document of a successful answer."""
+        reply = await self.get(path)
+        assert reply.status == 200, reply
+        return reply.json
+
+    async def done(self, path: str, body: object = b"") -> None:
+        """Change something; the answer has no body, or is `true`."""
+        reply = await self.put(path, body)
+        # The client for Node.js parses each body that is declared as JSON.
+        is_json = reply.headers["content-type"] == "application/json"
+        assert (reply.status, reply.body) == (200, b"true" if is_json else b""), reply
+
+    async def register(self, **fields: Any) -> None:
+        await self.done("agent/service/register", fields)
+
+    async def passing(self, service: str) -> list[str]:
+        """Return the ids of the healthy instances of a service."""
+        found = await self.read(f"health/service/{service}?passing")
+        return sorted(each["Service"]["ID"] for each in found)
+
+
+@asynccontextmanager
+async def open_client(peer: Peer, access: Gatekeeper | None = None) -> AsyncIterator[Client]:
+    """Serve a peer's Consul API, and return a client of it."""
+    access = access or Gatekeeper(PeerConfig(name=peer.name))
+    kv, operator = access.guard_keys(peer.kv), access.guard_operator(peer)
+    unseen = peer.kv._delete_unseen
+    mount = ConsulMount(kv, operator, peer=peer.name, registry=peer, delete_unseen=unseen)
+    front = HttpFront([mount], name="consul", access=access)
+    async with serve_lab(front.server(peer)) as lab, trio.open_nursery() as nursery:
+        nursery.start_soon(mount.follow)  # as the real server does while it listens
+        yield Client(lab)
+        nursery.cancel_scope.cancel()

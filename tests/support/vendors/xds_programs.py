@@ -1,0 +1,121 @@
+"""Programs that call a service which they find through xDS, and its instances, for `make interop`.
+
+All are real processes, so a test can kill them as an operator would.
+"""
+
+import subprocess
+import sys
+from collections.abc import Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final, Literal, TypeVar
+
+from real.lab import Host
+from real.processes import GOSSAMER, eventually
+
+from vendors.eureka_programs import BUILD, CLIENTS, Program, ends, later_port
+
+P = TypeVar("P", bound=Program)
+Kind = Literal["envoy", "grpcio", "grpc-js"]
+LIMIT: Final = 60.0
+ENVOY: Final = next(
+    (BUILD / "envoy").glob("lib/python*/site-packages/envoy/_bin/envoy"), Path("envoy")
+)
+# Answers that must agree before a test believes what a program knows.
+_LATEST: Final = 20
+
+
+class Instance(Program):
+    """An instance of `orders`, which answers with its name."""
+
+    address = ""
+    port = 0
+
+    def await_start(self) -> None:
+        """Wait until it serves, and read its address."""
+        eventually(lambda: self.output.read_text().endswith("\n"), LIMIT, what=self.name)
+        self.address, port = self.output.read_text().split()
+        self.port = int(port)
+
+
+class Caller(Program):
+    """A program that calls `orders` without a pause."""
+
+    def _said(self) -> list[str]:
+        """Return who answered each call, or what failed."""
+        text = self.output.read_text()
+        return text[: text.rfind("\n") + 1].splitlines()
+
+    def count(self) -> int:
+        """Return how many calls it has made."""
+        return len(self._said())
+
+    def hears(self, *names: str) -> bool:
+        """Whether the latest calls went to exactly these instances."""
+        latest = self._said()[-_LATEST:]
+        return len(latest) == _LATEST and set(latest) == set(names)
+
+    def end(self) -> tuple[list[str], list[str]]:
+        """End it; return the calls that failed, and those that it had to make again."""
+        assert self.process.stdin is not None
+        self.process.stdin.close()
+        assert self.process.wait(LIMIT) == 0, self.log.read_text()
+        said = self._said()
+        failed, again = (
+            [each for each in said if each.startswith(f"{word}: ")] for word in ("failed", "again")
+        )
+        return failed, again
+
+
+class Shop:
+    """Starts instances of `orders`, and a program of one kind that calls them."""
+
+    def __init__(self, kind: Kind, directory: Path, stack: ExitStack) -> None:
+        self.kind = kind
+        self._directory = directory
+        self._stack = stack
+        self._address = "127.0.0.1"
+        self._prefix: Sequence[str] = ()
+        self.envoy = ""
+        """Where Envoy receives requests."""
+
+    def move(self, host: Host) -> None:
+        """Start everything on this host of a laboratory from now on."""
+        self._address, self._prefix = host.address, host.prefix
+
+    def instances(self, *names: str) -> list[Instance]:
+        """Start instances, and wait until they serve; they are not registered."""
+        protocol = "http" if self.kind == "envoy" else "grpc"
+        program = [sys.executable, str(CLIENTS / "xds_instance.py")]
+        found = [
+            self._start(Instance, name, *program, name, self._address, protocol) for name in names
+        ]
+        for each in found:
+            each.await_start()
+        return found
+
+    def caller(self, *peers: str, zone: str = "") -> Caller:
+        """Start the program with the addresses at which peers serve xDS."""
+        flags = ["--zone", zone, *(word for peer in peers for word in ("--peer", peer))]
+        file = self._directory / f"{self.kind}.json"
+        target = "xds:///orders"
+        if self.kind == "envoy":
+            listen = f"127.0.0.1:{later_port()}"
+            file.write_text(bootstrap("envoy", *flags, "--listen", listen))
+            quiet = ["-l", "error", "--use-dynamic-base-id", "--concurrency", "1"]
+            self._start(Program, "envoy", str(ENVOY), "-c", str(file), *quiet)
+            target = f"http://orders@{listen}"
+            self.envoy = listen
+        else:
+            file.write_text(bootstrap("grpc", *flags))
+        name, runs = ("js", "node") if self.kind == "grpc-js" else ("py", sys.executable)
+        command = [runs, str(CLIENTS / f"xds_client.{name}"), target]
+        return self._start(Caller, self.kind, "env", f"GRPC_XDS_BOOTSTRAP={file}", *command)
+
+    def _start(self, make: type[P], name: str, *command: str) -> P:
+        return ends(self._stack, make(self._directory, name, [*self._prefix, *command]))
+
+
+def bootstrap(kind: str, *flags: str) -> str:
+    """Return what the command prints for users."""
+    return subprocess.check_output([*GOSSAMER, "xds", "bootstrap", kind, *flags], text=True)

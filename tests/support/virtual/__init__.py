@@ -1,0 +1,1 @@
+"""Cores, registries and whole peers in one process, on virtual clocks and networks."""

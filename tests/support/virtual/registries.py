@@ -1,0 +1,90 @@
+"""A registry and a key-value store behind each core of a simulated mesh, as in a peer."""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from gossamer.peers import Registration
+from gossamer.peers.state.kv import FAMILIES as KEY_VALUES, KeyValueStore
+from gossamer.peers.state.registry import OwnChange, Registry, Replication
+from gossamer.simulations import Mesh, SimulatedPeer
+from virtual.disks import Disks
+
+T = TypeVar("T")
+
+
+class Registries:
+    """The registries of all peers.
+
+    `beneath` returns the replication layer that a peer's registry uses.
+    Peers with one of the `disks` restore their records from it.
+    """
+
+    def __init__(
+        self,
+        mesh: Mesh,
+        *,
+        beneath: Callable[[SimulatedPeer], Replication] = lambda peer: peer.gossip,
+        disks: Disks | None = None,
+    ) -> None:
+        self._beneath = beneath
+        self._of: dict[SimulatedPeer, Registry] = {}
+        self._stores: dict[SimulatedPeer, KeyValueStore] = {}
+        self.notify: Callable[[SimulatedPeer, OwnChange], object] = lambda *_: None
+        """Receives what a real peer logs about its own instances."""
+        self._disks = disks or Disks()
+        mesh.earlier_mesh = self._disks.earlier_mesh
+        mesh.on_start = self._attend
+        for peer in mesh:
+            self._attend(peer)
+
+    def __getitem__(self, peer: SimulatedPeer) -> Registry:
+        return self._of[peer]
+
+    def store(self, peer: SimulatedPeer) -> KeyValueStore:
+        """Return a peer's key-value store."""
+        return self._stores[peer]
+
+    def act(self, peer: SimulatedPeer, action: Callable[[Registry, float], T]) -> T:
+        """Run an action on a peer's registry, and send the datagrams that result."""
+        registry = self._of[peer]
+        result = action(registry, peer.now)
+        peer.drain()
+        return result
+
+    def register(
+        self, peer: SimulatedPeer, service: str, id: str, *, source: str = "process"
+    ) -> None:
+        """Register an instance at its own peer."""
+        self.act(
+            peer,
+            lambda registry, now: registry.register(
+                Registration(service=service, id=id, port=80, source=source), now
+            ),
+        )
+
+    def ids(self, peer: SimulatedPeer, service: str) -> set[str]:
+        """Return the ids of a service's instances in a peer's records, whatever their status."""
+        return {each.id for each in self._of[peer].lookup(service, all=True)}
+
+    def statuses(self, peer: SimulatedPeer, service: str) -> dict[str, str]:
+        """Return the effective status of each instance in a peer's records."""
+        return {each.id: each.status for each in self._of[peer].lookup(service, all=True)}
+
+    def _attend(self, peer: SimulatedPeer) -> None:
+        now = peer.now
+        restored = self._disks.restore(peer, now)
+        store = KeyValueStore(restored or peer.gossip, wall=peer.wall, now=now)
+        registry = Registry(
+            restored or self._beneath(peer),
+            wall=peer.wall,
+            default_address=peer.address[0],
+            families=dict.fromkeys(KEY_VALUES, store),
+            notify=lambda change, _: self.notify(peer, change),
+        )
+        store.follow(registry)
+        self._of[peer], self._stores[peer] = registry, store
+        peer.followers += [registry, store]
+        if restored is not None:
+            self._disks.attend(peer, restored, now)
+            store.begin(now)
+            restored.show(registry, now)

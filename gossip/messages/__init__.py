@@ -12,7 +12,7 @@ The following is frozen, so that peers of different versions understand each oth
     entries    kinds 1, 3 and 4, and the items of each (_updates.py); 0 and 2 are not entries,
                3 and 4 are not updates, and a kind from 5 on may become either
     frames     kinds 0 to 16, and the items of each (_frames.py)
-    records    see peers/state/registry/_record_format.py
+    records    see peers/state/records/_record_format.py
 
 The items that may be missing behind those of the first version (in pings, acks, OPEN, HELLO and
 the refusal of an epoch, and in the tail of a member: state/_extensions.py) keep their places as

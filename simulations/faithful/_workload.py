@@ -12,7 +12,8 @@ from typing import Literal, assert_never
 from gossamer.gossip import Gossip
 from gossamer.peers.model import NotFound, Registration, Unavailable
 from gossamer.peers.state.kv import FAMILIES, KeyValueStore
-from gossamer.peers.state.registry import Family, Registry
+from gossamer.peers.state.records import Family
+from gossamer.peers.state.registry import Registry
 from gossamer.simulations.mesh import SimulatedPeer
 from gossamer.simulations.report import KeyWrites
 from gossamer.simulations.scenario import Group, Scenario, ServiceCaller, resolve

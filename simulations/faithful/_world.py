@@ -6,7 +6,8 @@ from random import Random
 from typing import Any, TypeVar
 
 from gossamer.gossip import Event, GossipConfig, LeaveCompleted, Observer, SettingError
-from gossamer.peers.state.registry import Family, Registry
+from gossamer.peers.state.records import Family
+from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Address, Mesh, Rule, SimulatedPeer
 from gossamer.simulations.scenario import (
     JoinAction,

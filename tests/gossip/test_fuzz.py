@@ -18,8 +18,8 @@ from gossamer.gossip import Address, Exchange, Gossip, Status, decode
 from gossamer.gossip.messages import Ask, Denied, PartEntries, decode_body
 from gossamer.gossip.state import TAIL_LIMIT
 from gossamer.gossip.util import array
-from gossamer.peers.state.registry import RecordRefused, RecordUnknown, parse_key
-from gossamer.peers.state.registry._record_format import decode_record
+from gossamer.peers.state.records import RecordRefused, RecordUnknown, parse_key
+from gossamer.peers.state.records._record_format import decode_record
 from gossamer.peers.state.registry._remote_op_format import decode_intervention
 from gossamer.simulations import Mesh
 

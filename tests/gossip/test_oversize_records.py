@@ -6,7 +6,7 @@ from virtual.http_wire import open_peer_lab
 from virtual.whole_peers import open_town, until
 
 from gossamer.peers import METADATA_VALUE_LENGTH, RECORD_BYTES, BadInput, GossamerError
-from gossamer.peers.state.registry._record_format import decode_record, encode_record
+from gossamer.peers.state.records._record_format import decode_record, encode_record
 
 MEBIBYTE = 1 << 20
 

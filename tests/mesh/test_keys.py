@@ -24,7 +24,7 @@ from gossamer.peers.runtime.encryption._key_decisions import (
     Verb,
 )
 from gossamer.peers.runtime.encryption._key_records import KeyRecord
-from gossamer.peers.state.registry import KEYS_RECORD
+from gossamer.peers.state.records import KEYS_RECORD
 from gossamer.simulations import Kind, Mesh, Packet, SimulatedPeer
 
 ONE, TWO = key(1), key(2)

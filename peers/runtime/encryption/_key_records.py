@@ -20,7 +20,7 @@ from gossamer.gossip import (
     encode,
     frozen,
 )
-from gossamer.peers.state.registry import FORM, KEYS_RECORD, RecordUnknown
+from gossamer.peers.state.records import FORM, KEYS_RECORD, RecordUnknown
 
 from ._key_decisions import Decisions, Named, named, parse_decisions
 

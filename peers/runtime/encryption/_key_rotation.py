@@ -30,7 +30,7 @@ from gossamer.gossip import (
     key_label,
 )
 from gossamer.peers.model import BadInput, Conflict, GossamerError, KeysInUse, KeysJson
-from gossamer.peers.state.registry import KEYS_RECORD, RecordRefused
+from gossamer.peers.state.records import KEYS_RECORD, RecordRefused
 from gossamer.peers.system.log import logger
 
 from ._key_decisions import PLAIN_NAMED, Decisions, KeyDecision, Named, Verb

@@ -31,7 +31,8 @@ from gossamer.peers.runtime.network import (
 )
 from gossamer.peers.runtime.settings import PeerConfig, parse_bind, ports_to_try
 from gossamer.peers.state.history import EventLog, Historian, MeshCourse
-from gossamer.peers.state.registry import KEY_NOTICE, KEY_VALUES, KEYS_RECORD, Ignored, Registry
+from gossamer.peers.state.records import KEY_NOTICE, KEY_VALUES, KEYS_RECORD, Ignored
+from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.log import describe_event, logger
 from gossamer.peers.system.process import Supervisor
 

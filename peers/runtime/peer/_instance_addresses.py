@@ -23,7 +23,8 @@ from gossamer.peers.model import (
     Unavailable,
     leads_elsewhere,
 )
-from gossamer.peers.state.registry import Deadlines, Registry
+from gossamer.peers.state.records import Deadlines
+from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import none_left
 

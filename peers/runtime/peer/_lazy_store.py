@@ -12,7 +12,7 @@ from threading import Lock
 from typing import TYPE_CHECKING
 
 from gossamer.gossip import Event, Gossip, PreviousLife
-from gossamer.peers.state.registry import KEY_VALUES, family_of
+from gossamer.peers.state.records import KEY_VALUES, family_of
 
 if TYPE_CHECKING:
     from gossamer.peers.state.kv import KeyValueStore

@@ -19,16 +19,14 @@ from gossamer.gossip import (
     SetAside,
 )
 from gossamer.peers.model import BadInput, GossamerError
+from gossamer.peers.state.records import INSTANCES, VALUES, family_of
 from gossamer.peers.state.registry import (
-    INSTANCES,
-    VALUES,
     Contested,
     Lapsed,
     NotRestored,
     Outdated,
     OwnChange,
     Withdrawn,
-    family_of,
 )
 from gossamer.peers.system.log import log_event, logger
 from gossamer.peers.system.process import Supervisor

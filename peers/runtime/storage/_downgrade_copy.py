@@ -23,7 +23,7 @@ from pathlib import Path
 
 from gossamer.gossip import Operation
 from gossamer.peers.model import shorten
-from gossamer.peers.state.registry import (
+from gossamer.peers.state.records import (
     INSTANCES,
     KEY_VALUES,
     VALUES,

@@ -18,7 +18,7 @@ from math import inf
 
 from gossamer.gossip import Gossip, Member, Operation, Part, format_address
 from gossamer.peers.model import format_mesh_id, one_name
-from gossamer.peers.state.registry import KEY_VALUES, Repeats, family_of, instance_key, parse_key
+from gossamer.peers.state.records import KEY_VALUES, Repeats, family_of, instance_key, parse_key
 
 from ._data_directory import read_mesh_ids
 from ._database import StoredState

@@ -27,7 +27,7 @@ from gossamer.gossip import (
     Room,
     Status,
 )
-from gossamer.peers.state.registry import Remembered, RememberedPart, SharedClock
+from gossamer.peers.state.records import Remembered, RememberedPart, SharedClock
 
 from ._database import KeptPart, StoredState
 

@@ -45,7 +45,8 @@ from gossamer.gossip import (
     format_address,
 )
 from gossamer.peers.model import EventLevel, Instance, KeyValue, Override, holds_rules, shorten
-from gossamer.peers.state.registry import Contested, InstanceChange, Registry, Replication
+from gossamer.peers.state.records import Replication
+from gossamer.peers.state.registry import Contested, InstanceChange, Registry
 
 from ._event_log import EventLog
 

@@ -12,7 +12,7 @@ from collections.abc import Collection
 from hashlib import blake2b
 
 from gossamer.peers.model import KV_VALUE_BYTES
-from gossamer.peers.state.registry import RecordRefused
+from gossamer.peers.state.records import RecordRefused
 
 PIECES = "w"
 PIECE_BYTES = 32 * 1024

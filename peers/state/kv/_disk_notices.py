@@ -15,7 +15,7 @@ from contextlib import suppress
 
 from gossamer.gossip import Reason, RecordTooLarge, encode
 from gossamer.peers.model import KEYS_ON_DISK
-from gossamer.peers.state.registry import FORM, KEY_NOTICE, Remembered, read_items, read_whole
+from gossamer.peers.state.records import FORM, KEY_NOTICE, Remembered, read_items, read_whole
 
 from ._eviction import Core
 

@@ -10,10 +10,12 @@ The peer that has the write in its part then deletes the key, with a stamp just 
 so any later write wins, even if it has not arrived here yet.
 """
 
+from collections.abc import Callable
 from math import inf
+from typing import Protocol
 
-from gossamer.peers.model import missing, one_name
-from gossamer.peers.state.registry import Deadlines, Registry, Subscription
+from gossamer.peers.model import Instance, missing, one_name
+from gossamer.peers.state.records import Deadlines, Repeats, Subject
 
 from ._record_format import Write
 
@@ -21,18 +23,49 @@ from ._record_format import Write
 _LOOK_EVERY = 60.0
 
 
+class _Subscription(Protocol):
+    def close(self) -> None: ...
+
+
+class _Finder(Protocol):
+    def has_kept(self, subject: Subject, time_ms: int, /) -> bool: ...
+
+
+class _Readiness(Protocol):
+    is_restoring: Callable[[], bool]
+
+
+class InstanceRegistry(Protocol):
+    """What the store needs of the registry. `Registry` implements it, and explains each member."""
+
+    @property
+    def finding(self) -> _Finder: ...
+
+    @property
+    def readiness(self) -> _Readiness: ...
+
+    @property
+    def repeats(self) -> Repeats: ...
+
+    def get(self, service: str, id: str, /) -> Instance: ...
+
+    def find(self, service: str, id: str, /) -> Instance | None: ...
+
+    def subscribe(self, service: str, changed: Callable[[str], None], /) -> _Subscription: ...
+
+
 class EphemeralKeys:
     """Finds the keys that depend on a service, and checks their instances."""
 
     def __init__(self) -> None:
-        self._registry: Registry | None = None
+        self._registry: InstanceRegistry | None = None
         # By service: the keys whose latest write names an instance of it. Dicts serve as sets.
         self._keys: dict[str, dict[str, None]] = {}
-        self._subscriptions: dict[str, Subscription] = {}
+        self._subscriptions: dict[str, _Subscription] = {}
         self._changed: dict[str, None] = {}
         self._hidden: Deadlines[str] = Deadlines()
 
-    def follow(self, registry: Registry) -> None:
+    def follow(self, registry: InstanceRegistry) -> None:
         """Set the registry that has the instances."""
         self._registry = registry
 

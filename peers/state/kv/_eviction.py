@@ -17,7 +17,7 @@ from typing import Protocol
 
 from gossamer.gossip import Capability, Part, Reason, Room, Status
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.registry import KINDS, Replication, family_of, room_limit, used_room
+from gossamer.peers.state.records import KINDS, Replication, family_of, room_limit, used_room
 
 from ._chunks import piece_key
 from ._keyspace import Keyspace

@@ -14,7 +14,7 @@ from itertools import islice, product
 
 from gossamer.gossip import STRICT, Poison
 from gossamer.peers.model import KeyValue, one_name
-from gossamer.peers.state.registry import Deadlines, family_of
+from gossamer.peers.state.records import Deadlines, family_of
 
 from ._chunks import PIECES, PieceStore, piece_key
 from ._ephemeral import EphemeralKeys

@@ -8,13 +8,7 @@ The repeat has the bytes of that write, so all peers that know it make the same 
 from contextlib import suppress
 
 from gossamer.peers.model import TRAFFIC_KEYS, one_name
-from gossamer.peers.state.registry import (
-    RecordRefused,
-    RecordUnknown,
-    Repeat,
-    RepeatKind,
-    Repeats,
-)
+from gossamer.peers.state.records import RecordRefused, RecordUnknown, Repeat, RepeatKind, Repeats
 
 from ._eviction import Core
 from ._keyspace import Keyspace

@@ -23,7 +23,7 @@ from hashlib import blake2b
 from math import inf
 
 from gossamer.gossip import RecordTooLarge, Room, Status
-from gossamer.peers.state.registry import KEY_VALUES, Deadlines, Remembered, family_of
+from gossamer.peers.state.records import KEY_VALUES, Deadlines, Remembered, family_of
 
 from ._chunks import piece_key
 from ._disk_notices import KeyDoubts

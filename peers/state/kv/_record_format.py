@@ -54,7 +54,7 @@ from gossamer.peers.model import (
     clean_rules,
     means_rules,
 )
-from gossamer.peers.state.registry import FORM, RecordRefused, RecordUnknown, written_at
+from gossamer.peers.state.records import FORM, RecordRefused, RecordUnknown, written_at
 
 from ._chunks import DIGEST_BYTES, PIECES_MOST, digests, piece_key
 

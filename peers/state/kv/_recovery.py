@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 from gossamer.gossip import PreviousLife
 from gossamer.peers.model import DEFAULT_TYPE, Unavailable, release_of
-from gossamer.peers.state.registry import KEY_VALUES, RecordRefused, RecordUnknown, family_of
+from gossamer.peers.state.records import KEY_VALUES, RecordRefused, RecordUnknown, family_of
 
 from ._chunks import PIECES, check_piece, piece_key
 from ._disk_notices import Notices

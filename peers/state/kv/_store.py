@@ -37,18 +37,11 @@ from gossamer.peers.model import (
     clean_rules,
     holds_rules,
 )
-from gossamer.peers.state.registry import (
-    KEY_NOTICE,
-    KEY_VALUES,
-    KINDS,
-    Deadlines,
-    Registry,
-    family_of,
-)
+from gossamer.peers.state.records import KEY_NOTICE, KEY_VALUES, KINDS, Deadlines, family_of
 
 from ._chunks import PIECES, check_piece
 from ._disk_notices import Notices
-from ._ephemeral import EphemeralKeys
+from ._ephemeral import EphemeralKeys, InstanceRegistry
 from ._eviction import Core, RoomWarnings
 from ._keyspace import Keyspace, KeySubscription
 from ._merge import shown
@@ -409,7 +402,7 @@ class KeyValueStore:
         self._notices.review()
         self._settle(now)
 
-    def follow(self, registry: Registry) -> None:
+    def follow(self, registry: InstanceRegistry) -> None:
         """Set the registry whose instances keys may depend on; it must handle events first."""
         self._ephemeral.follow(registry)
         registry.readiness.is_restoring = self._former.is_restoring

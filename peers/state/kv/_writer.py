@@ -13,12 +13,7 @@ from gossamer.peers.model import (
     Unavailable,
     check_by,
 )
-from gossamer.peers.state.registry import (
-    Stamps,
-    check_growth,
-    raising_unavailable,
-    room_limit,
-)
+from gossamer.peers.state.records import Stamps, check_growth, raising_unavailable, room_limit
 
 from ._chunks import PIECE_BYTES, cut, piece_key
 from ._ephemeral import EphemeralKeys

@@ -33,24 +33,8 @@ When other things change:
 """
 
 from ._change_notifier import InstanceChange as InstanceChange, Subscription as Subscription
-from ._downgrade import (
-    is_of_later_version as is_of_later_version,
-    last_renewed_at as last_renewed_at,
-)
 from ._lookup_index import DegradedAnswers as DegradedAnswers, bare as bare
-from ._noop_decisions import Repeat as Repeat, RepeatKind as RepeatKind, Repeats as Repeats
 from ._permanent import Permanents as Permanents
-from ._quota import (
-    KEY_NOTICE as KEY_NOTICE,
-    KEY_VALUES as KEY_VALUES,
-    KINDS as KINDS,
-    VALUES as VALUES,
-    check_growth as check_growth,
-    raising_unavailable as raising_unavailable,
-    reserved_room as reserved_room,
-    room_limit as room_limit,
-    used_room as used_room,
-)
 from ._reconcile import (
     Contested as Contested,
     Lapsed as Lapsed,
@@ -59,28 +43,5 @@ from ._reconcile import (
     OwnChange as OwnChange,
     Withdrawn as Withdrawn,
 )
-from ._record_format import (
-    FORM as FORM,
-    INSTANCES as INSTANCES,
-    KEYS_RECORD as KEYS_RECORD,
-    Family as Family,
-    Ignored as Ignored,
-    RecordRefused as RecordRefused,
-    RecordUnknown as RecordUnknown,
-    family_of as family_of,
-    instance_key as instance_key,
-    parse_key as parse_key,
-    read_items as read_items,
-    read_whole as read_whole,
-)
 from ._registry import Registry as Registry
-from ._replication import (
-    Deadlines as Deadlines,
-    Remembered as Remembered,
-    RememberedPart as RememberedPart,
-    Replication as Replication,
-    SharedClock as SharedClock,
-    Stamps as Stamps,
-    written_at as written_at,
-)
 from ._resolve import check_stamp as check_stamp

@@ -19,18 +19,28 @@ from gossamer.peers.model import (
     Registration,
     clean_output,
 )
+from gossamer.peers.state.records import (
+    ANY_PEER,
+    Record,
+    RepeatKind,
+    Replication,
+    Stamps,
+    StatusReport,
+    Subject,
+    TailTooLarge,
+    held_from,
+    located,
+    renewed,
+    write_tail,
+)
 
 from ._conflict_resolution import View
 from ._entry import NO_DECISION, Decision, Entry
-from ._extensions import TailTooLarge, write_tail
 from ._leases import ForwardedHeartbeats
-from ._noop_decisions import RepeatKind
-from ._own_records import OwnRecords, renewed
-from ._record_format import ANY_PEER, Record, StatusReport, Subject, held_from, located
+from ._own_records import OwnRecords
 from ._registration import with_portable_checks
 from ._remote_op_format import InterventionKind, removal_tail, report_tail
 from ._remote_op_queue import Interventions
-from ._replication import Replication, Stamps
 from ._tombstones import Memory
 
 

@@ -16,13 +16,12 @@ from typing import NamedTuple, Self
 
 from gossamer.gossip import STRICT, Poison, Status
 from gossamer.peers.model import ALL_NAMESPACES, Instance, one_name, split_name
+from gossamer.peers.state.records import Replication, Subject
 
 from ._conflict_resolution import View
 from ._lookup_index import Services
 from ._reconcile import Contested, Notify, OwnChange
-from ._record_format import Subject
 from ._remote_op_format import InterventionKind
-from ._replication import Replication
 
 # If more instances of one service and owner come or go in one turn, they are reported together.
 TOLD_APART = 16

@@ -19,22 +19,26 @@ from types import MappingProxyType
 
 from gossamer.gossip import STRICT, Poison
 from gossamer.peers.model import Instance
+from gossamer.peers.state.records import (
+    INSTANCES,
+    INTERVENTIONS,
+    MAINTENANCE,
+    REPORTS,
+    Deadlines,
+    Family,
+    Record,
+    RememberedPart,
+    Replication,
+    Subject,
+    instance_key,
+    intervention_key,
+    written_at,
+)
 
 from ._entry import Decision, Entry, Owner, Rank, Standing, Variants
 from ._lookup_index import Services
 from ._overrides import Expiries, Maintenances, show
 from ._quarantine import FaultyRecords
-from ._record_format import (
-    INSTANCES,
-    INTERVENTIONS,
-    MAINTENANCE,
-    REPORTS,
-    Family,
-    Record,
-    Subject,
-    instance_key,
-    intervention_key,
-)
 from ._record_reader import (
     SHOWN_SLICE,
     SLICE,
@@ -45,7 +49,6 @@ from ._record_reader import (
     RecordReader,
     Unread,
 )
-from ._replication import Deadlines, RememberedPart, Replication, written_at
 from ._returning_owners import Returns
 from ._tombstones import Memory
 

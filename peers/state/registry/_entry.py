@@ -12,10 +12,9 @@ from typing import Protocol, TypeVar
 
 from gossamer.gossip import Member, Status, frozen, slotted
 from gossamer.peers.model import Instance, Override, one_name
+from gossamer.peers.state.records import Place, Record, Remembered, StatusReport, Subject
 
-from ._record_format import Place, Record, StatusReport, Subject
 from ._remote_op_format import Intervention, InterventionKind
-from ._replication import Remembered
 
 # An owner vouches for its part while it is alive or suspect in the life that wrote the part.
 # If a running process takes a higher epoch, it vouches for its old part until the new one is here.

@@ -22,10 +22,9 @@ from itertools import islice
 from math import inf
 
 from gossamer.gossip import MARK_SIZE, BoundedMap, RenewalsHeard
+from gossamer.peers.state.records import Deadlines, Remembered, Replication, Subject
 
 from ._conflict_resolution import View
-from ._record_format import Subject
-from ._replication import Deadlines, Remembered, Replication
 
 _TICK_EVERY = 1.0
 _STALL = 1.0

@@ -14,8 +14,7 @@ from gossamer.peers.model import (
     left_out,
     one_name,
 )
-
-from ._record_format import Subject
+from gossamer.peers.state.records import Subject
 
 # The services whose degraded answers are cached; a program calls fewer.
 _KEPT = 4096

@@ -18,18 +18,19 @@ from gossamer.gossip import (
     is_mass_loss,
 )
 from gossamer.peers.model import SERVICE_LENGTH, BadInput, Preserved, check_name, one_name
-
-from ._conflict_resolution import View
-from ._record_format import (
+from gossamer.peers.state.records import (
     ACCEPTANCES,
     FORM,
     RecordRefused,
+    Replication,
+    SharedClock,
     Subject,
     read_items,
     read_list,
     read_whole,
 )
-from ._replication import Replication, SharedClock
+
+from ._conflict_resolution import View
 from ._self_preservation import Preservation
 
 # When many members are lost at about the same time, either their hosts are gone, or a partition

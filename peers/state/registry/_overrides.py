@@ -18,21 +18,23 @@ from gossamer.peers.model import (
     check_reason,
     one_name,
 )
-
-from ._entry import Decision, Entry, Owner, Standing
-from ._extensions import read_tail
-from ._record_format import (
+from gossamer.peers.state.records import (
     FORM,
     MAINTENANCE,
     Record,
     RecordRefused,
     RecordUnknown,
+    Replication,
+    SharedClock,
     StatusReport,
     Subject,
+    corrected_moment,
     read_items,
+    read_tail,
     read_whole,
 )
-from ._replication import Replication, SharedClock, corrected_moment
+
+from ._entry import Decision, Entry, Owner, Standing
 
 
 def show(

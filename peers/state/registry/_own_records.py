@@ -12,16 +12,28 @@ from gossamer.peers.model import (
     numeric,
     split_name,
 )
+from gossamer.peers.state.records import (
+    Record,
+    Replication,
+    Subject,
+    check_growth,
+    corrected_moment,
+    corrected_stamp,
+    encode_record,
+    instance_key,
+    located,
+    raising_unavailable,
+    read_tail,
+    renewed,
+    reserved_room,
+    write_tail,
+)
 
 from ._conflict_resolution import View
 from ._entry import Decision
-from ._extensions import TailTooLarge, read_tail, write_tail
 from ._leases import Leases
 from ._overrides import corrected_override
-from ._quota import check_growth, raising_unavailable, reserved_room
 from ._readiness import Readiness
-from ._record_format import Record, Subject, encode_record, instance_key, located
-from ._replication import Replication, corrected_moment, corrected_stamp
 
 
 class HostNames:
@@ -316,16 +328,6 @@ def corrected_record(record: Record, ms: int) -> Record:
         override_stamp=corrected_stamp(record.override_stamp, ms),
         tail=tail,
     )
-
-
-def renewed(record: Record, ms: int) -> Record:
-    """Return a record with the time of its last heartbeat, for the next life; 0 removes it."""
-    if record.renewed_ms == ms:
-        return record
-    try:
-        return replace(record, tail=write_tail(record.tail, renewed=ms))
-    except TailTooLarge:
-        return record  # a lease that is a little too long is better than a lost instance
 
 
 # `DefaultAddress` removes ended instances when it has more than this many entries, and more than

@@ -24,30 +24,32 @@ from zlib import crc32
 
 from gossamer.gossip import RecordTooLarge
 from gossamer.peers.model import Instance, RegistryConfig, Unavailable
-
-from ._actions import adopted, decided, reported
-from ._conflict_resolution import View
-from ._entry import Entry
-from ._extensions import write_tail
-from ._own_records import OwnRecords
-from ._reconcile import Notify, Outdated
-from ._record_format import (
+from gossamer.peers.state.records import (
     ANY_PEER,
     INSTANCES,
     INTERVENTIONS,
     NO_PEER,
+    Deadlines,
     Record,
     RecordRefused,
     RecordUnknown,
+    Remembered,
+    Replication,
     Subject,
     decode_record,
     family_of,
     held_from,
     may_be_permanent,
     parse_key,
+    write_tail,
 )
+
+from ._actions import adopted, decided, reported
+from ._conflict_resolution import View
+from ._entry import Entry
+from ._own_records import OwnRecords
+from ._reconcile import Notify, Outdated
 from ._remote_op_format import decode_intervention
-from ._replication import Deadlines, Remembered, Replication
 from ._tombstones import Memory
 
 # In seconds. The first peer waits for `_FIRST`; the second, the next two, the next four and so on

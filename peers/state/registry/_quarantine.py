@@ -10,11 +10,18 @@ from collections.abc import Callable, Mapping
 
 from gossamer.gossip import Poison
 from gossamer.peers.model import Filter, Instance, Lookup, MemberInfo
+from gossamer.peers.state.records import (
+    INSTANCES,
+    INTERVENTIONS,
+    REPORTS,
+    Replication,
+    Subject,
+    family_of,
+    instance_key,
+)
 
 from ._entry import Entry, Owner
 from ._lookup_index import Services
-from ._record_format import INSTANCES, INTERVENTIONS, REPORTS, Subject, family_of, instance_key
-from ._replication import Replication
 
 _BY = "registry"
 

@@ -19,9 +19,9 @@ from collections.abc import Callable, Sequence
 from math import inf
 
 from gossamer.gossip import Member, Reason
+from gossamer.peers.state.records import Replication
 
 from ._conflict_resolution import View
-from ._replication import Replication
 
 # In seconds: how long after a cut its records may still arrive, and how long any backlog may last.
 _AFTER_CUT = 10.0

@@ -22,16 +22,26 @@ from typing import NamedTuple
 
 from gossamer.gossip import Poison, RecordTooLarge, frozen
 from gossamer.peers.model import OWN_SOURCES, format_address
+from gossamer.peers.state.records import (
+    Record,
+    Replication,
+    StatusReport,
+    Subject,
+    TailTooLarge,
+    instance_key,
+    located,
+    read_tail,
+    renewed,
+    write_tail,
+    written_at,
+)
 
 from ._actions import decided, reported
 from ._conflict_resolution import View
 from ._entry import Decision, Entry
-from ._extensions import TailTooLarge, read_tail, write_tail
-from ._own_records import OwnRecords, renewed
-from ._record_format import Record, StatusReport, Subject, instance_key, located
+from ._own_records import OwnRecords
 from ._remote_op_format import Intervention, InterventionKind, removal_tail
 from ._remote_op_queue import Interventions, Reminders
-from ._replication import Replication, written_at
 from ._tombstones import Memory
 
 

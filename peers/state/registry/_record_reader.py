@@ -12,10 +12,7 @@ from math import inf
 from typing import TypeVar
 
 from gossamer.gossip import Histogram, Metric, Poison, slotted
-
-from ._entry import Entry, Owner, Standing, make_wait
-from ._quarantine import FaultyRecords
-from ._record_format import (
+from gossamer.peers.state.records import (
     ACCEPTANCES,
     INSTANCES,
     INTERVENTIONS,
@@ -27,6 +24,7 @@ from ._record_format import (
     Record,
     RecordRefused,
     RecordUnknown,
+    SharedClock,
     Subject,
     decode_record,
     encode_record,
@@ -35,9 +33,12 @@ from ._record_format import (
     intervention_key,
     parse_key,
     report_key,
+    written_at,
 )
+
+from ._entry import Entry, Owner, Standing, make_wait
+from ._quarantine import FaultyRecords
 from ._remote_op_format import Intervention, InterventionKind, decode_intervention
-from ._replication import SharedClock, written_at
 from ._statistics import DELAY, DELAY_BOUNDS
 from ._tombstones import Memory
 

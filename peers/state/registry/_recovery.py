@@ -16,17 +16,14 @@ from math import inf
 
 from gossamer.gossip import Poison, RecordTooLarge
 from gossamer.peers.model import OWN_SOURCES, RegistryConfig
-
-from ._entry import Decision
-from ._own_records import OwnRecords, renewed
-from ._reconcile import Notify, NotRestored, Outdated, Upkeep
-from ._record_format import (
+from gossamer.peers.state.records import (
     INSTANCES,
     INTERVENTIONS,
     REPORTS,
     Record,
     RecordRefused,
     RecordUnknown,
+    SharedClock,
     Subject,
     decode_record,
     encode_record,
@@ -34,9 +31,14 @@ from ._record_format import (
     held_from,
     instance_key,
     parse_key,
+    renewed,
+    written_at,
 )
+
+from ._entry import Decision
+from ._own_records import OwnRecords
+from ._reconcile import Notify, NotRestored, Outdated, Upkeep
 from ._remote_op_queue import Interventions
-from ._replication import SharedClock, written_at
 from ._tombstones import Memory
 
 # Records that are published together. The view reads them again, and the cache of `decode_record`

@@ -39,10 +39,9 @@ from gossamer.peers.model import (
     numeric,
     split_name,
 )
+from gossamer.peers.state.records import Record, Subject, TailTooLarge, encode_record, write_tail
 
-from ._extensions import TailTooLarge, write_tail
 from ._overrides import dated_override
-from ._record_format import Record, Subject, encode_record
 
 
 def read_registration(

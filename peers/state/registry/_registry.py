@@ -30,14 +30,18 @@ from gossamer.peers.model import (
     one_name,
     split_name,
 )
+from gossamer.peers.state.records import (
+    MAINTENANCE,
+    Family,
+    Replication,
+    Subject,
+    raising_unavailable,
+)
 
 from ._change_notifier import Subscription
 from ._lookup_index import Snapshot
-from ._quota import raising_unavailable
 from ._reconcile import Notify
-from ._record_format import MAINTENANCE, Family, Subject
 from ._registration import read_override, read_registration
-from ._replication import Replication
 from ._resolve import check_stamp
 from ._statistics import registry_metrics
 from ._wiring import RegistryObjects, handle_event, run_due, update_reasons

@@ -17,8 +17,7 @@ from gossamer.peers.model import (
     check_override_status,
     check_text,
 )
-
-from ._record_format import (
+from gossamer.peers.state.records import (
     FORM,
     Place,
     Record,

@@ -21,11 +21,21 @@ from zlib import crc32
 
 from gossamer.gossip import RecordTooLarge, Status
 from gossamer.peers.model import Override, RegistryConfig
+from gossamer.peers.state.records import (
+    Deadlines,
+    RecordRefused,
+    RecordUnknown,
+    Replication,
+    Subject,
+    corrected_moment,
+    corrected_stamp,
+    family_of,
+    parse_key,
+)
 
 from ._conflict_resolution import View
 from ._entry import Entry
 from ._overrides import corrected_override
-from ._record_format import RecordRefused, RecordUnknown, Subject, family_of, parse_key
 from ._remote_op_format import (
     Intervention,
     InterventionKind,
@@ -34,7 +44,6 @@ from ._remote_op_format import (
     removal_tail,
     report_tail,
 )
-from ._replication import Deadlines, Replication, corrected_moment, corrected_stamp
 from ._tombstones import Memory
 
 # In seconds. A lost change waits less than this for its repair.

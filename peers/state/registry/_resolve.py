@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 
 from gossamer.peers.model import Changed, IdTaken, Instance, format_address, missing, one_name
+from gossamer.peers.state.records import Subject
 
 from ._conflict_resolution import View
 from ._entry import Standing
 from ._reconcile import Rivals
-from ._record_format import Subject
 
 
 class InstanceFinder:

@@ -9,9 +9,9 @@ Without changes in the cut, nothing waits. Peers of earlier versions send no ver
 
 from math import inf
 
-from ._record_format import Subject
+from gossamer.peers.state.records import Replication, Subject
+
 from ._record_reader import Backlog
-from ._replication import Replication
 
 # In seconds. A part may never arrive, and then its former state is better than none.
 _PATIENCE = 10.0

@@ -21,11 +21,18 @@ from typing import NamedTuple, TypeVar
 
 from gossamer.gossip import BoundedMap, Malformed, decode, encode
 from gossamer.peers.model import BadInput, RegistryConfig, check_output, check_override_status
+from gossamer.peers.state.records import (
+    Place,
+    Record,
+    RepeatKind,
+    Repeats,
+    Replication,
+    StatusReport,
+    Subject,
+    written_at,
+)
 
 from ._entry import NO_DECISION, Decision, Entry
-from ._noop_decisions import RepeatKind, Repeats
-from ._record_format import Place, Record, StatusReport, Subject
-from ._replication import Replication, written_at
 
 
 class Ending(NamedTuple):

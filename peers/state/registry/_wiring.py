@@ -27,23 +27,32 @@ from gossamer.gossip import (
     TimeCorrected,
 )
 from gossamer.peers.model import RegistryConfig
+from gossamer.peers.state.records import (
+    ACCEPTANCES,
+    REPEATS,
+    Family,
+    Remembered,
+    Repeat,
+    RepeatKind,
+    Replication,
+    Stamps,
+    intervention_key,
+    report_key,
+)
 
 from ._actions import InstanceActions
 from ._change_notifier import Changes, Subscriptions
 from ._conflict_resolution import View
 from ._leases import ForwardedHeartbeats
 from ._mass_loss import Acceptances, Losses, SuspectedCut
-from ._noop_decisions import Repeat, RepeatKind
 from ._overrides import Maintenances
 from ._own_records import DefaultAddress, OwnRecords
 from ._permanent import Permanents
 from ._readiness import Readiness
 from ._reconcile import Notify, Upkeep
-from ._record_format import ACCEPTANCES, REPEATS, Family, intervention_key, report_key
 from ._record_reader import Arrivals
 from ._recovery import FormerLife
 from ._remote_op_queue import Interventions
-from ._replication import Remembered, Replication, Stamps
 from ._resolve import InstanceFinder
 from ._self_preservation import Preservation
 from ._statistics import Counting

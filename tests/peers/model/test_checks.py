@@ -12,7 +12,7 @@ from gossamer.peers.model import (
     check_names,
     check_text,
 )
-from gossamer.peers.state.registry._record_format import Record, decode_record, encode_record
+from gossamer.peers.state.records._record_format import Record, decode_record, encode_record
 from gossamer.peers.state.registry._registration import read_override, read_registration
 
 VALID: dict[str, Any] = {

@@ -17,8 +17,8 @@ from virtual.future import FAMILY, NextVersion
 from gossamer.gossip import Address, Exchange, Gossip, GossipConfig, decode, encode, join_tail
 from gossamer.gossip.envelope import ChecksumSeal, Refused
 from gossamer.peers.model import Override
-from gossamer.peers.state.registry import instance_key
-from gossamer.peers.state.registry._record_format import Record, encode_record, intervention_key
+from gossamer.peers.state.records import instance_key
+from gossamer.peers.state.records._record_format import Record, encode_record, intervention_key
 from gossamer.peers.state.registry._remote_op_format import (
     Intervention,
     InterventionKind,

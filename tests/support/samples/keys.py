@@ -11,7 +11,8 @@ from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.peers import GossamerError
 from gossamer.peers.runtime.encryption import Keys
 from gossamer.peers.runtime.encryption._key_decisions import Decisions
-from gossamer.peers.state.registry import KEYS_RECORD, Registry
+from gossamer.peers.state.records import KEYS_RECORD
+from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Mesh, SimulatedPeer
 
 T = TypeVar("T")

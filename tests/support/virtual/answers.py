@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from gossamer.gossip import Gossip, Observer
-from gossamer.peers.state.registry import instance_key
+from gossamer.peers.state.records import instance_key
 from gossamer.simulations import Mesh, SimulatedPeer, State
 from virtual.promises import COPIES, ENDED, LATER, READY
 from virtual.registries import Registries

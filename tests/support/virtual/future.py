@@ -22,7 +22,7 @@ from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.gossip.messages import PartEntries
 from gossamer.gossip.state import OWN_CAPABILITIES
 from gossamer.gossip.util import array, blob
-from gossamer.peers.state.registry import Replication
+from gossamer.peers.state.records import Replication
 from gossamer.simulations import Mesh, SimulatedPeer
 
 LATER = "later"

@@ -12,7 +12,8 @@ from functools import partial
 from gossamer.gossip import STRICT, Exchange, Follower, Gossip, GossipConfig, Poison, Runner
 from gossamer.peers.model import Registration, RegistryConfig
 from gossamer.peers.state.kv import FAMILIES as KEY_VALUES, KeyValueStore
-from gossamer.peers.state.registry import Family, OwnChange, Registry
+from gossamer.peers.state.records import Family
+from gossamer.peers.state.registry import OwnChange, Registry
 
 UNIX = 1_700_000_000.0
 

@@ -5,7 +5,8 @@ from typing import TypeVar
 
 from gossamer.peers import Registration
 from gossamer.peers.state.kv import FAMILIES as KEY_VALUES, KeyValueStore
-from gossamer.peers.state.registry import OwnChange, Registry, Replication
+from gossamer.peers.state.records import Replication
+from gossamer.peers.state.registry import OwnChange, Registry
 from gossamer.simulations import Mesh, SimulatedPeer
 from virtual.disks import Disks
 

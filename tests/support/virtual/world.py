@@ -15,7 +15,8 @@ from gossamer.gossip import Address, Status
 from gossamer.gossip.state import decode_member_update, unvouched
 from gossamer.gossip.util import array, decode
 from gossamer.peers import Instance, NotFound, Registration, Unavailable
-from gossamer.peers.state.registry import Registry, instance_key
+from gossamer.peers.state.records import instance_key
+from gossamer.peers.state.registry import Registry
 from gossamer.simulations import (
     Corruption,
     Duplication,

@@ -14,7 +14,7 @@ from gossamer.peers.runtime.encryption._key_decisions import (
     Verb,
 )
 from gossamer.peers.runtime.encryption._key_records import KeyRecord, decode_key_record
-from gossamer.peers.state.registry import RecordUnknown
+from gossamer.peers.state.records import RecordUnknown
 
 _named = st.one_of(
     st.just(PLAIN_NAMED), st.tuples(st.integers(1, 255), st.binary(min_size=4, max_size=4))

@@ -17,7 +17,7 @@ from gossamer.peers.runtime.storage import (
     EarlierLife,
     Worker,
 )
-from gossamer.peers.state.registry import instance_key
+from gossamer.peers.state.records import instance_key
 from gossamer.peers.system.process import Supervisor
 
 

@@ -13,7 +13,7 @@ from gossamer.peers.state.kv._record_format import (
     split_record_key,
     with_content,
 )
-from gossamer.peers.state.registry import RecordRefused, RecordUnknown
+from gossamer.peers.state.records import RecordRefused, RecordUnknown
 
 STAMP = 1_700_000_000_000 << 16
 VALUE = (

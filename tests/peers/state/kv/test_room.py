@@ -11,7 +11,7 @@ from virtual.seeds import trial_seeds
 
 from gossamer.peers.model import TEXT_TYPE, Unavailable
 from gossamer.peers.state.kv._record_format import make_write, record_key
-from gossamer.peers.state.registry import reserved_room, used_room
+from gossamer.peers.state.records import reserved_room, used_room
 
 LIMIT = 400
 

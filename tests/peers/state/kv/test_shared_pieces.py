@@ -5,7 +5,7 @@ from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import PreviousLife
 from gossamer.peers.state.kv._chunks import PIECES
-from gossamer.peers.state.registry import family_of
+from gossamer.peers.state.records import family_of
 
 LARGE = b"large" * 20_000
 

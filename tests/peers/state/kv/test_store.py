@@ -17,7 +17,7 @@ from gossamer.peers.model import (
 from gossamer.peers.state.kv import FAMILY
 from gossamer.peers.state.kv._chunks import PIECE_BYTES, PIECES, cut, piece_key
 from gossamer.peers.state.kv._record_format import make_write, record_key
-from gossamer.peers.state.registry import family_of
+from gossamer.peers.state.records import family_of
 
 
 @pytest.fixture

@@ -5,8 +5,8 @@ import pytest
 
 from gossamer.gossip import Member, Status
 from gossamer.peers.model import Override
+from gossamer.peers.state.records._record_format import Record
 from gossamer.peers.state.registry._entry import NO_DECISION, Decision, Entry, Owner, Standing
-from gossamer.peers.state.registry._record_format import Record
 from gossamer.peers.state.registry._remote_op_format import Intervention, InterventionKind
 
 DOWN = Override("DOWN", None, "x", None)

@@ -6,7 +6,7 @@ import pytest
 from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import BadInput, Instance, Registration
-from gossamer.peers.state.registry._record_format import decode_record, encode_record, located
+from gossamer.peers.state.records._record_format import decode_record, encode_record, located
 
 DATABASE = Registration(service="db", id="one", address="db.internal", port=5432, ttl=30)
 

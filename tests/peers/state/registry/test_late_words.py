@@ -6,7 +6,7 @@ import pytest
 from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import Changed, Registration
-from gossamer.peers.state.registry._record_format import decode_record, encode_record
+from gossamer.peers.state.records._record_format import decode_record, encode_record
 
 
 def put(mesh: InstantMesh, at: str, port: int = 80, **fields: object) -> None:

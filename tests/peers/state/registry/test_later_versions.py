@@ -5,7 +5,7 @@ from campaigns.captured import decoded
 from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import encode
-from gossamer.peers.state.registry import RecordRefused
+from gossamer.peers.state.records import RecordRefused
 from gossamer.peers.state.registry._remote_op_format import (
     Intervention,
     InterventionKind,

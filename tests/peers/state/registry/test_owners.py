@@ -12,9 +12,9 @@ from gossamer.gossip.messages._updates import SNAPSHOT
 from gossamer.gossip.util import encode
 from gossamer.peers import RegistryConfig
 from gossamer.peers.model import ConfigError, Override
+from gossamer.peers.state.records._record_format import Record, encode_record
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.registry._entry import Entry
-from gossamer.peers.state.registry._record_format import Record, encode_record
 from gossamer.peers.state.registry._remote_op_format import (
     Intervention,
     InterventionKind,

@@ -10,6 +10,7 @@ from virtual.planted import Planted, PlantedError, collecting
 
 from gossamer.gossip.util._quarantine import SET_ASIDE_LIMIT
 from gossamer.peers.model import Instance, Registration
+from gossamer.peers.state.records._record_format import Record, decode_record
 from gossamer.peers.state.registry._change_notifier import Changes
 from gossamer.peers.state.registry._conflict_resolution import View
 from gossamer.peers.state.registry._entry import Owner
@@ -17,7 +18,6 @@ from gossamer.peers.state.registry._lookup_index import Services
 from gossamer.peers.state.registry._mass_loss import SuspectedCut
 from gossamer.peers.state.registry._overrides import show
 from gossamer.peers.state.registry._reconcile import Upkeep
-from gossamer.peers.state.registry._record_format import Record, decode_record
 from gossamer.peers.state.registry._record_reader import SLICE
 from gossamer.peers.state.registry._self_preservation import Preservation
 

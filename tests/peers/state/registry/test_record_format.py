@@ -19,14 +19,9 @@ from gossamer.peers.model import (
     Override,
     clean_output,
 )
-from gossamer.peers.state.registry import RecordRefused, RecordUnknown, instance_key, parse_key
-from gossamer.peers.state.registry._extensions import (
-    RecordTail,
-    TailTooLarge,
-    read_tail,
-    write_tail,
-)
-from gossamer.peers.state.registry._record_format import (
+from gossamer.peers.state.records import RecordRefused, RecordUnknown, instance_key, parse_key
+from gossamer.peers.state.records._extensions import RecordTail, TailTooLarge, read_tail, write_tail
+from gossamer.peers.state.records._record_format import (
     Record,
     decode_record,
     encode_record,

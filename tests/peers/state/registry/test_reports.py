@@ -8,8 +8,8 @@ from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import encode
 from gossamer.peers.model import TAIL_BYTES, BadInput, Instance, NotFound, Registration
+from gossamer.peers.state.records._record_format import decode_record, encode_record
 from gossamer.peers.state.registry import Registry
-from gossamer.peers.state.registry._record_format import decode_record, encode_record
 
 
 def report(peer: InstantPeer, status: str, output: str | None = None) -> Instance:

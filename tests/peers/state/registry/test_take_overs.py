@@ -7,7 +7,7 @@ from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import encode
 from gossamer.peers.model import TAIL_BYTES, NotFound, Registration
-from gossamer.peers.state.registry._record_format import decode_record, encode_record
+from gossamer.peers.state.records._record_format import decode_record, encode_record
 
 
 def test_a_heartbeat_takes_over_what_a_dead_owner_has_left(mesh: InstantMesh) -> None:

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given, strategies as st
 
 from gossamer.peers.model import ConfigError, Override, RegistryConfig
-from gossamer.peers.state.registry import RecordRefused
+from gossamer.peers.state.records import RecordRefused
+from gossamer.peers.state.records._record_format import Subject, intervention_key, report_key
 from gossamer.peers.state.registry._entry import Entry, Owner
-from gossamer.peers.state.registry._record_format import Subject, intervention_key, report_key
 from gossamer.peers.state.registry._record_reader import InterventionRecords
 from gossamer.peers.state.registry._remote_op_format import (
     Intervention,

@@ -37,7 +37,7 @@ from gossamer.gossip import (
 )
 from gossamer.peers.model import RegistryConfig
 
-from ._record_format import (
+from ._families import (
     FORM,
     REPEATS,
     RecordRefused,
@@ -46,7 +46,8 @@ from ._record_format import (
     read_items,
     read_whole,
 )
-from ._replication import Replication, corrected_stamp, written_at
+from ._replication import Replication
+from ._stamps import corrected_stamp, written_at
 
 _ITEMS = 3
 # The most repeats in this peer's part, and the share of the part above which it has none.

@@ -9,7 +9,7 @@ from gossamer.gossip import Part, RecordTooLarge, Room
 from gossamer.peers.model import TooLarge, Unavailable
 
 from ._extensions import TailTooLarge
-from ._record_format import INSTANCES, NAMESPACED
+from ._families import INSTANCES, NAMESPACED, PACKED, PIECES, VALUES
 
 # Peers of all versions accept 20,000 records and 32 MiB of one owner.
 # Each kind of record has reserved room, and all kinds share the rest:
@@ -26,12 +26,6 @@ from ._record_format import INSTANCES, NAMESPACED
 # The other two are history. They may use all shared room, and are evicted when live data needs it:
 # earlier values first, then deletions, and of each kind the oldest first.
 # Records that a peer of an earlier version wrote beyond these limits stay.
-
-
-KEY_VALUES = VALUES, PIECES, PACKED = "v", "w", "d"
-"""The families of the key-value store."""
-KEY_NOTICE = "u"
-"""The only record of its family: its owner's disk has keys that the mesh may lack."""
 
 
 class _RoomShare(NamedTuple):

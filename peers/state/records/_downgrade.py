@@ -2,22 +2,18 @@
 
 from contextlib import suppress
 
-from ._noop_decisions import RepeatKind
-from ._own_records import renewed
-from ._quota import PACKED
-from ._record_format import (
-    ANY_PEER,
+from ._families import (
     INSTANCES,
     INTERVENTIONS,
     NAMESPACED,
+    PACKED,
     REPEATS,
     RecordRefused,
     RecordUnknown,
-    decode_record,
-    encode_record,
     family_of,
-    may_be_permanent,
 )
+from ._noop_decisions import RepeatKind
+from ._record_format import ANY_PEER, decode_record, encode_record, may_be_permanent, renewed
 
 # Versions before 0.1.0 do not know these families.
 _LATER_FAMILIES = frozenset((*NAMESPACED.values(), PACKED))

@@ -1,0 +1,84 @@
+"""Records: the layer between the gossip core and its users (registry, keys, storage, encryption).
+
+_replication     the core, as these users see it
+_families        which kinds of records there are, and what all of them have in common
+_record_format   the keys and bytes of an instance's record; _extensions has its later items
+_stamps          the timestamps by which the last writer wins
+_quota           how much of a peer's part each kind of record may use
+_noop_decisions  remembers decisions that changed nothing, until an earlier change arrives
+_downgrade       names the records that an earlier version would drop
+_deadlines       a queue of timers
+"""
+
+from ._deadlines import Deadlines as Deadlines
+from ._downgrade import (
+    is_of_later_version as is_of_later_version,
+    last_renewed_at as last_renewed_at,
+)
+from ._extensions import (
+    TailTooLarge as TailTooLarge,
+    read_tail as read_tail,
+    write_tail as write_tail,
+)
+from ._families import (
+    ACCEPTANCES as ACCEPTANCES,
+    FORM as FORM,
+    INSTANCES as INSTANCES,
+    INTERVENTIONS as INTERVENTIONS,
+    KEY_NOTICE as KEY_NOTICE,
+    KEY_VALUES as KEY_VALUES,
+    KEYS_RECORD as KEYS_RECORD,
+    MAINTENANCE as MAINTENANCE,
+    REPEATS as REPEATS,
+    REPORTS as REPORTS,
+    VALUES as VALUES,
+    Family as Family,
+    Ignored as Ignored,
+    RecordRefused as RecordRefused,
+    RecordUnknown as RecordUnknown,
+    family_of as family_of,
+    read_items as read_items,
+    read_list as read_list,
+    read_whole as read_whole,
+)
+from ._noop_decisions import Repeat as Repeat, RepeatKind as RepeatKind, Repeats as Repeats
+from ._quota import (
+    KINDS as KINDS,
+    check_growth as check_growth,
+    raising_unavailable as raising_unavailable,
+    reserved_room as reserved_room,
+    room_limit as room_limit,
+    used_room as used_room,
+)
+from ._record_format import (
+    ANY_PEER as ANY_PEER,
+    NO_PEER as NO_PEER,
+    Place as Place,
+    Record as Record,
+    StatusReport as StatusReport,
+    Subject as Subject,
+    decode_record as decode_record,
+    encode_record as encode_record,
+    flatten_override as flatten_override,
+    held_from as held_from,
+    instance_key as instance_key,
+    intervention_key as intervention_key,
+    located as located,
+    may_be_permanent as may_be_permanent,
+    parse_key as parse_key,
+    read_override_items as read_override_items,
+    renewed as renewed,
+    report_key as report_key,
+)
+from ._replication import (
+    Remembered as Remembered,
+    RememberedPart as RememberedPart,
+    Replication as Replication,
+)
+from ._stamps import (
+    SharedClock as SharedClock,
+    Stamps as Stamps,
+    corrected_moment as corrected_moment,
+    corrected_stamp as corrected_stamp,
+    written_at as written_at,
+)

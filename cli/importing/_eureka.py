@@ -18,7 +18,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 import trio
 
-from gossamer.peers.fronts.eureka import read_instance
+from gossamer.peers.fronts.eureka.codec import read_instance
 from gossamer.peers.model import KnownStatus, Registration
 
 from ._entries import ForeignEntry, Key

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
     """Return HTTP with all its mounts; `demo` adds one for which the dashboard has buttons."""
     from gossamer.peers.fronts.dashboard import DashboardMount
-    from gossamer.peers.fronts.eureka import BesideEureka, EurekaMount
+    from gossamer.peers.fronts.eureka.server import BesideEureka, EurekaMount
     from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
     from gossamer.peers.fronts.native import FollowMount, NativeMount
     from gossamer.peers.fronts.prometheus import PrometheusMount

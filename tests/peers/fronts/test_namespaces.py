@@ -11,7 +11,7 @@ from virtual.resolvers import open_resolver
 from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.eureka import EurekaMount
+from gossamer.peers.fronts.eureka.server import EurekaMount
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.fronts.prometheus import PrometheusMount
 from gossamer.peers.system.http import HttpFront

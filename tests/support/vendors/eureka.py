@@ -10,7 +10,7 @@ import trio
 from virtual.http_wire import Reply, Wire, serve_lab
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.eureka import EurekaMount
+from gossamer.peers.fronts.eureka.server import EurekaMount
 from gossamer.peers.system.http import HttpFront
 
 CENTER = {

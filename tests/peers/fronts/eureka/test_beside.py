@@ -9,7 +9,7 @@ from virtual.http_wire import serve_lab
 from virtual.whole_peers import Town
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.eureka import BesideEureka, EurekaMount
+from gossamer.peers.fronts.eureka.server import BesideEureka, EurekaMount
 from gossamer.peers.system.http import HttpFront
 
 

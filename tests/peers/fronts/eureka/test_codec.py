@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given, strategies as st
 from vendors.eureka import as_xml, instance
 
-from gossamer.peers.fronts.eureka import read_instance
-from gossamer.peers.fronts.eureka._encodings import FORMS, parse_xml, write_xml
-from gossamer.peers.fronts.eureka._instances import clean, pack, unpack
+from gossamer.peers.fronts.eureka.codec import read_instance
+from gossamer.peers.fronts.eureka.codec._instances import clean, pack, unpack
+from gossamer.peers.fronts.eureka.codec.encodings import FORMS, parse_xml, write_xml
 from gossamer.testing import make_instance
 
 # The registry accepts no control characters and no surrogates in names and texts.

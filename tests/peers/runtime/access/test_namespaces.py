@@ -15,7 +15,7 @@ from virtual.whole_peers import open_town
 
 from gossamer.gossip import SetAside
 from gossamer.peers import BadInput, Peer, PeerConfig
-from gossamer.peers.fronts.eureka import EurekaMount
+from gossamer.peers.fronts.eureka.server import EurekaMount
 from gossamer.peers.fronts.kv import KeyValueMount
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.fronts.prometheus import PrometheusMount

@@ -13,7 +13,7 @@ from virtual.http_wire import Lab, Reply, Wire, open_peer_lab, serve_lab
 from virtual.whole_peers import open_town, until
 
 from gossamer.peers import PeerConfig
-from gossamer.peers.fronts.eureka import EurekaMount
+from gossamer.peers.fronts.eureka.server import EurekaMount
 from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.runtime.access import Gatekeeper
 from gossamer.peers.runtime.health import read_checks, stays_at

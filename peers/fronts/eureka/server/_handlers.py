@@ -2,11 +2,11 @@
 
 from typing import Any
 
+from gossamer.peers.fronts.eureka.codec.encodings import read_form
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import HttpError, Request, Response
 
 from ._applications import Applications
-from ._encodings import read_form
 from ._reads import EurekaReads
 from ._writes import Writes
 

@@ -13,6 +13,7 @@ from typing import Literal, NamedTuple
 
 import trio
 
+from gossamer.peers.fronts.eureka.codec.encodings import FORMS, Form, Frame, read_form, takes_gzip
 from gossamer.peers.model import Instance, NotFound
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import (
@@ -26,7 +27,6 @@ from gossamer.peers.system.http import (
 )
 
 from ._applications import Applications, Change, Shown, Subject, write_hashcode
-from ._encodings import FORMS, Form, Frame, read_form, takes_gzip
 
 Kind = Literal["apps", "delta", "app", "vip", "svip"]
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from gossamer.peers.fronts.eureka.codec import vip_addresses
 from gossamer.peers.model import NotFound, Registration
 from gossamer.peers.model.api import BoundedMap, Catalog, within
 from gossamer.peers.system.http import (
@@ -26,7 +27,6 @@ from gossamer.peers.system.http import (
 )
 
 from ._errors import log_refusal, refusing
-from ._instances import vip_addresses
 
 if TYPE_CHECKING:
     from ._handlers import Handlers

@@ -3,6 +3,17 @@
 from contextlib import suppress
 from dataclasses import replace
 
+from gossamer.peers.fronts.eureka.codec import (
+    LONG_MOST,
+    Document,
+    changed_at,
+    clean_whole,
+    read_instance,
+    read_known,
+    read_status,
+    sent_ip,
+)
+from gossamer.peers.fronts.eureka.codec.encodings import read_body, read_query
 from gossamer.peers.model import (
     IMPORT,
     Conflict,
@@ -16,18 +27,7 @@ from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import HttpError, Request, Response, current_caller, shorten
 
 from ._applications import Applications
-from ._encodings import read_body, read_query
 from ._errors import log_refusal
-from ._instances import (
-    LONG_MOST,
-    Document,
-    changed_at,
-    clean_whole,
-    read_instance,
-    read_known,
-    read_status,
-    sent_ip,
-)
 
 # A client that stops sends `DOWN` and cancels at the same time, and `DOWN` may arrive last.
 LATE = 30.0

@@ -21,11 +21,10 @@ from typing import NamedTuple
 
 import trio
 
+from gossamer.peers.fronts.eureka.codec import INT_MOST, vip_addresses
+from gossamer.peers.fronts.eureka.codec.encodings import Action, Form
 from gossamer.peers.model import Instance, NotFound, Unavailable
 from gossamer.peers.model.api import Catalog, unguarded
-
-from ._encodings import Action, Form
-from ._instances import INT_MOST, vip_addresses
 
 # As on Eureka's server: six times the interval of the clients.
 RETENTION = 180.0

@@ -12,6 +12,7 @@ from .state import (
     Address as Address,
     AddressShared as AddressShared,
     Capability as Capability,
+    Capacity as Capacity,
     ClockDiffers as ClockDiffers,
     ClockRefused as ClockRefused,
     ConditionChanged as ConditionChanged,
@@ -44,8 +45,8 @@ from .state import (
     NameTaken as NameTaken,
     NobodyMet as NobodyMet,
     Operation as Operation,
+    OwnerState as OwnerState,
     OwnKeyRefused as OwnKeyRefused,
-    Part as Part,
     PartChanged as PartChanged,
     PartDropped as PartDropped,
     Parted as Parted,
@@ -56,7 +57,6 @@ from .state import (
     Reason as Reason,
     Refuted as Refuted,
     RenewalsHeard as RenewalsHeard,
-    Room as Room,
     SeedIsSelf as SeedIsSelf,
     SeedReturned as SeedReturned,
     SeenElsewhere as SeenElsewhere,
@@ -76,15 +76,15 @@ from .util import (
     ZONE_LIMIT as ZONE_LIMIT,
     BoundedMap as BoundedMap,
     Distribution as Distribution,
+    FairSlots as FairSlots,
     GossipConfig as GossipConfig,
     Histogram as Histogram,
     HybridClock as HybridClock,
     Kind as Kind,
     Malformed as Malformed,
     Metric as Metric,
-    Places as Places,
-    Poison as Poison,
     Profile as Profile,
+    Quarantine as Quarantine,
     SetAside as SetAside,
     SettingError as SettingError,
     Statistic as Statistic,
@@ -130,9 +130,9 @@ if TYPE_CHECKING:
         describe_key as describe_key,
         key_label as key_label,
     )
-    from .join import Parting as Parting, Trouble as Trouble
+    from .join import SplitFailure as SplitFailure, SplitProgress as SplitProgress
     from .messages import MARK_SIZE as MARK_SIZE
-    from .replication import Receipt as Receipt, RecordTooLarge as RecordTooLarge
+    from .replication import RecordTooLarge as RecordTooLarge, WriteAck as WriteAck
 else:
     # Imported on use: a program that only asks a peer needs the types above, and no protocol.
     _HOMES = {
@@ -141,8 +141,8 @@ else:
         "admission": "Absence EarlierMesh Resolved",
         "context": "EPOCH_REACH FRAME_LIMIT REFUSAL Exchange is_mass_loss",
         "messages": "MARK_SIZE",
-        "join": "Parting Trouble",
-        "replication": "Receipt RecordTooLarge",
+        "join": "SplitProgress SplitFailure",
+        "replication": "WriteAck RecordTooLarge",
         "envelope": (
             "FINGERPRINT_SIZE KEY_ID_MOST PLAIN PROOF_SIZE RING_LIMIT SECRET_SIZE Key KeyRing "
             "Seal check_key_id describe_key key_label"

@@ -5,26 +5,34 @@ A component calls later ones through signals (context/_context.py).
 
 from collections.abc import Iterator
 
-from ._inbound_datagrams import Listener
-from .admission import Border, EarlierMesh, Gate, Invitations, MeshIds, Orders, Seeds
-from .context import Context, Sequence
-from .dissemination import Dissemination
-from .join import Exclusion, Joining, Merging, Partings, PartitionHealing, Search
+from ._inbound_datagrams import InboundDatagrams
+from .admission import (
+    EarlierMesh,
+    Handshake,
+    Invitations,
+    MeshAdmission,
+    MeshIds,
+    Seeds,
+    SplitOrders,
+)
+from .context import Context, SequenceNumbers
+from .dissemination import Broadcaster
+from .join import JoinDiagnosis, Joining, JoinRefusal, MeshMerge, PartitionHealing, SplitCoordinator
 from .membership import (
-    Claims,
-    ClockWatch,
-    Departure,
+    ClockSkewMonitor,
+    GracefulLeave,
+    LocalMember,
     Membership,
+    NameClaims,
     Overload,
-    OwnLife,
-    ProbePlanner,
+    PingResponder,
+    ProbeOrder,
     Prober,
     Relays,
-    Responder,
 )
-from .paths import OutOfReach, Paths, Reach
-from .replication import AbsentOwners, OwnPart, Receipts, Renewals, Replicas
-from .sync import Contacts, Exchanges, Fetches, Knowledge, Missing, Repair
+from .paths import OutOfReach, PathFaults, SelfReachability
+from .replication import AbsentOwners, HeartbeatForwarder, LocalState, Replicas, WriteAcks
+from .sync import AntiEntropy, ContactPings, Exchanges, Fetches, MissingParts, SyncContext
 from .util import PROTOCOL, Kind, Metric, Statistic, measured
 
 _STATISTICS = (
@@ -83,64 +91,68 @@ class Components:
         self, context: Context, mesh_ids: MeshIds, earlier_mesh: EarlierMesh | None, now: float
     ) -> None:
         self.context, rng = context, context.rng
-        self.clock_watch = ClockWatch(context)
-        self.planner = ProbePlanner(rng)
-        self.spread = Dissemination(context)
-        self.own_life = OwnLife(context, self.spread)
-        self.reach = Reach(context, renew=self.own_life.renew)
+        self.clock_watch = ClockSkewMonitor(context)
+        self.planner = ProbeOrder(rng)
+        self.spread = Broadcaster(context)
+        self.own_life = LocalMember(context, self.spread)
+        self.reach = SelfReachability(context, renew=self.own_life.renew)
         self.overload = Overload(context, self.own_life)
         self.out_of_reach = OutOfReach(context)
-        sequence = Sequence(rng)
+        sequence = SequenceNumbers(rng)
         self.absent_owners = AbsentOwners()
         self.membership = Membership(
             context, self.spread, self.planner, self.own_life, left_by=self.absent_owners.epoch
         )
-        self.paths = Paths(context, self.spread, sequence, probe_soon=self.planner.hasten)
+        self.paths = PathFaults(context, self.spread, sequence, probe_soon=self.planner.hasten)
         self.relays = Relays(context, self.spread, sequence)
-        self.responder = Responder(context, self.spread, self.membership, self.paths)
+        self.responder = PingResponder(context, self.spread, self.membership, self.paths)
         self.prober = Prober(
             context, self.spread, self.membership, self.planner, self.paths, sequence
         )  # fmt: skip
-        self.own_part = OwnPart(context, self.spread, overtaken=self.own_life.overtaken)
+        self.own_part = LocalState(context, self.spread, overtaken=self.own_life.overtaken)
         self.replicas = Replicas(context, self.spread, self.own_part, self.absent_owners, now)
-        self.claims = Claims(context, self.spread, sequence)
-        self.gate = Gate(context, self.claims)
+        self.claims = NameClaims(context, self.spread, sequence)
+        self.gate = Handshake(context, self.claims)
         self.mesh_ids = mesh_ids
         self.seeds = Seeds(context, earlier_mesh)
-        self.border = Border(context, self.gate, self.mesh_ids, self.seeds)
+        self.border = MeshAdmission(context, self.gate, self.mesh_ids, self.seeds)
         self.invitations = Invitations(context, self.mesh_ids, self.seeds, now)
-        self.orders = Orders(context, mesh_ids, self.seeds)
-        knowledge = Knowledge(
+        self.orders = SplitOrders(context, mesh_ids, self.seeds)
+        knowledge = SyncContext(
             self.gate, self.border, self.invitations, self.spread, self.membership, self.own_part,
             self.replicas, self.orders,
         )  # fmt: skip
         self.exchanges = Exchanges(context, knowledge, now)
-        self.contacts = Contacts(context, self.spread, self.seeds)
+        self.contacts = ContactPings(context, self.spread, self.seeds)
         self.fetches = Fetches(context, self.exchanges)
-        self.missing = Missing(
+        self.missing = MissingParts(
             context, self.replicas, self.exchanges, self.fetches, self.paths
         )  # fmt: skip
-        self.repair = Repair(
+        self.repair = AntiEntropy(
             context, self.spread, self.replicas, self.exchanges, self.contacts, now
         )  # fmt: skip
-        self.merging = Merging(context, self.mesh_ids, self.exchanges, now)
+        self.merging = MeshMerge(context, self.mesh_ids, self.exchanges, now)
         self.joining = Joining(
             context, self.exchanges, self.seeds, self.mesh_ids, self.invitations, now,
             restarted=earlier_mesh is not None,
         )  # fmt: skip
-        self.exclusion = Exclusion(
+        self.exclusion = JoinRefusal(
             context, self.own_life, self.exchanges, self.joining, self.seeds
         )  # fmt: skip
-        self.search = Search(context, self.exchanges, self.seeds, self.contacts, self.joining)
+        self.search = JoinDiagnosis(
+            context, self.exchanges, self.seeds, self.contacts, self.joining
+        )
         self.healing = PartitionHealing(
             context, self.membership, self.exchanges, self.seeds, self.border, self.joining,
             self.contacts, self.repair, now,
         )  # fmt: skip
-        self.receipts = Receipts(context, self.spread)
-        self.renewals = Renewals(context, self.spread, sequence)
-        self.departure = Departure(context, self.spread, is_meeting=lambda: bool(self.exchanges))
-        self.partings = Partings(context, self.gate, mesh_ids, self.orders)
-        self.listener = Listener(
+        self.receipts = WriteAcks(context, self.spread)
+        self.renewals = HeartbeatForwarder(context, self.spread, sequence)
+        self.departure = GracefulLeave(
+            context, self.spread, is_meeting=lambda: bool(self.exchanges)
+        )
+        self.partings = SplitCoordinator(context, self.gate, mesh_ids, self.orders)
+        self.listener = InboundDatagrams(
             context, self.partings, self.spread, self.membership, self.responder, self.prober,
             self.relays, self.contacts, self.healing, self.repair, self.replicas, self.receipts,
             self.renewals,

@@ -10,9 +10,18 @@ from ._new_mesh import enter_new_mesh
 from .admission import EarlierMesh, Given, MeshIds, as_given
 from .context import Context, Exchange, Identity, MeshClock
 from .envelope import ChecksumSeal, Seal
-from .join import Partings
-from .replication import Receipt
-from .state import VERSION_LENGTH, Address, Event, Member, Part, PartingOrdered, Reason, Room
+from .join import SplitCoordinator
+from .replication import WriteAck
+from .state import (
+    VERSION_LENGTH,
+    Address,
+    Capacity,
+    Event,
+    Member,
+    OwnerState,
+    PartingOrdered,
+    Reason,
+)
 from .util import GossipConfig, Metric, by_key
 
 
@@ -105,7 +114,7 @@ class Gossip:
         return self._context.table.rows
 
     @property
-    def parts(self) -> Mapping[str, Part]:
+    def parts(self) -> Mapping[str, OwnerState]:
         """The parts of all owners, including this peer; read only."""
         return self._context.store.parts
 
@@ -150,7 +159,7 @@ class Gossip:
         return self.inside.mesh_ids.present
 
     @property
-    def partings(self) -> Partings:
+    def partings(self) -> SplitCoordinator:
         """The orders of this peer's operators to move members into a new mesh."""
         return self.inside.partings
 
@@ -368,7 +377,7 @@ class Gossip:
         self.inside.own_part.publish_all(records, now)
         self.inside.spread.flush_if_due(now)
 
-    def make_room_with(self, spare: Callable[[Room, float], object]) -> None:
+    def make_room_with(self, spare: Callable[[Capacity, float], object]) -> None:
         """Have `spare` remove reminders, such as tombstones, before a record is refused."""
         self.inside.own_part.spare = spare
 
@@ -396,7 +405,7 @@ class Gossip:
         """
         self.inside.renewals.pass_on(owner, mark, within, now)
 
-    def confirm(self, wanted: int, now: float) -> Receipt:
+    def confirm(self, wanted: int, now: float) -> WriteAck:
         """Ask for confirmations that `wanted` other peers have all records published so far.
 
         The receipt fills as they answer, without events; set `cancelled` to stop asking.

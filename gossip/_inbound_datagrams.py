@@ -6,12 +6,12 @@ If either of them is over, the listener answers with the later one, and acts on 
 
 from typing import assert_never
 
-from ._rate_limits import MISDIRECTED, UNADDRESSED, Rates
+from ._rate_limits import MISDIRECTED, UNADDRESSED, RateLimits
 from .context import Context, Outcome
-from .dissemination import Dissemination, UnknownUpdates
+from .dissemination import Broadcaster, UnknownUpdates
 from .envelope import Refused
-from .join import Partings, PartitionHealing
-from .membership import Channel, Membership, Prober, Relays, Responder
+from .join import PartitionHealing, SplitCoordinator
+from .membership import Channel, Membership, PingResponder, Prober, Relays
 from .messages import (
     Ack,
     DatagramBody,
@@ -32,9 +32,9 @@ from .messages import (
     decode_body,
     decode_update,
 )
-from .replication import Receipts, Renewals, Replicas
+from .replication import HeartbeatForwarder, Replicas, WriteAcks
 from .state import Address, Member, MemberUpdate, Status, format_address
-from .sync import Contacts, Repair
+from .sync import AntiEntropy, ContactPings
 from .util import BoundedMap, Malformed
 
 # Updates that were seen lately are skipped. Up to twice this many are kept, at 200 bytes each.
@@ -47,24 +47,24 @@ _DATAGRAM_LIMIT = 1400
 _CORRECTION_INTERVAL = 0.5
 
 
-class Listener:
+class InboundDatagrams:
     """Receives the datagrams of one peer."""
 
     def __init__(
         self,
         context: Context,
-        partings: Partings,
-        spread: Dissemination,
+        partings: SplitCoordinator,
+        spread: Broadcaster,
         membership: Membership,
-        responder: Responder,
+        responder: PingResponder,
         prober: Prober,
         relays: Relays,
-        contacts: Contacts,
+        contacts: ContactPings,
         healing: PartitionHealing,
-        repair: Repair,
+        repair: AntiEntropy,
         replicas: Replicas,
-        receipts: Receipts,
-        renewals: Renewals,
+        receipts: WriteAcks,
+        renewals: HeartbeatForwarder,
     ) -> None:
         self._me = context.me
         self._table = context.table
@@ -88,7 +88,7 @@ class Listener:
         self._receipts = receipts
         self._renewals = renewals
         self._unknown = UnknownUpdates(context, spread)
-        self._rates = Rates(context.config, context.table.lives_at)
+        self._rates = RateLimits(context.config, context.table.lives_at)
         self._seen: set[bytes] = set()
         self._seen_before: set[bytes] = set()
         self._corrected_at = BoundedMap[str, float](_CORRECTED_LIMIT)

@@ -22,7 +22,7 @@ from .util import GossipConfig
 _WINDOW = 1.0
 
 
-class Rates:
+class RateLimits:
     """Counts datagrams and unknown updates by account."""
 
     def __init__(self, config: GossipConfig, is_member: Callable[[Address], bool]) -> None:

@@ -21,7 +21,7 @@ from typing import Protocol
 from ._core import Gossip
 from .context import Exchange
 from .state import Address, Event, PartChanged
-from .util import STRICT, Poison
+from .util import STRICT, Quarantine
 
 # In seconds.
 _FIRST_REST = 0.1
@@ -97,7 +97,7 @@ class _FollowerGuard:
 
     __slots__ = ("_clock", "_gossip", "_poison", "_rests")
 
-    def __init__(self, gossip: Gossip, poison: Poison, clock: Callable[[], float]) -> None:
+    def __init__(self, gossip: Gossip, poison: Quarantine, clock: Callable[[], float]) -> None:
         self._gossip = gossip
         self._clock = clock
         self._poison = poison
@@ -197,7 +197,7 @@ class Runner:
         call: Callable[[Exchange], None],
         clock: Callable[[], float],
         wall: Callable[[], float] | None = None,
-        poison: Poison = STRICT,
+        poison: Quarantine = STRICT,
     ) -> None:
         self._gossip = gossip
         self._guard = _FollowerGuard(gossip, poison, clock)

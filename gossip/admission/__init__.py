@@ -1,6 +1,11 @@
 """Admission: which peers and meshes may meet, by their seeds and mesh ids."""
 
-from ._handshake import Border as Border, Gate as Gate, Refusal as Refusal, may_read as may_read
+from ._handshake import (
+    Handshake as Handshake,
+    MeshAdmission as MeshAdmission,
+    Refusal as Refusal,
+    may_read as may_read,
+)
 from ._invitations import SEEDS_FIRST as SEEDS_FIRST, Invitations as Invitations
 from ._mesh_ids import MeshIds as MeshIds, are_strange as are_strange
 from ._seeds import (
@@ -11,4 +16,4 @@ from ._seeds import (
     Seeds as Seeds,
     as_given as as_given,
 )
-from ._split_orders import Orders as Orders
+from ._split_orders import SplitOrders as SplitOrders

@@ -17,7 +17,7 @@ from dataclasses import replace
 from typing import Protocol
 
 from gossamer.gossip.context import Context, Purpose
-from gossamer.gossip.membership import Claims, NameVerdict
+from gossamer.gossip.membership import NameClaims, NameVerdict
 from gossamer.gossip.messages import Busy, Denial, Denied, EpochRefused, Greeting, Meeting
 from gossamer.gossip.state import (
     Address,
@@ -53,10 +53,10 @@ def may_read(refusal: Refusal | Busy) -> bool:
     return isinstance(refusal, Denied) and refusal.denial == Denial.NAME
 
 
-class Gate:
+class Handshake:
     """Checks the update that a peer sends about itself in OPEN or HELLO."""
 
-    def __init__(self, context: Context, claims: Claims) -> None:
+    def __init__(self, context: Context, claims: NameClaims) -> None:
         self._me = context.me
         self._claims = claims
         self._table = context.table
@@ -182,10 +182,10 @@ class Encounter(Protocol):
     finished: bool
 
 
-class Border:
+class MeshAdmission:
     """Decides with which peers of other meshes this one exchanges state."""
 
-    def __init__(self, context: Context, gate: Gate, mesh_ids: MeshIds, seeds: Seeds) -> None:
+    def __init__(self, context: Context, gate: Handshake, mesh_ids: MeshIds, seeds: Seeds) -> None:
         self._me = context.me
         self._table = context.table
         self._events = context.events

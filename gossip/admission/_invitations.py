@@ -43,7 +43,7 @@ Report = Callable[[Mapping[Address, int] | None, float], None]
 """Called with the nonce of each present or past member, by address; None after a failure."""
 
 
-class Visit(Exchange):
+class SeedCheck(Exchange):
     """One visit to the peer at an address."""
 
     def __init__(self, context: Context, address: Address, report: Report, now: float) -> None:
@@ -192,5 +192,5 @@ class Invitations:
                     verdict = fits(members, address, when)
                     self._verdicts.keep(mesh_id, (verdict, when + _HOLDS_FOR))
 
-            self._context.calls.append(Visit(self._context, address, report, now))
+            self._context.calls.append(SeedCheck(self._context, address, report, now))
         return Busy(_SOON)

@@ -27,7 +27,7 @@ from ._seeds import Seeds
 _ASK_AGAIN = 200
 
 
-class Orders:
+class SplitOrders:
     """Handles orders to part from other members."""
 
     def __init__(self, context: Context, mesh_ids: MeshIds, seeds: Seeds) -> None:

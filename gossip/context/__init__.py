@@ -1,6 +1,11 @@
 """The state that all components of one peer's protocol share: identity, clock, outbox, health."""
 
-from ._context import Context as Context, Outbox as Outbox, Root as Root, Signals as Signals
+from ._context import (
+    Context as Context,
+    Outbox as Outbox,
+    Signals as Signals,
+    StateDigest as StateDigest,
+)
 from ._exchange import (
     FRAME_LIMIT as FRAME_LIMIT,
     REFUSAL as REFUSAL,
@@ -19,9 +24,9 @@ from ._local_health import (
 )
 from ._mesh_clock import EPOCH_REACH as EPOCH_REACH, Epochs as Epochs, MeshClock as MeshClock
 from ._pending_acks import (
-    Asker as Asker,
+    AckHandler as AckHandler,
     Outcome as Outcome,
-    Questions as Questions,
+    PendingAcks as PendingAcks,
     RefusalCounts as RefusalCounts,
-    Sequence as Sequence,
+    SequenceNumbers as SequenceNumbers,
 )

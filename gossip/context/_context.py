@@ -13,7 +13,7 @@ from gossamer.gossip.state import (
     Member,
     MemberTable,
     MemberUpdate,
-    Store,
+    OwnerStates,
     fingerprint,
 )
 from gossamer.gossip.util import Counters, GossipConfig, Signal, Timers, frozen
@@ -22,7 +22,7 @@ from ._exchange import Exchange, LocalEnd
 from ._identity import Identity
 from ._local_health import Isolation, LocalHealth, ProbeOutcomes
 from ._mesh_clock import Epochs, MeshClock
-from ._pending_acks import Questions, RefusalCounts
+from ._pending_acks import PendingAcks, RefusalCounts
 
 # The outbox for datagrams.
 
@@ -62,10 +62,10 @@ class Outbox:
 # The root: a fingerprint of a peer's whole state, equal at all peers of a converged mesh.
 
 
-class Root:
+class StateDigest:
     """This peer's root, and the time of the last change that it covers."""
 
-    def __init__(self, me: Identity, table: MemberTable, store: Store, now: float) -> None:
+    def __init__(self, me: Identity, table: MemberTable, store: OwnerStates, now: float) -> None:
         self._me = me
         self._table = table
         self._store = store
@@ -161,8 +161,8 @@ class Context:
     rng: Random
     me: Identity
     table: MemberTable
-    store: Store
-    root: Root
+    store: OwnerStates
+    root: StateDigest
     clock: MeshClock
     epochs: Epochs
     health: LocalHealth
@@ -170,7 +170,7 @@ class Context:
     answers: ProbeOutcomes
     timers: Timers
     signals: Signals
-    questions: Questions
+    questions: PendingAcks
     counters: Counters
     refusals: RefusalCounts
     seal: Seal
@@ -192,7 +192,7 @@ class Context:
     ) -> Self:
         """Return the objects of a new peer; without `wall_ms`, its epoch stands for the clock."""
         clock = MeshClock(me.epoch if wall_ms is None else wall_ms, now)
-        return cls._build(config, me, seal, rng, now, Store(), clock, Counters())
+        return cls._build(config, me, seal, rng, now, OwnerStates(), clock, Counters())
 
     def renewed(self, now: float) -> Self:
         """Return the objects with which this peer begins again in another mesh.
@@ -211,7 +211,7 @@ class Context:
         seal: Seal,
         rng: Random,
         now: float,
-        store: Store,
+        store: OwnerStates,
         clock: MeshClock,
         counters: Counters,
     ) -> Self:
@@ -225,7 +225,7 @@ class Context:
             me=me,
             table=table,
             store=store,
-            root=Root(me, table, store, now),
+            root=StateDigest(me, table, store, now),
             clock=clock,
             epochs=Epochs(clock),
             health=health,
@@ -233,7 +233,7 @@ class Context:
             answers=ProbeOutcomes(config.probe_interval, health, table),
             timers=Timers(),
             signals=Signals(),
-            questions=Questions(),
+            questions=PendingAcks(),
             counters=counters,
             refusals=refusals,
             seal=seal,

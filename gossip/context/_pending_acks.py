@@ -15,7 +15,7 @@ from gossamer.gossip.state import Address, Event, KeyRefused, OwnKeyRefused, Ver
 from gossamer.gossip.util import Counters
 
 
-class Asker(Protocol):
+class AckHandler(Protocol):
     """A component that sends questions and awaits answers."""
 
     def on_ack(self, sequence: int, source: str, epoch: int, now: float) -> None:
@@ -27,7 +27,7 @@ class Asker(Protocol):
         """Handle the answer of another peer than expected; return whether it was asked there."""
 
 
-class Sequence:
+class SequenceNumbers:
     """Numbers for questions, from a random one on, so that two lives of a peer differ."""
 
     def __init__(self, rng: Random) -> None:
@@ -39,26 +39,26 @@ class Sequence:
         return self._last
 
 
-class Questions:
+class PendingAcks:
     """The pending questions of one peer, each with its asker."""
 
     def __init__(self) -> None:
-        self._askers: dict[int, Asker] = {}
+        self._askers: dict[int, AckHandler] = {}
 
     def __len__(self) -> int:
         return len(self._askers)
 
-    def open(self, sequence: int, asker: Asker) -> None:
+    def open(self, sequence: int, asker: AckHandler) -> None:
         """Deliver answers with this number to `asker`."""
         self._askers[sequence] = asker
 
-    def close(self, sequence: int, asker: Asker) -> None:
+    def close(self, sequence: int, asker: AckHandler) -> None:
         """Stop delivering answers with this number to `asker`."""
         # By chance, a later question of another asker may have the same number.
         if self._askers.get(sequence) is asker:
             del self._askers[sequence]
 
-    def asker(self, sequence: int) -> Asker | None:
+    def asker(self, sequence: int) -> AckHandler | None:
         """Return the asker of a pending question; None if there is none with this number."""
         return self._askers.get(sequence)
 

@@ -111,7 +111,7 @@ _LEAST_PADDING = 256
 _OVERHEAD = 3
 
 
-class Dissemination:
+class Broadcaster:
     """Sends datagrams, fills them with rumors, and passes on updates that are new to this peer."""
 
     def __init__(self, context: Context) -> None:
@@ -463,7 +463,7 @@ class UnknownUpdates:
     gets there.
     """
 
-    def __init__(self, context: Context, spread: Dissemination) -> None:
+    def __init__(self, context: Context, spread: Broadcaster) -> None:
         self._me = context.me
         self._table = context.table
         self._epochs = context.epochs

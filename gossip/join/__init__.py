@@ -1,15 +1,15 @@
 """Joining a mesh, healing a partition, and merging or splitting meshes."""
 
-from ._join_diagnosis import Search as Search
-from ._joining import Exclusion as Exclusion, Joining as Joining
-from ._mesh_merge import Merging as Merging
+from ._join_diagnosis import JoinDiagnosis as JoinDiagnosis
+from ._joining import Joining as Joining, JoinRefusal as JoinRefusal
+from ._mesh_merge import MeshMerge as MeshMerge
 from ._partition_healing import PartitionHealing as PartitionHealing
 from ._split import (
     TOGETHER as TOGETHER,
     CallResult as CallResult,
-    Parting as Parting,
-    PartingCall as PartingCall,
-    Partings as Partings,
-    Trouble as Trouble,
+    SplitCall as SplitCall,
+    SplitCoordinator as SplitCoordinator,
+    SplitFailure as SplitFailure,
+    SplitProgress as SplitProgress,
     farewell as farewell,
 )

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from gossamer.gossip.admission import Seeds
 from gossamer.gossip.context import Context
 from gossamer.gossip.state import Address, ConditionChanged, NobodyMet, Reason
-from gossamer.gossip.sync import SILENCE, Contacts, Exchanges, SyncExchange
+from gossamer.gossip.sync import SILENCE, ContactPings, Exchanges, SyncExchange
 
 from ._joining import Joining
 
@@ -25,7 +25,7 @@ _UNTRIED = "was not tried yet"
 _NO_SEEDS = "it has no seeds, and no member of its earlier mesh has contacted it"
 
 
-class Search:
+class JoinDiagnosis:
     """Reports why this peer has met no other one."""
 
     def __init__(
@@ -33,7 +33,7 @@ class Search:
         context: Context,
         exchanges: Exchanges,
         seeds: Seeds,
-        contacts: Contacts,
+        contacts: ContactPings,
         joining: Joining,
     ) -> None:
         self._me = context.me

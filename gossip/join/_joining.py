@@ -17,7 +17,7 @@ from collections.abc import Collection
 
 from gossamer.gossip.admission import SEEDS_FIRST, Given, Invitations, MeshIds, Seeds
 from gossamer.gossip.context import Context
-from gossamer.gossip.membership import OwnLife
+from gossamer.gossip.membership import LocalMember
 from gossamer.gossip.messages import Denial, Denied, EpochRefused
 from gossamer.gossip.state import (
     Address,
@@ -143,7 +143,7 @@ class Joining:
 
     def _exchange_ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         if self._me.aside:
-            return  # `Exclusion` looks after a peer whose name is taken
+            return  # `JoinRefusal` looks after a peer whose name is taken
         if reason is None and exchange.peer is not None:
             self._seeds.met_another(exchange.address)
             self._seeds.united(exchange.address)
@@ -216,13 +216,13 @@ _ASKED_AT_ONCE = 2
 _CLOSE_MS = 12 * 3600 * 1000
 
 
-class Exclusion:
+class JoinRefusal:
     """Records why the mesh does not admit this peer, and tries again to be admitted."""
 
     def __init__(
         self,
         context: Context,
-        own_life: OwnLife,
+        own_life: LocalMember,
         exchanges: Exchanges,
         joining: Joining,
         seeds: Seeds,

@@ -25,7 +25,7 @@ _NOW_AND_THEN = 300.0
 _BEGINNING = 3000
 
 
-class Merging:
+class MeshMerge:
     """Merges the mesh ids of other peers, and passes on new ones."""
 
     def __init__(

@@ -6,11 +6,11 @@ An answer leads to an exchange at once, so a partition heals by itself, at a bou
 Peers ping dead members until they forget them, and seeds forever.
 """
 
-from gossamer.gossip.admission import Border, Seeds
+from gossamer.gossip.admission import MeshAdmission, Seeds
 from gossamer.gossip.context import Context
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.state import Address, Member, SeedReturned
-from gossamer.gossip.sync import Contacts, Exchanges, Repair, SyncExchange
+from gossamer.gossip.sync import AntiEntropy, ContactPings, Exchanges, SyncExchange
 
 from ._joining import Joining
 
@@ -31,10 +31,10 @@ class PartitionHealing:
         membership: Membership,
         exchanges: Exchanges,
         seeds: Seeds,
-        border: Border,
+        border: MeshAdmission,
         joining: Joining,
-        contacts: Contacts,
-        repair: Repair,
+        contacts: ContactPings,
+        repair: AntiEntropy,
         now: float,
     ) -> None:
         self._config = context.config

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import field, replace
 from enum import Enum
 
-from gossamer.gossip.admission import Gate, MeshIds, Orders, are_strange
+from gossamer.gossip.admission import Handshake, MeshIds, SplitOrders, are_strange
 from gossamer.gossip.context import Context, Exchange, Identity, LocalEnd
 from gossamer.gossip.messages import (
     PARTED_LIMIT,
@@ -49,7 +49,7 @@ def farewell(me: Identity, epoch: int) -> bytes:
     return left.encode()
 
 
-class Trouble(Enum):
+class SplitFailure(Enum):
     """Why a member did not move to the new mesh."""
 
     VERSION = "it runs a version that cannot be parted"
@@ -59,7 +59,7 @@ class Trouble(Enum):
 
 
 @slotted
-class Parting:
+class SplitProgress:
     """An order and its progress; poll `finished`, because no event reports it."""
 
     order: Order
@@ -68,7 +68,7 @@ class Parting:
     finished: bool = False
     parted: dict[str, None] = field(default_factory=dict)
     """The members that have moved to the new mesh."""
-    troubles: dict[str, Trouble] = field(default_factory=dict)
+    troubles: dict[str, SplitFailure] = field(default_factory=dict)
     """Why the others have not."""
     seeds: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """By member: configured seeds that would lead it back to the old mesh."""
@@ -94,7 +94,7 @@ class CallResult(Enum):
 Report = Callable[[CallResult, Sequence[str], float], None]
 
 
-class PartingCall(Exchange):
+class SplitCall(Exchange):
     """Gives one member the order to move, unless it belongs to another mesh already.
 
     `report` is called once with the outcome, and the seeds that would lead the member back.
@@ -169,7 +169,7 @@ class _MovingMember:
     """A member that has to move, and the outcome of the last call."""
 
     result: CallResult = CallResult.NOTHING
-    call: PartingCall | None = None
+    call: SplitCall | None = None
     not_before: float = 0.0
 
 
@@ -180,10 +180,12 @@ Otherwise a member that leaves a little later would hide the instances of those 
 """
 
 
-class Partings:
+class SplitCoordinator:
     """Carries out the orders of this peer's operators, one at a time."""
 
-    def __init__(self, context: Context, gate: Gate, mesh_ids: MeshIds, orders: Orders) -> None:
+    def __init__(
+        self, context: Context, gate: Handshake, mesh_ids: MeshIds, orders: SplitOrders
+    ) -> None:
         self._me = context.me
         self._rng = context.rng
         self._table = context.table
@@ -198,13 +200,13 @@ class Partings:
         self._open = 0
         # Whether this peer is one of the members, but has to stay.
         self._stays = False
-        self.current: Parting | None = None
+        self.current: SplitProgress | None = None
         """The current order; None if there is none."""
         # The mesh and address of each member that has moved. A repeated order sends the other
         # members to the same mesh.
         self.former = BoundedMap[str, tuple[int, Address]](PARTED_LIMIT)
 
-    def resume(self, before: "Partings", now: float) -> None:
+    def resume(self, before: "SplitCoordinator", now: float) -> None:
         """Continue an order after this peer itself has moved to the new mesh."""
         self.current, self.former = before.current, before.former
         self._moving = before._moving
@@ -234,18 +236,18 @@ class Partings:
             return row.address
         return self.former[name][1] if name in self.former else None
 
-    def begin(self, members: Mapping[str, Address], now: float) -> Parting:
+    def begin(self, members: Mapping[str, Address], now: float) -> SplitProgress:
         """Move these members to a new mesh; the previous order must have finished."""
         wait = _FIRST + _FOR_EACH * len(members)
         order = Order(self._choose_id(members), dict(members), round(wait * 1000))
-        self.current = parting = Parting(order, now + wait)
+        self.current = parting = SplitProgress(order, now + wait)
         self._moving, self._stays = {}, False
         for name in members:
             row = self._table.get(name)
             if name == self._me.name:
                 self._timers.at(parting.begins_at, self._move_too)
             elif row is not None and Capability.PARTS not in row.capabilities:
-                parting.troubles[name] = Trouble.VERSION
+                parting.troubles[name] = SplitFailure.VERSION
             else:
                 self._moving[name] = _MovingMember()
         self._check(now)
@@ -295,7 +297,7 @@ class Partings:
         row = self._table.get(name)
         return row is not None and row.status.living
 
-    def _call(self, parting: Parting, name: str, each: _MovingMember, now: float) -> None:
+    def _call(self, parting: SplitProgress, name: str, each: _MovingMember, now: float) -> None:
         """Give a member the order, unless it has moved already."""
 
         def on_result(result: CallResult, seeds: Sequence[str], when: float) -> None:
@@ -317,9 +319,7 @@ class Partings:
         meeting = Meeting(0) if epoch is None else Meeting.JOINING
         greeting = replace(self._gate.greet(now), mesh_ids=self._mesh_ids.all, meeting=meeting)
         order = replace(parting.order, wait=wait)
-        each.call = PartingCall(
-            self._endpoint, greeting, name, epoch, order, on_result, now + _CALL
-        )
+        each.call = SplitCall(self._endpoint, greeting, name, epoch, order, on_result, now + _CALL)
         self._calls.append(each.call)
 
     def _move_too(self, now: float) -> None:
@@ -348,7 +348,7 @@ class Partings:
         else:
             self._timers.at(now + _CHECK_INTERVAL, self._check_arrivals)
 
-    def _finish(self, parting: Parting, now: float) -> None:
+    def _finish(self, parting: SplitProgress, now: float) -> None:
         for name, each in self._moving.items():
             if each.call is not None:
                 each.call.fail("given up", now)  # it must not move after it is reported
@@ -356,10 +356,10 @@ class Partings:
                 parting.parted[name] = None
             else:
                 obeyed = each.result is CallResult.OBEYED
-                parting.troubles[name] = Trouble.UNDONE if obeyed else Trouble.UNREACHED
+                parting.troubles[name] = SplitFailure.UNDONE if obeyed else SplitFailure.UNREACHED
         me = self._me.name
         if me in parting.order.members and me not in parting.parted:
-            parting.troubles[me] = Trouble.STAYED if self._stays else Trouble.UNDONE
+            parting.troubles[me] = SplitFailure.STAYED if self._stays else SplitFailure.UNDONE
         for name in parting.parted:
             self.former.keep(name, (parting.order.mesh_id, parting.order.members[name]))
         self.current = None

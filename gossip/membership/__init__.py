@@ -4,13 +4,13 @@ Start with _prober.py, which finds failures; then read _probe_results.py, _suspi
 _membership.py, which decide what follows.
 """
 
-from ._clock_skew import ClockWatch as ClockWatch
-from ._graceful_leave import Departure as Departure
-from ._indirect_probes import Relays as Relays, Responder as Responder
-from ._local_member import OwnLife as OwnLife
+from ._clock_skew import ClockSkewMonitor as ClockSkewMonitor
+from ._graceful_leave import GracefulLeave as GracefulLeave
+from ._indirect_probes import PingResponder as PingResponder, Relays as Relays
+from ._local_member import LocalMember as LocalMember
 from ._membership import Channel as Channel, Membership as Membership
-from ._name_claims import Claims as Claims, NameVerdict as NameVerdict
-from ._name_conflict import Rivalry as Rivalry
+from ._name_claims import NameClaims as NameClaims, NameVerdict as NameVerdict
+from ._name_conflict import NameConflictResolver as NameConflictResolver
 from ._overload import Overload as Overload
-from ._probe_order import ProbePlanner as ProbePlanner
+from ._probe_order import ProbeOrder as ProbeOrder
 from ._prober import Prober as Prober

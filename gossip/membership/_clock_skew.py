@@ -14,7 +14,7 @@ _PATIENCE = 10.0
 _LIMIT = 256
 
 
-class ClockWatch:
+class ClockSkewMonitor:
     """Compares each member's clock with the mesh's time."""
 
     def __init__(self, context: Context) -> None:

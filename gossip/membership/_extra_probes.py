@@ -20,7 +20,7 @@ from gossamer.gossip.context import Context
 from gossamer.gossip.state import Address, ConditionChanged, Member
 from gossamer.gossip.util import BoundedMap, Timer
 
-from ._probe_order import ProbePlanner
+from ._probe_order import ProbeOrder
 from ._suspicions import Suspicions
 
 # In probe intervals: how long a death affects the judgement of neighbours.
@@ -105,7 +105,7 @@ class UrgentProbes:
         context: Context,
         suspicions: Suspicions,
         deaths: RecentDeaths,
-        planner: ProbePlanner,
+        planner: ProbeOrder,
         probe: Callable[[UrgentProbe, float], None],
     ) -> None:
         """`probe` is called for each member, as the budget of the period allows."""

@@ -6,7 +6,7 @@ It does not rely on rumors alone, because the process may exit before they have 
 from collections.abc import Callable
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.dissemination import Dissemination
+from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import LeaveNotice
 from gossamer.gossip.state import Address, LeaveCompleted
 
@@ -17,11 +17,11 @@ _RECIPIENTS = 8
 _ACKNOWLEDGED = 3
 
 
-class Departure:
+class GracefulLeave:
     """Sends this peer's leave to members, and waits for acknowledgements."""
 
     def __init__(
-        self, context: Context, spread: Dissemination, *, is_meeting: Callable[[], bool]
+        self, context: Context, spread: Broadcaster, *, is_meeting: Callable[[], bool]
     ) -> None:
         self._config = context.config
         self._rng = context.rng

@@ -9,21 +9,21 @@ A relay always answers, with one of three results:
   the path to it work).
 """
 
-from gossamer.gossip.context import Context, Sequence
-from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.messages import Ack, Gone, Nack, Ping, PingReq, Relayed, Wish
-from gossamer.gossip.paths import Paths
+from gossamer.gossip.context import Context, SequenceNumbers
+from gossamer.gossip.dissemination import Broadcaster
+from gossamer.gossip.messages import Ack, Gone, Nack, Ping, PingFlags, PingReq, Relayed
+from gossamer.gossip.paths import PathFaults
 from gossamer.gossip.state import Address, Member
 from gossamer.gossip.util import Timer, slotted
 
 from ._membership import Membership
 
 
-class Responder:
+class PingResponder:
     """Answers pings."""
 
     def __init__(
-        self, context: Context, spread: Dissemination, membership: Membership, paths: Paths
+        self, context: Context, spread: Broadcaster, membership: Membership, paths: PathFaults
     ) -> None:
         self._me = context.me
         self._root = context.root
@@ -47,7 +47,7 @@ class Responder:
         if row is not None:
             first += self._membership.warning(row)
         ack = Ack(message.sequence, self._root.digest)
-        if message.wishes & Wish.CLOCK:
+        if message.wishes & PingFlags.CLOCK:
             ack.clock = self._clock.wall(now)
         if row is not None and row.address != sender and row.epoch == epoch:
             ack.source = sender
@@ -71,7 +71,7 @@ class Relay:
 class Relays:
     """The pings that other peers have asked for, until they are answered."""
 
-    def __init__(self, context: Context, spread: Dissemination, sequence: Sequence) -> None:
+    def __init__(self, context: Context, spread: Broadcaster, sequence: SequenceNumbers) -> None:
         self._config = context.config
         self._table = context.table
         self._root = context.root

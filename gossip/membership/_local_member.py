@@ -8,30 +8,30 @@ An outdated update about this peer is answered with the current one.
 """
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.dissemination import MEMBERSHIP, Dissemination
+from gossamer.gossip.dissemination import MEMBERSHIP, Broadcaster
 from gossamer.gossip.state import (
     EPOCH_LIMIT,
     INCARNATION_JUMP,
     Address,
     EpochLowered,
     EpochRaised,
-    Mark,
+    MemberFlags,
     MemberUpdate,
     Refuted,
     Status,
     unvouched,
 )
 
-from ._name_conflict import Rivalry
+from ._name_conflict import NameConflictResolver
 
 # In seconds. A new epoch makes all peers fetch this peer's whole part again.
 _RAISE_INTERVAL = 1.0
 
 
-class OwnLife:
+class LocalMember:
     """Keeps this peer's epoch and incarnation above those of any update against it."""
 
-    def __init__(self, context: Context, spread: Dissemination) -> None:
+    def __init__(self, context: Context, spread: Broadcaster) -> None:
         self._config = context.config
         self._me = context.me
         self._clock = context.clock
@@ -48,7 +48,7 @@ class OwnLife:
         self._raised_at = float("-inf")
         # A new epoch above this one is due a little later; -1 if none is due.
         self._raise_above = -1
-        self.rivalry = Rivalry(
+        self.rivalry = NameConflictResolver(
             context, announce=self.announce, raise_epoch=self.outbid, refute=self.raise_epoch
         )
 
@@ -145,7 +145,7 @@ class OwnLife:
         if me.left:
             return
         other_life = update.nonce != me.nonce
-        if not other_life and update.about.marks & Mark.VOUCHED:
+        if not other_life and update.about.marks & MemberFlags.VOUCHED:
             self.rivalry.vouched = True
         same_epoch = other_life and update.epoch == me.epoch
         # An incarnation cannot refute a leave: that epoch is over.

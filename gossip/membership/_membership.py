@@ -4,7 +4,7 @@ An update wins by its rank: epoch, then `left`, then incarnation, then status (`
 An update from an exchange is second-hand and may be old, so more care is needed.
 If it declares a member dead, this peer only suspects the member, which can then refute.
 Only a death on evidence (_probe_results.py) is accepted directly, unless the member is alive here.
-Many accusations in one exchange are first checked with the accused members (`Doubts`).
+Many accusations in one exchange are first checked with the accused members (`DeferredSuspicions`).
 """
 
 from collections import Counter
@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Literal
 
 from gossamer.gossip.context import Context, Outcome
-from gossamer.gossip.dissemination import MEMBERSHIP, Dissemination
+from gossamer.gossip.dissemination import MEMBERSHIP, Broadcaster
 from gossamer.gossip.paths import Unreached
 from gossamer.gossip.state import (
     INCARNATION_JUMP,
@@ -36,12 +36,12 @@ from gossamer.gossip.state import (
 )
 from gossamer.gossip.util import Metric, measured
 
-from ._local_member import OwnLife
-from ._probe_order import ProbePlanner
+from ._local_member import LocalMember
+from ._probe_order import ProbeOrder
 from ._statistics import MEMBERS
-from ._suspicions import Doubts, Suspicions
+from ._suspicions import DeferredSuspicions, Suspicions
 from ._tombstones import Removals, Tombstones
-from ._unverified_members import Introductions
+from ._unverified_members import UnverifiedMembers
 
 Channel = Literal["rumor", "exchange", "direct", "met"]
 """How an update arrived.
@@ -56,9 +56,9 @@ class Membership:
     def __init__(
         self,
         context: Context,
-        spread: Dissemination,
-        planner: ProbePlanner,
-        own_life: OwnLife,
+        spread: Broadcaster,
+        planner: ProbeOrder,
+        own_life: LocalMember,
         *,
         left_by: Callable[[str], int],
     ) -> None:
@@ -78,9 +78,9 @@ class Membership:
         self._own_life = own_life
         self.suspicions = Suspicions(context, spread, planner, time_is_over=self._declare_timed_out)
         self._tombstones = Tombstones(context, left_by=left_by)
-        self._doubts = Doubts(context, spread, self._suspect_by_hearsay)
+        self._doubts = DeferredSuspicions(context, spread, self._suspect_by_hearsay)
         self.unreached = Unreached(context)
-        self.introductions = Introductions(
+        self.introductions = UnverifiedMembers(
             context,
             spread,
             planner.unverified,

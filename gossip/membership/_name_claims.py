@@ -10,8 +10,8 @@ The ping contains the newcomer's address, so the member learns of its rival.
 from collections.abc import Callable
 from enum import Enum
 
-from gossamer.gossip.context import Context, ProbeExchange, ProbeResult, Sequence
-from gossamer.gossip.dissemination import Dissemination
+from gossamer.gossip.context import Context, ProbeExchange, ProbeResult, SequenceNumbers
+from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import Address, Member, MemberUpdate
 from gossamer.gossip.util import BoundedMap, Timer, slotted
@@ -44,10 +44,10 @@ class _NameQuery:
     concluded_at: float = 0.0
 
 
-class Claims:
+class NameClaims:
     """Asks members whether they still run, and caches the results for a moment."""
 
-    def __init__(self, context: Context, spread: Dissemination, sequence: Sequence) -> None:
+    def __init__(self, context: Context, spread: Broadcaster, sequence: SequenceNumbers) -> None:
         self._config = context.config
         self._endpoint = context.endpoint
         self._timers = context.timers

@@ -41,7 +41,7 @@ Finding = MemberUpdate | Literal["absent", "unknown"]
 """Who is at an address: a process with this peer's name, certainly none, or no clear answer."""
 
 
-class Inquiry(Exchange):
+class NameInquiry(Exchange):
     """Asks by stream whether another process with this peer's name runs at an address.
 
     A ping cannot ask this: a peer ignores datagrams in its own name, as echoes of its own.
@@ -78,7 +78,7 @@ _LIMIT = 8
 _MARGIN = 5.0
 
 
-class Absences:
+class LocalOutages:
     """The times when this peer was suspended or isolated, so that others may have replaced it."""
 
     def __init__(self, probe_timeout: float) -> None:
@@ -127,7 +127,7 @@ _INHERITS_FOR = 30.0
 _SMALL_MESH = 8
 
 
-class Rivalry:
+class NameConflictResolver:
     """Tracks other processes with this peer's name, and decides whether this peer keeps it."""
 
     def __init__(
@@ -154,7 +154,7 @@ class Rivalry:
         self._raise_epoch = raise_epoch
         self._refute = refute
         self._inquires = False
-        self.absences = Absences(context.config.probe_timeout)
+        self.absences = LocalOutages(context.config.probe_timeout)
         self.rival: Address | None = None
         """The address of another process with this peer's name, if there was one lately."""
         self.served = False
@@ -285,7 +285,7 @@ class Rivalry:
             self._inquires = False
             judge(found, when)
 
-        self._calls.append(Inquiry(self._endpoint, address, now + self._patience, report))
+        self._calls.append(NameInquiry(self._endpoint, address, now + self._patience, report))
 
     def reap(self, now: float) -> None:
         """Update the absences, and drop a rival that has not been seen for a while."""

@@ -4,7 +4,7 @@ The driver measures how long its event loop is blocked.
 If that exceeds half a probe timeout, the peer
 
 1. reports the reason `overloaded`, until 30 seconds have passed without such a lag,
-2. sets `Mark.OVERLOADED` in its updates, so that the others give it more time to refute a
+2. sets `MemberFlags.OVERLOADED` in its updates, so that the others give it more time to refute a
    suspicion.
 
 The mark cannot be abused to stay alive forever.
@@ -14,10 +14,10 @@ So a peer announces it at most once in ten minutes.
 """
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.state import ConditionChanged, Mark, Member, Reason, read_tail
+from gossamer.gossip.state import ConditionChanged, Member, MemberFlags, Reason, read_tail
 from gossamer.gossip.util import BoundedMap
 
-from ._local_member import OwnLife
+from ._local_member import LocalMember
 
 # In seconds.
 _LASTS = 30.0
@@ -35,7 +35,7 @@ _REASON = Reason(
 class Overload:
     """Notices that this peer answers late, and announces it."""
 
-    def __init__(self, context: Context, own_life: OwnLife) -> None:
+    def __init__(self, context: Context, own_life: LocalMember) -> None:
         self._me = context.me
         self._limit = context.config.probe_timeout / 2
         self._timers = context.timers
@@ -59,7 +59,7 @@ class Overload:
         self._until = now + _LASTS
         if now - self._announced_at >= _GRANTED_AGAIN and not (self._me.left or self._me.aside):
             self._announced_at = now
-            self._announce(Mark.OVERLOADED, now)
+            self._announce(MemberFlags.OVERLOADED, now)
 
     def _end(self, now: float) -> None:
         if self._until is not None and now < self._until:
@@ -67,16 +67,16 @@ class Overload:
             return
         self._until = None
         self._events.append(ConditionChanged())
-        if read_tail(self._me.tail).marks & Mark.OVERLOADED and not self._me.left:
-            self._announce(Mark(0), now)
+        if read_tail(self._me.tail).marks & MemberFlags.OVERLOADED and not self._me.left:
+            self._announce(MemberFlags(0), now)
 
-    def _announce(self, mark: Mark, now: float) -> None:
-        others = read_tail(self._me.tail).marks & ~Mark.OVERLOADED
+    def _announce(self, mark: MemberFlags, now: float) -> None:
+        others = read_tail(self._me.tail).marks & ~MemberFlags.OVERLOADED
         self._me.say(marks=others | mark)
         self._own_life.renew(now)
 
 
-class Patience:
+class OverloadGrace:
     """Gives overloaded members more time to refute, within limits that they cannot influence."""
 
     def __init__(self, context: Context) -> None:
@@ -86,7 +86,7 @@ class Patience:
 
     def factor(self, row: Member, now: float) -> int:
         """Return how many times longer than usual a suspicion lasts that begins now."""
-        if not row.about.marks & Mark.OVERLOADED:
+        if not row.about.marks & MemberFlags.OVERLOADED:
             return 1
         since = self._granted.get(row.name)
         if since is None or now - since >= _GRANTED_AGAIN:

@@ -15,7 +15,7 @@ _ONE_OF = 4
 _SAVED = 16
 
 
-class Unverified:
+class UnverifiedQueue:
     """Members that others have reported, and that this peer has not heard from itself.
 
     Most are newcomers, and will soon be verified.
@@ -55,12 +55,12 @@ class Unverified:
         return True
 
 
-class ProbePlanner:
+class ProbeOrder:
     """The order in which members are probed."""
 
     def __init__(self, rng: Random) -> None:
         self._rng = rng
-        self.unverified = Unverified()
+        self.unverified = UnverifiedQueue()
         """The members that share a fixed part of the probes."""
         self._order: list[str] = []
         self._position = 0

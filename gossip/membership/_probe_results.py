@@ -28,7 +28,7 @@ from collections.abc import Iterator
 from dataclasses import field
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.paths import Paths
+from gossamer.gossip.paths import PathFaults
 from gossamer.gossip.state import Address, ConditionChanged, IsolationChanged, Member
 from gossamer.gossip.util import BoundedMap, Timer, slotted
 
@@ -125,14 +125,14 @@ class ActiveProbe:
 _SILENT_RELAYS = 2
 
 
-class Verdicts:
+class ProbeResults:
     """Judges the probes of this peer."""
 
     def __init__(
         self,
         context: Context,
         membership: Membership,
-        paths: Paths,
+        paths: PathFaults,
         deaths: RecentDeaths,
         urgent: UrgentProbes,
     ) -> None:

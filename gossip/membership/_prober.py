@@ -23,10 +23,10 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from heapq import nlargest
 
-from gossamer.gossip.context import Context, ProbeExchange, ProbeResult, Sequence
-from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.messages import Ack, Ping, PingReq, Wish
-from gossamer.gossip.paths import Paths
+from gossamer.gossip.context import Context, ProbeExchange, ProbeResult, SequenceNumbers
+from gossamer.gossip.dissemination import Broadcaster
+from gossamer.gossip.messages import Ack, Ping, PingFlags, PingReq
+from gossamer.gossip.paths import PathFaults
 from gossamer.gossip.state import (
     Address,
     ConditionChanged,
@@ -37,8 +37,8 @@ from gossamer.gossip.util import BoundedMap, Histogram, Metric, Timer, measured
 
 from ._extra_probes import RecentDeaths, UrgentProbe, UrgentProbes
 from ._membership import Membership
-from ._probe_order import ProbePlanner
-from ._probe_results import ActiveProbe, Verdicts
+from ._probe_order import ProbeOrder
+from ._probe_results import ActiveProbe, ProbeResults
 from ._statistics import ROUND_TRIP_BOUNDS, ROUND_TRIPS
 
 # In probe intervals.
@@ -110,11 +110,11 @@ class Prober:
     def __init__(
         self,
         context: Context,
-        spread: Dissemination,
+        spread: Broadcaster,
         membership: Membership,
-        planner: ProbePlanner,
-        paths: Paths,
-        sequence: Sequence,
+        planner: ProbeOrder,
+        paths: PathFaults,
+        sequence: SequenceNumbers,
     ) -> None:
         self._paths = paths
         self._sequence = sequence
@@ -142,7 +142,7 @@ class Prober:
         self._urgent = UrgentProbes(
             context, membership.suspicions, self._deaths, planner, self._probe_urgent
         )
-        self._verdicts = Verdicts(context, membership, paths, self._deaths, self._urgent)
+        self._verdicts = ProbeResults(context, membership, paths, self._deaths, self._urgent)
         self._round_trips = Histogram(ROUND_TRIP_BOUNDS)
         self.probe: ActiveProbe | None = None
         """The regular probe of this period."""
@@ -355,7 +355,7 @@ class Prober:
         probe.timers.append(self._timers.at(now + timeout, partial(self._ask_others, probe)))
         self._periods += 1
         asks = self._periods % _CLOCK_PERIODS == 0 or not self._clock.is_sure
-        ping = Ping(probe.sequence, row.name, Wish.CLOCK if asks else 0)
+        ping = Ping(probe.sequence, row.name, PingFlags.CLOCK if asks else 0)
         self._spread.send(row.address, row.epoch, [ping], self._membership.warning(row))
         return probe
 

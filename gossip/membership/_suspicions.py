@@ -21,12 +21,12 @@ from functools import partial
 from math import log, log10
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.dissemination import MEMBERSHIP, Dissemination
+from gossamer.gossip.dissemination import MEMBERSHIP, Broadcaster
 from gossamer.gossip.state import Member, MemberSuspected, MemberUpdate, Status
 from gossamer.gossip.util import Timer
 
-from ._overload import Patience
-from ._probe_order import ProbePlanner
+from ._overload import OverloadGrace
+from ._probe_order import ProbeOrder
 
 
 class Suspicion:
@@ -95,7 +95,7 @@ _NOTIFIED = 64
 _PATIENCE = 3
 
 
-class Doubts:
+class DeferredSuspicions:
     """Mass accusations: one exchange accuses many members that are alive here.
 
     The usual cause is a healed partition, where each side had declared the other dead.
@@ -108,7 +108,7 @@ class Doubts:
     def __init__(
         self,
         context: Context,
-        spread: Dissemination,
+        spread: Broadcaster,
         suspect: Callable[[MemberUpdate, str, float], object],
     ) -> None:
         self._config = context.config
@@ -170,8 +170,8 @@ class Suspicions:
     def __init__(
         self,
         context: Context,
-        spread: Dissemination,
-        planner: ProbePlanner,
+        spread: Broadcaster,
+        planner: ProbeOrder,
         *,
         time_is_over: Callable[[str, str, bool, float], None],
     ) -> None:
@@ -193,7 +193,7 @@ class Suspicions:
         self._spread = spread
         self._planner = planner
         self._time_is_over = time_is_over
-        self._patience = Patience(context)
+        self._patience = OverloadGrace(context)
         self._under_way: dict[str, tuple[Suspicion, Timer]] = {}
 
     def __len__(self) -> int:

@@ -15,7 +15,7 @@ from dataclasses import replace
 from itertools import islice
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.dissemination import Dissemination
+from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import (
     Member,
@@ -118,7 +118,7 @@ class Removals:
     def __init__(
         self,
         context: Context,
-        spread: Dissemination,
+        spread: Broadcaster,
         *,
         turn: Callable[[Member, MemberUpdate, bytes, str, float], None],
     ) -> None:

@@ -23,12 +23,12 @@ A newcomer accepts everything in its first exchange, because it has nothing to c
 from collections.abc import Callable
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.dissemination import Dissemination
+from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import Address, Member, MemberUpdate, encoded_update, update_about
-from gossamer.gossip.util import Places, Timer, slotted
+from gossamer.gossip.util import FairSlots, Timer, slotted
 
-from ._probe_order import Unverified
+from ._probe_order import UnverifiedQueue
 
 # One unverified member may be listed for every four verified ones.
 _VERIFIED_FOR_EACH = 4
@@ -54,14 +54,14 @@ class _Candidate:
     timer: Timer | None = None
 
 
-class Introductions:
+class UnverifiedMembers:
     """Decides which unknown members are listed immediately, and pings the others."""
 
     def __init__(
         self,
         context: Context,
-        spread: Dissemination,
-        unverified: Unverified,
+        spread: Broadcaster,
+        unverified: UnverifiedQueue,
         enlist: Callable[[MemberUpdate, bytes, str, float], object],
         drop: Callable[[Member], None],
     ) -> None:
@@ -79,10 +79,10 @@ class Introductions:
         self._drop = drop
         self.origin = ""
         """The host that sent the current datagram; empty during an exchange."""
-        self._places = Places(_WAITING_LIMIT)
+        self._places = FairSlots(_WAITING_LIMIT)
         # One queue per origin, oldest member first. The origin whose turn is next comes first.
         self._waiting: dict[str, dict[str, _Candidate]] = {}
-        self._slots = Places(_ASKED_LIMIT)
+        self._slots = FairSlots(_ASKED_LIMIT)
         self._asked: dict[str, _Candidate] = {}
         self._distrusts_until = float("-inf")
 

@@ -49,7 +49,7 @@ MARK_SIZE = 6
 MARKS_LIMIT = 150
 
 
-class Wish(IntFlag):
+class PingFlags(IntFlag):
     """Options for the answer to a ping; a bit never changes its meaning."""
 
     CLOCK = 1

@@ -22,7 +22,7 @@ from gossamer.gossip.state import (
     VERSION_LIMIT,
     MemberUpdate,
     Operation,
-    Part,
+    OwnerState,
     operation_size,
     parse_member_update,
 )
@@ -179,7 +179,7 @@ PIECE_BYTES = 48 * 1024
 
 
 @slotted
-class Piece:
+class SnapshotPiece:
     """A piece of a snapshot."""
 
     owner: str
@@ -198,10 +198,10 @@ class Dropped:
     epoch: int
 
 
-Entry = Delta | Piece | Dropped
+Entry = Delta | SnapshotPiece | Dropped
 
 
-def encode_part(part: Part, epoch: int, version: int, age: int | None = None) -> list[bytes]:
+def encode_part(part: OwnerState, epoch: int, version: int, age: int | None = None) -> list[bytes]:
     """Return the entries that update a replica at (epoch, version) to `part`.
 
     `age` is added to them, if it is given.
@@ -221,7 +221,7 @@ def encode_part(part: Part, epoch: int, version: int, age: int | None = None) ->
     ]
 
 
-def _pieces(part: Part) -> Iterator[list[object]]:
+def _pieces(part: OwnerState) -> Iterator[list[object]]:
     flat: list[object] = []
     size = 0
     for key, value in part.records.items():
@@ -252,7 +252,7 @@ def decode_entry(data: bytes) -> Entry:
             records = {key: value for key, value in operations if value is not None}
             if len(records) != len(operations):
                 raise Malformed("a snapshot has a key twice or without a value")
-            return Piece(
+            return SnapshotPiece(
                 owner_name(owner),
                 whole(epoch, EPOCH_LIMIT),
                 whole(version, VERSION_LIMIT),

@@ -18,21 +18,21 @@ The first answer ends the report.
 from collections.abc import Callable, Iterator
 from math import inf
 
-from gossamer.gossip.context import Context, Sequence
-from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.messages import Ping, Wish
+from gossamer.gossip.context import Context, SequenceNumbers
+from gossamer.gossip.dissemination import Broadcaster
+from gossamer.gossip.messages import Ping, PingFlags
 from gossamer.gossip.state import (
     Address,
     ConditionChanged,
-    Mark,
     Member,
+    MemberFlags,
     PathChanged,
     Reason,
     Status,
 )
 from gossamer.gossip.util import BoundedMap, slotted
 
-from ._path_test import ALL, LARGE, PAUSE, Pass, PathQuestions, PathTest, Transport
+from ._path_test import ALL, LARGE, PAUSE, Pass, PathProbes, PathTest, Transport
 
 _WAYS = {Pass.THERE: "to", Pass.BACK: "from"}
 
@@ -96,14 +96,14 @@ _ASKED_PERIODS = 30
 _STREAM_LEAST = 2.0
 
 
-class Paths:
+class PathFaults:
     """Tests the paths to members, and reports which ones have faults."""
 
     def __init__(
         self,
         context: Context,
-        spread: Dissemination,
-        sequence: Sequence,
+        spread: Broadcaster,
+        sequence: SequenceNumbers,
         *,
         probe_soon: Callable[[str], None],
     ) -> None:
@@ -116,7 +116,7 @@ class Paths:
         self._signals = context.signals
         self._spread = spread
         self._probe_soon = probe_soon
-        self._questions = PathQuestions(context, spread, sequence, self._answered)
+        self._questions = PathProbes(context, spread, sequence, self._answered)
         self.faults: dict[str, Fault] = {}
         """The reported faults, by member."""
         self._tests: dict[str, PathTest] = {}
@@ -181,13 +181,13 @@ class Paths:
         self, ping: Ping, sender: Address, epoch: int, row: Member | None, now: float
     ) -> bool:
         """Answer a ping that is part of a path test; return whether it was one."""
-        if not ping.wishes & (Wish.ALONE | Wish.LARGE):
+        if not ping.wishes & (PingFlags.ALONE | PingFlags.LARGE):
             return False
         self._questions.answer(ping, sender, epoch)
         if row is not None:
             if ping.padding:
                 row.tested = now
-            if ping.wishes & Wish.TEST:
+            if ping.wishes & PingFlags.TEST:
                 self.doubted(row.name, now)
         return True
 
@@ -265,7 +265,7 @@ class Paths:
             and row.status.living
             and name not in self._tests
             and name not in self._table.foreign
-            and Mark.UNREACHED not in row.about.marks
+            and MemberFlags.UNREACHED not in row.about.marks
         )
 
     def _begin(self, row: Member, now: float) -> None:
@@ -332,7 +332,11 @@ class Paths:
         elif test.is_over:
             del self._tests[test.name]
             row = self._table.get(test.name)
-            if row is not None and row.status.living and Mark.UNREACHED not in row.about.marks:
+            if (
+                row is not None
+                and row.status.living
+                and MemberFlags.UNREACHED not in row.about.marks
+            ):
                 self._report(row.name, Fault(row.address, test.lost(row.heard)), now)
 
     def _doubt(self, name: str) -> None:
@@ -374,7 +378,7 @@ class Paths:
             row is not None
             and row.status.living
             and row.address == self.faults[name].address
-            and Mark.UNREACHED not in row.about.marks
+            and MemberFlags.UNREACHED not in row.about.marks
         )
 
     def _forget(self, name: str) -> None:

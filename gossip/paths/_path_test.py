@@ -26,9 +26,9 @@ from enum import Enum, IntFlag
 from math import inf
 from typing import Protocol
 
-from gossamer.gossip.context import Context, ProbeExchange, ProbeResult, Sequence
-from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.messages import FRAME_PADDING, Ack, Ping, Wish
+from gossamer.gossip.context import Context, ProbeExchange, ProbeResult, SequenceNumbers
+from gossamer.gossip.dissemination import Broadcaster
+from gossamer.gossip.messages import FRAME_PADDING, Ack, Ping, PingFlags
 from gossamer.gossip.state import Address, Member
 from gossamer.gossip.util import BoundedMap, slotted
 
@@ -71,11 +71,15 @@ class AnswerListener(Protocol):
         """
 
 
-class PathQuestions:
+class PathProbes:
     """Sends questions of chosen sizes, and answers those of other peers."""
 
     def __init__(
-        self, context: Context, spread: Dissemination, sequence: Sequence, answered: AnswerListener
+        self,
+        context: Context,
+        spread: Broadcaster,
+        sequence: SequenceNumbers,
+        answered: AnswerListener,
     ) -> None:
         self._endpoint = context.endpoint
         self._table = context.table
@@ -100,9 +104,9 @@ class PathQuestions:
         A stream is closed after `patience` seconds.
         With `doubted`, the question also asks the member to test the path itself.
         """
-        wishes = Wish.LARGE if large & Pass.BACK else Wish.ALONE
+        wishes = PingFlags.LARGE if large & Pass.BACK else PingFlags.ALONE
         if doubted:
-            wishes |= Wish.TEST
+            wishes |= PingFlags.TEST
         number = self._sequence.next()
         if transport is Transport.UDP:
             ping = Ping(number, row.name, wishes)
@@ -124,7 +128,7 @@ class PathQuestions:
 
     def answer(self, ping: Ping, sender: Address, epoch: int) -> None:
         """Answer a ping that tests the path. A large answer goes only to a member's address."""
-        large = bool(ping.wishes & Wish.LARGE) and self._table.lives_at(sender)
+        large = bool(ping.wishes & PingFlags.LARGE) and self._table.lives_at(sender)
         self._spread.send_alone(sender, epoch, Ack(ping.sequence, self._root.digest), large=large)
 
     def forget(self) -> None:

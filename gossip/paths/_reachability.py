@@ -5,7 +5,7 @@ If no ping arrives, although others answer this peer's pings or accuse it, the a
 because of the configuration, a firewall, or address translation (NAT).
 The others would accuse the peer again and again, and it would refute each time. Instead,
 
-1. it sets `Mark.UNREACHED` in its updates; the others do not accuse it while they hear from it,
+1. it sets `MemberFlags.UNREACHED` in its updates; the others do not accuse it while they hear from it,
 2. it raises its incarnation every few periods, because most members hear from it in no other way,
    and
 3. if this lasts, it reports a reason, with the address that others see.
@@ -26,8 +26,8 @@ from gossamer.gossip.context import Context
 from gossamer.gossip.state import (
     Address,
     ConditionChanged,
-    Mark,
     Member,
+    MemberFlags,
     MemberUpdate,
     ReachChanged,
     Reason,
@@ -79,7 +79,7 @@ _SPARED = 10
 
 
 class Unreached:
-    """Members that announce that others do not reach them (`Mark.UNREACHED`).
+    """Members that announce that others do not reach them (`MemberFlags.UNREACHED`).
 
     No probe finds such a member, but it is alive.
     So a failed probe does not count while this peer still hears from it: by a datagram, or by a
@@ -108,7 +108,7 @@ class Unreached:
 
     def note(self, row: Member, now: float) -> None:
         """Update the state of a member after a change of its row."""
-        if row.status is Status.ALIVE and row.about.marks & Mark.UNREACHED:
+        if row.status is Status.ALIVE and row.about.marks & MemberFlags.UNREACHED:
             self._announced_at[row.name] = now
         elif row.status is not Status.SUSPECT:  # others set that status, not the member
             self._announced_at.pop(row.name, None)
@@ -143,7 +143,7 @@ _LATELY = 10
 _OBSERVERS_LIMIT = 256
 
 
-class Reach:
+class SelfReachability:
     """Notices whether other members reach this peer at its address."""
 
     def __init__(self, context: Context, *, renew: Callable[[float], None]) -> None:
@@ -277,7 +277,7 @@ class Reach:
     def _begin(self, now: float) -> None:
         """Announce, with the next incarnation, that others do not reach this peer."""
         self.unreached = True
-        self._mark(Mark.UNREACHED)
+        self._mark(MemberFlags.UNREACHED)
         self._arm(now)
 
     def _arm(self, now: float) -> None:
@@ -311,11 +311,11 @@ class Reach:
         if self._timer is not None:
             self._timer.cancel()
         self.unreached = self._lost = False
-        self._mark(Mark(0))
+        self._mark(MemberFlags(0))
         if self._reported:
             self._reported = False
             self._events.append(ReachChanged(None))
 
-    def _mark(self, mark: Mark) -> None:
-        others = read_tail(self._me.tail).marks & ~Mark.UNREACHED
+    def _mark(self, mark: MemberFlags) -> None:
+        others = read_tail(self._me.tail).marks & ~MemberFlags.UNREACHED
         self._me.say(marks=others | mark)

@@ -15,8 +15,8 @@ from dataclasses import field
 from functools import partial
 from math import inf
 
-from gossamer.gossip.context import Context, Sequence
-from gossamer.gossip.dissemination import Dissemination
+from gossamer.gossip.context import Context, SequenceNumbers
+from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import MARKS_LIMIT, Ack, Renew
 from gossamer.gossip.state import Address, LeasesRenewed, RenewalsHeard
 from gossamer.gossip.util import slotted
@@ -34,10 +34,10 @@ class _Renewal:
     sent: int = 0
 
 
-class Renewals:
+class HeartbeatForwarder:
     """Forwards heartbeats to owners, and receives those for this peer's own leases."""
 
-    def __init__(self, context: Context, spread: Dissemination, sequence: Sequence) -> None:
+    def __init__(self, context: Context, spread: Broadcaster, sequence: SequenceNumbers) -> None:
         self._patience = context.config.probe_timeout / 2
         self._me = context.me
         self._root = context.root

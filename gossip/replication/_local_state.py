@@ -16,18 +16,18 @@ from collections.abc import Callable, Mapping, Sequence
 from math import inf
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.dissemination import REGISTRY, Dissemination
+from gossamer.gossip.dissemination import REGISTRY, Broadcaster
 from gossamer.gossip.messages import encode_delta, encode_head
 from gossamer.gossip.state import (
     KEY_LIMIT,
     VALUE_LIMIT,
+    Capacity,
     ConditionChanged,
     Operation,
-    Part,
+    OwnerState,
     PartChanged,
     PreviousLife,
     Reason,
-    Room,
     operation_size,
 )
 from gossamer.gossip.util import NAME_LIMIT
@@ -42,7 +42,7 @@ _BODY_COST = 24
 _DELTA_COST = 32
 
 
-Spare = Callable[[Room, float], object]
+Spare = Callable[[Capacity, float], object]
 """Removes reminders until there is as much room as requested, if there are enough of them."""
 
 
@@ -59,11 +59,11 @@ def rumor_limit(context: Context) -> int:
     return context.config.packet_limit - context.seal.overhead - NAME_LIMIT - _BODY_COST
 
 
-class OwnPart:
+class LocalState:
     """Writes this peer's part, and announces its changes."""
 
     def __init__(
-        self, context: Context, spread: Dissemination, *, overtaken: Callable[[int, float], None]
+        self, context: Context, spread: Broadcaster, *, overtaken: Callable[[int, float], None]
     ) -> None:
         self._config = context.config
         self._me = context.me
@@ -97,7 +97,7 @@ class OwnPart:
         context.signals.joined.listen(self.introduce)
 
     @property
-    def part(self) -> Part:
+    def part(self) -> OwnerState:
         """This peer's part."""
         return self._store.parts[self._me.name]
 
@@ -155,7 +155,7 @@ class OwnPart:
         self._replaces = True
         self._want_announcement(now)
 
-    def go_on(self, before: "OwnPart", now: float) -> None:
+    def go_on(self, before: "LocalState", now: float) -> None:
         """Take over the part from the old mesh; the new mesh cannot have a later version of it."""
         self.spare, self.reason = before.spare, before.reason
         self.resumed = True
@@ -167,9 +167,9 @@ class OwnPart:
             self.reason = reason
             self._events.append(ConditionChanged())
 
-    def _open(self) -> Part:
+    def _open(self) -> OwnerState:
         part = self._store.open(self._me.name, self._me.epoch)
-        part.limit = Room(self._config.part_records, self._config.part_bytes)
+        part.limit = Capacity(self._config.part_records, self._config.part_bytes)
         part.count_families()
         return part
 
@@ -182,9 +182,9 @@ class OwnPart:
         if max(lacks) > 0:
             raise _full(self.part.limit, of_records=lacks.records > 0)
 
-    def _lacking(self, operations: Sequence[Operation]) -> Room:
+    def _lacking(self, operations: Sequence[Operation]) -> Capacity:
         grown, limit = self.part.grown(operations), self.part.limit
-        return Room(grown.records - limit.records, grown.size - limit.size)
+        return Capacity(grown.records - limit.records, grown.size - limit.size)
 
     def _write(self, operations: list[Operation], now: float) -> None:
         self._store.append(self.part, operations)
@@ -230,7 +230,9 @@ class OwnPart:
         if batch:
             self._broadcast_delta(part, since, batch, now)
 
-    def _broadcast_delta(self, part: Part, since: int, batch: list[Operation], now: float) -> None:
+    def _broadcast_delta(
+        self, part: OwnerState, since: int, batch: list[Operation], now: float
+    ) -> None:
         payload = encode_delta(part.owner, part.epoch, since, batch)
         self._broadcast(("delta", part.owner, since), payload, now)
 
@@ -286,7 +288,7 @@ def _check_size(key: str, value: bytes) -> None:
         raise RecordTooLarge(f"the record has more than {VALUE_LIMIT} bytes: shorten it")
 
 
-def _full(limit: Room, *, of_records: bool) -> RecordTooLarge:
+def _full(limit: Capacity, *, of_records: bool) -> RecordTooLarge:
     if of_records:
         sentence = f"one peer owns at most {limit.records} records: use another peer"
         return RecordTooLarge(sentence, "records")

@@ -5,7 +5,7 @@ from dataclasses import field
 from functools import partial
 
 from gossamer.gossip.context import Context, Outcome
-from gossamer.gossip.dissemination import Dissemination
+from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Delta, encode_head
 from gossamer.gossip.util import BoundedMap, slotted
 
@@ -24,7 +24,7 @@ class PendingDelta:
     source: str
 
 
-class Gaps:
+class ReorderBuffer:
     """Deltas that arrived out of order.
 
     If the missing delta does not arrive in time, the whole part is requested.
@@ -92,7 +92,7 @@ class _PendingLife:
     """By the version that each one follows."""
 
 
-class Unannounced:
+class UnannouncedEpochs:
     """Changes from a later epoch of a member that is alive under an earlier one.
 
     The member may have restarted, and its announcement is still on its way.
@@ -107,7 +107,7 @@ class Unannounced:
     def __init__(
         self,
         context: Context,
-        spread: Dissemination,
+        spread: Broadcaster,
         *,
         merge: Callable[[Delta, bytes, str, float], object],
     ) -> None:

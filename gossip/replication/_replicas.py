@@ -11,13 +11,13 @@ others.
 from collections.abc import Iterable, Iterator, Mapping
 
 from gossamer.gossip.context import Context, Outcome
-from gossamer.gossip.dissemination import REGISTRY, Dissemination
+from gossamer.gossip.dissemination import REGISTRY, Broadcaster
 from gossamer.gossip.messages import Delta, Head, encode_dropped, encode_head, encode_part
-from gossamer.gossip.state import Operation, Part, PartChanged, PartDropped, operation_size
+from gossamer.gossip.state import Operation, OwnerState, PartChanged, PartDropped, operation_size
 from gossamer.gossip.util import BoundedMap, Metric, measured
 
-from ._local_state import OwnPart, rumor_limit
-from ._reorder_buffer import Gaps, PendingDelta, Unannounced
+from ._local_state import LocalState, rumor_limit
+from ._reorder_buffer import PendingDelta, ReorderBuffer, UnannouncedEpochs
 from ._statistics import REPLICAS
 
 _HEADS_LIMIT = 256
@@ -42,8 +42,8 @@ class Replicas:
     def __init__(
         self,
         context: Context,
-        spread: Dissemination,
-        own: OwnPart,
+        spread: Broadcaster,
+        own: LocalState,
         absent_owners: AbsentOwners,
         now: float,
     ) -> None:
@@ -61,8 +61,8 @@ class Replicas:
         self._own = own
         self.absent_owners = absent_owners
         self._rumor_limit = rumor_limit(context)
-        self._gaps = Gaps(context)
-        self._unannounced = Unannounced(context, spread, merge=self.on_delta)
+        self._gaps = ReorderBuffer(context)
+        self._unannounced = UnannouncedEpochs(context, spread, merge=self.on_delta)
         self._heads = BoundedMap[str, tuple[Head, bytes]](_HEADS_LIMIT)
         # By owner: the head for which there was no room, and when.
         self._declined = BoundedMap[str, tuple[tuple[int, int], float]](_DECLINED_LIMIT)
@@ -296,7 +296,7 @@ class Replicas:
         if part is None or delta.epoch > part.epoch:
             if delta.since:
                 return None
-            size = Part(delta.owner, delta.epoch).grown(delta.operations)[1]
+            size = OwnerState(delta.owner, delta.epoch).grown(delta.operations)[1]
             if not self._has_room(delta.owner, size - (0 if part is None else part.size)):
                 return self._decline(delta.owner, delta.head, now)
             records: dict[str, bytes] = {}
@@ -416,7 +416,7 @@ class Replicas:
         row = self._table.get(owner)
         return now if row is None else row.since
 
-    def _drop(self, part: Part, now: float) -> None:
+    def _drop(self, part: OwnerState, now: float) -> None:
         self._store.drop(part.owner)
         self.absent_owners.pop(part.owner, None)
         self._tombstones.keep(part.owner, (part.epoch, now))

@@ -7,7 +7,7 @@ To know whether a change would survive this peer, a caller asks for a number of 
 from dataclasses import dataclass, field
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.dissemination import Dissemination
+from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import ReceiptReply, ReceiptRequest
 from gossamer.gossip.util import BoundedMap
 
@@ -20,7 +20,7 @@ _ASKED_LIMIT = 64
 
 
 @dataclass(slots=True, eq=False)
-class Receipt:
+class WriteAck:
     """Confirmations that `wanted` other peers have `version` of this peer's part, or later."""
 
     version: int
@@ -34,10 +34,10 @@ class Receipt:
         return len(self.holders) >= self.wanted
 
 
-class Receipts:
+class WriteAcks:
     """Asks members for a version of this peer's part until enough of them have confirmed."""
 
-    def __init__(self, context: Context, spread: Dissemination) -> None:
+    def __init__(self, context: Context, spread: Broadcaster) -> None:
         self._rng = context.rng
         self._me = context.me
         self._table = context.table
@@ -45,16 +45,16 @@ class Receipts:
         self._timers = context.timers
         self._counters = context.counters
         self._spread = spread
-        self._open = BoundedMap[int, Receipt](_OPEN_LIMIT)
+        self._open = BoundedMap[int, WriteAck](_OPEN_LIMIT)
         self._sequence = 0
 
     def __len__(self) -> int:
         """Return how many receipts are incomplete."""
         return len(self._open)
 
-    def ask(self, version: int, wanted: int, now: float) -> Receipt:
+    def ask(self, version: int, wanted: int, now: float) -> WriteAck:
         """Return a receipt that fills as members answer; set `cancelled` to stop asking."""
-        receipt = Receipt(version, wanted)
+        receipt = WriteAck(version, wanted)
         self._sequence = (self._sequence + 1) & 0xFFFFFFFF
         forgotten = self._open.keep(self._sequence, receipt)
         if forgotten is not None:
@@ -78,7 +78,7 @@ class Receipts:
             if receipt.complete:
                 del self._open[sequence]
 
-    def _repeat(self, sequence: int, receipt: Receipt, now: float) -> None:
+    def _repeat(self, sequence: int, receipt: WriteAck, now: float) -> None:
         if receipt.complete or receipt.cancelled:
             self._open.pop(sequence, None)
             return

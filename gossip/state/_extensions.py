@@ -4,7 +4,7 @@ The tail is one array in a byte string, with these items:
 
     capabilities    an integer: the features that the member supports
     born            the epoch with which its process began; 0: the update's own epoch
-    marks           an integer: see `Mark`
+    marks           an integer: see `MemberFlags`
     rival           [host, port] of another process that claims its name, or null
     second          [host, port] at which it also listens, in the other version of IP, or null
     version         the version of Gossamer that it runs, as text, or null
@@ -45,7 +45,7 @@ class Capability(IntFlag):
     """The peer can be moved to a mesh of its own by an order."""
 
 
-class Mark(IntFlag):
+class MemberFlags(IntFlag):
     """A statement about a life of a member; a bit never changes its meaning."""
 
     VOUCHED = 1
@@ -60,40 +60,40 @@ class Mark(IntFlag):
 OWN_CAPABILITIES = Capability.TAILS | Capability.GRAVES | Capability.PARTS
 # Unknown bits of other peers are cleared, because Python caches every combination of flags.
 _KNOWN = int(OWN_CAPABILITIES)
-_KNOWN_MARKS = int(Mark.VOUCHED | Mark.UNREACHED | Mark.OVERLOADED)
+_KNOWN_MARKS = int(MemberFlags.VOUCHED | MemberFlags.UNREACHED | MemberFlags.OVERLOADED)
 
 
-class MemberTail(NamedTuple):
+class MemberExtensions(NamedTuple):
     """The items of a tail that this version knows."""
 
     capabilities: Capability = Capability(0)
     born: int = 0
-    marks: Mark = Mark(0)
+    marks: MemberFlags = MemberFlags(0)
     rival: Address | None = None
     second: Address | None = None
     version: str | None = None
     written: int = 0
 
 
-_DEFAULT = MemberTail()
+_DEFAULT = MemberExtensions()
 
 
-def read_tail(tail: bytes) -> MemberTail:
+def read_tail(tail: bytes) -> MemberExtensions:
     """Return the known items of a tail; unknown or damaged items do no harm."""
     return _read(tail) if tail else _DEFAULT
 
 
 @lru_cache(maxsize=1024)
-def _read(tail: bytes) -> MemberTail:
+def _read(tail: bytes) -> MemberExtensions:
     try:
         items = array(decode(tail))
     except Malformed:
         return _DEFAULT
     items += [None] * (len(_DEFAULT) - len(items))
-    return MemberTail(
+    return MemberExtensions(
         Capability(_whole(items[0], _FLAGS_LIMIT) & _KNOWN),
         _whole(items[1], EPOCH_LIMIT),
-        Mark(_whole(items[2], _FLAGS_LIMIT) & _KNOWN_MARKS),
+        MemberFlags(_whole(items[2], _FLAGS_LIMIT) & _KNOWN_MARKS),
         _address(items[3]),
         _address(items[4]),
         _version(items[5]),
@@ -109,7 +109,7 @@ def write_tail(tail: bytes, **changes: Any) -> bytes:
     items = array(decode(tail)) if tail else []
     items += _flat(_DEFAULT)[len(items) :]
     for name, value in changes.items():
-        items[MemberTail._fields.index(name)] = _item(value)
+        items[MemberExtensions._fields.index(name)] = _item(value)
     # Every update carries these bytes, so trailing items with default values are omitted.
     while items and not items[-1]:
         del items[-1]
@@ -122,7 +122,7 @@ def write_tail(tail: bytes, **changes: Any) -> bytes:
 def vouched(tail: bytes) -> bytes:
     """Return a tail with the mark `VOUCHED`, or the tail itself if there is no room for it."""
     try:
-        return write_tail(tail, marks=read_tail(tail).marks | Mark.VOUCHED)
+        return write_tail(tail, marks=read_tail(tail).marks | MemberFlags.VOUCHED)
     except Malformed:
         return tail
 
@@ -130,12 +130,12 @@ def vouched(tail: bytes) -> bytes:
 def unvouched(tail: bytes) -> bytes:
     """Return a tail without the mark `VOUCHED`, as the member itself wrote it."""
     try:
-        return write_tail(tail, marks=read_tail(tail).marks & ~Mark.VOUCHED)
+        return write_tail(tail, marks=read_tail(tail).marks & ~MemberFlags.VOUCHED)
     except Malformed:
         return tail
 
 
-def _flat(tail: MemberTail) -> list[object]:
+def _flat(tail: MemberExtensions) -> list[object]:
     return [_item(value) for value in tail]
 
 

@@ -34,7 +34,7 @@ from gossamer.gossip.util import (
 )
 
 from ._address import HOST_LIMIT, Address, family_of
-from ._extensions import EPOCH_LIMIT, TAIL_LIMIT, Capability, MemberTail, read_tail
+from ._extensions import EPOCH_LIMIT, TAIL_LIMIT, Capability, MemberExtensions, read_tail
 
 Label = Literal["alive", "suspect", "dead", "left"]
 
@@ -122,7 +122,7 @@ class Member:
         return read_tail(self.tail).capabilities
 
     @property
-    def about(self) -> MemberTail:
+    def about(self) -> MemberExtensions:
         """The known items of its tail."""
         return read_tail(self.tail)
 
@@ -163,7 +163,7 @@ class MemberUpdate:
     """The items behind the frozen ones, as one array; empty if there are none."""
 
     @property
-    def about(self) -> MemberTail:
+    def about(self) -> MemberExtensions:
         """The known items of its tail."""
         return read_tail(self.tail)
 

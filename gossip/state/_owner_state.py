@@ -41,7 +41,7 @@ VERSION_LIMIT = 1 << 48
 _OPERATION_COST = 6
 
 
-class Room(NamedTuple):
+class Capacity(NamedTuple):
     """Room in a part, free or used."""
 
     records: int
@@ -50,8 +50,8 @@ class Room(NamedTuple):
 
 
 # The limits that every peer applies to the part of another owner.
-WHOLE_PART = Room(PART_RECORDS, PART_BYTES)
-_NOTHING = Room(0, 0)
+WHOLE_PART = Capacity(PART_RECORDS, PART_BYTES)
+_NOTHING = Capacity(0, 0)
 
 
 def operation_size(key: str, value: bytes | None) -> int:
@@ -71,7 +71,7 @@ def part_fingerprint(owner: str, epoch: int, version: int) -> int:
     return int.from_bytes(blake2b(data, digest_size=8, person=b"gsmr-part").digest())
 
 
-class Part:
+class OwnerState:
     """One owner's records, at the owner or at a replica."""
 
     __slots__ = (
@@ -79,7 +79,9 @@ class Part:
         "fingerprint", "floor", "limit", "owner", "version",
     )  # fmt: skip
 
-    def __init__(self, owner: str, epoch: int, version: int = 0, limit: Room = WHOLE_PART) -> None:
+    def __init__(
+        self, owner: str, epoch: int, version: int = 0, limit: Capacity = WHOLE_PART
+    ) -> None:
         self.owner = owner
         self.epoch = epoch
         self.version = version
@@ -91,7 +93,7 @@ class Part:
         self._log_bytes = 0
         self.limit = limit
         # Room used by each family of keys; only counted at the owner, after `count_families`.
-        self._families: dict[str, Room] | None = None
+        self._families: dict[str, Capacity] | None = None
         # Room for records that only remember something (earlier instances, deletions). The
         # component that writes them keeps these two up to date.
         self.earlier = self.deletions = _NOTHING
@@ -115,7 +117,7 @@ class Part:
         """Start to count the room for each family of records; the part must be empty."""
         self._families = {}
 
-    def taken(self, family: str) -> Room:
+    def taken(self, family: str) -> Capacity:
         """Return the room used by records whose keys begin with this word."""
         return (self._families or {}).get(family, _NOTHING)
 
@@ -128,7 +130,7 @@ class Part:
         records, size = self.grown(operations)
         return records <= self.limit.records and size <= self.limit.size
 
-    def grown(self, operations: Sequence[Operation]) -> Room:
+    def grown(self, operations: Sequence[Operation]) -> Capacity:
         """Return the room that the part would use with these operations."""
         records, size = len(self._records), self._size
         for key, value in dict(operations).items():
@@ -139,7 +141,7 @@ class Part:
             if value is not None:
                 records += 1
                 size += operation_size(key, value)
-        return Room(records, size)
+        return Capacity(records, size)
 
     def append(self, operations: Iterable[Operation]) -> None:
         """Apply the operations that follow `version`, one version each."""
@@ -232,7 +234,7 @@ class Part:
             records += 1
             size += operation_size(key, value)
         if self._families is not None:
-            self._families[family] = Room(records, size)
+            self._families[family] = Capacity(records, size)
 
 
 # The store: the parts of all owners, and fingerprints to compare all parts of two peers at once.
@@ -250,17 +252,17 @@ def bucket_of(owner: str) -> int:
     return crc32(owner.encode()) % BUCKETS
 
 
-class Store:
+class OwnerStates:
     """The parts by owner; `size` is the size of all their records in bytes."""
 
     def __init__(self) -> None:
-        self._parts: dict[str, Part] = {}
+        self._parts: dict[str, OwnerState] = {}
         self._buckets = [0] * BUCKETS
         self.root = 0
         self.size = 0
 
     @property
-    def parts(self) -> Mapping[str, Part]:
+    def parts(self) -> Mapping[str, OwnerState]:
         """All parts by owner; read only."""
         return self._parts
 
@@ -272,10 +274,10 @@ class Store:
     def __len__(self) -> int:
         return len(self._parts)
 
-    def __iter__(self) -> Iterator[Part]:
+    def __iter__(self) -> Iterator[OwnerState]:
         return iter(self._parts.values())
 
-    def get(self, owner: str) -> Part | None:
+    def get(self, owner: str) -> OwnerState | None:
         """Return the part of `owner`, if there is one."""
         return self._parts.get(owner)
 
@@ -284,15 +286,15 @@ class Store:
         part = self._parts.get(owner)
         return version > 0 and (part is None or (epoch, version) > part.head)
 
-    def open(self, owner: str, epoch: int) -> Part:
+    def open(self, owner: str, epoch: int) -> OwnerState:
         """Return the part of `owner`; create an empty one with `epoch` if there is none."""
         part = self._parts.get(owner)
         if part is None:
-            part = self._parts[owner] = Part(owner, epoch)
+            part = self._parts[owner] = OwnerState(owner, epoch)
             self._mix(owner, part.fingerprint)
         return part
 
-    def append(self, part: Part, operations: Sequence[Operation]) -> None:
+    def append(self, part: OwnerState, operations: Sequence[Operation]) -> None:
         """Append operations to the owner's own part."""
         before = part.fingerprint
         self.size -= part.size
@@ -301,9 +303,9 @@ class Store:
         self._mix(part.owner, before ^ part.fingerprint)
 
     def merge(
-        self, part: Part, since: int, operations: Sequence[Operation]
+        self, part: OwnerState, since: int, operations: Sequence[Operation]
     ) -> tuple[Operation, ...] | None:
-        """Call `Part.merge`, and update the fingerprints."""
+        """Call `OwnerState.merge`, and update the fingerprints."""
         before = part.fingerprint
         self.size -= part.size
         fresh = part.merge(since, operations)
@@ -312,9 +314,9 @@ class Store:
         return fresh
 
     def replace(
-        self, part: Part, epoch: int, version: int, records: Mapping[str, bytes]
+        self, part: OwnerState, epoch: int, version: int, records: Mapping[str, bytes]
     ) -> tuple[Operation, ...]:
-        """Call `Part.replace`, and update the fingerprints."""
+        """Call `OwnerState.replace`, and update the fingerprints."""
         before = part.fingerprint
         self.size -= part.size
         changes = part.replace(epoch, version, records)
@@ -322,7 +324,7 @@ class Store:
         self._mix(part.owner, before ^ part.fingerprint)
         return changes
 
-    def drop(self, owner: str) -> Part:
+    def drop(self, owner: str) -> OwnerState:
         """Remove the part of `owner`, and return it."""
         part = self._parts.pop(owner)
         self.size -= part.size

@@ -9,8 +9,8 @@ After a member returned, and at a newcomer, roots are also compared outside of p
 from collections import deque
 
 from gossamer.gossip.admission import Seeds
-from gossamer.gossip.context import Context, Sequence
-from gossamer.gossip.dissemination import Dissemination
+from gossamer.gossip.context import Context, SequenceNumbers
+from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.replication import Replicas
 from gossamer.gossip.state import Address, Member, Status
@@ -27,10 +27,10 @@ from ._push_pull import SyncExchange
 _CONTACTS_LIMIT = 64
 
 
-class Contacts:
+class ContactPings:
     """Pings members and addresses, and reports the answers."""
 
-    def __init__(self, context: Context, spread: Dissemination, seeds: Seeds) -> None:
+    def __init__(self, context: Context, spread: Broadcaster, seeds: Seeds) -> None:
         self._me = context.me
         self._table = context.table
         self._questions = context.questions
@@ -38,7 +38,7 @@ class Contacts:
         self._spread = spread
         self._seeds = seeds
         self._addresses = BoundedMap[int, Address](_CONTACTS_LIMIT)
-        self._sequence = Sequence(context.rng)
+        self._sequence = SequenceNumbers(context.rng)
 
     def __len__(self) -> int:
         """Return the number of pings without an answer so far."""
@@ -110,16 +110,16 @@ _COMPARED_FOR = 10.0
 _SECOND_LOOKS = (0.25, 0.8)
 
 
-class Repair:
+class AntiEntropy:
     """Compares roots, and begins an exchange if they stay different."""
 
     def __init__(
         self,
         context: Context,
-        spread: Dissemination,
+        spread: Broadcaster,
         replicas: Replicas,
         exchanges: Exchanges,
-        contacts: Contacts,
+        contacts: ContactPings,
         now: float,
     ) -> None:
         self._config = context.config

@@ -11,7 +11,7 @@ owner is gone.
 from dataclasses import field
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.paths import Paths
+from gossamer.gossip.paths import PathFaults
 from gossamer.gossip.replication import Replicas
 from gossamer.gossip.state import ConditionChanged, MissingChanged, MissingPart, Reason
 from gossamer.gossip.util import slotted
@@ -141,7 +141,7 @@ class _LackedPart:
     why: str = "no member was asked for them yet"
 
 
-class Missing:
+class MissingParts:
     """Tracks missing parts until they have arrived."""
 
     def __init__(
@@ -150,7 +150,7 @@ class Missing:
         replicas: Replicas,
         exchanges: Exchanges,
         fetches: Fetches,
-        paths: Paths,
+        paths: PathFaults,
     ) -> None:
         self._rng = context.rng
         self._me = context.me

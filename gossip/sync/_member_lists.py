@@ -7,7 +7,7 @@ later update.
 from collections.abc import Callable, Iterable
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.dissemination import Dissemination
+from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.messages import Members
 from gossamer.gossip.state import MemberUpdate, decode_member_update
@@ -26,7 +26,7 @@ class MemberExchange:
         self,
         context: Context,
         membership: Membership,
-        spread: Dissemination,
+        spread: Broadcaster,
         put: Callable[[Members], None],
     ) -> None:
         self._table = context.table

@@ -6,9 +6,9 @@ from gossamer.gossip.context import REFUSAL, Context, Purpose
 from gossamer.gossip.envelope import ForeignKey, describe_key
 from gossamer.gossip.messages import Denial, Denied
 from gossamer.gossip.state import Address, Member, format_address
-from gossamer.gossip.util import Places, Signal
+from gossamer.gossip.util import FairSlots, Signal
 
-from ._push_pull import UNWELCOME, Knowledge, SyncExchange
+from ._push_pull import UNWELCOME, SyncContext, SyncExchange
 
 # Places for inbound exchanges: a few at a time, and a limited number of items from each host.
 
@@ -18,14 +18,14 @@ _BUSY_MS = (100, 400)
 _BROUGHT_WINDOW = 10.0
 
 
-class Admission:
+class InboundLimits:
     """The places for inbound exchanges, and the number of items that each host sent recently."""
 
     def __init__(self, context: Context, now: float) -> None:
         self._config = context.config
         self._rng = context.rng
         self._counters = context.counters
-        self.places = Places(context.config.inbound_exchanges)
+        self.places = FairSlots(context.config.inbound_exchanges)
         # The number of items from each host that was served in this window.
         self._brought: dict[str, int] = {}
         self._brought_until = now
@@ -62,7 +62,7 @@ class Exchanges:
     time.
     """
 
-    def __init__(self, context: Context, knowledge: Knowledge, now: float) -> None:
+    def __init__(self, context: Context, knowledge: SyncContext, now: float) -> None:
         self._context = context
         self._config = context.config
         self._me = context.me
@@ -70,7 +70,7 @@ class Exchanges:
         self._counters = context.counters
         self._calls = context.calls
         self._knowledge = knowledge
-        self.admission = Admission(context, now)
+        self.admission = InboundLimits(context, now)
         self.ended = Signal[[SyncExchange, str | None, float]]()
         self._outbound: dict[Address, SyncExchange] = {}
 

@@ -22,9 +22,16 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Any, TypeVar
 
-from gossamer.gossip.admission import Border, Gate, Invitations, Orders, Refusal, may_read
+from gossamer.gossip.admission import (
+    Handshake,
+    Invitations,
+    MeshAdmission,
+    Refusal,
+    SplitOrders,
+    may_read,
+)
 from gossamer.gossip.context import FRAME_LIMIT, Context, Exchange, Purpose
-from gossamer.gossip.dissemination import Dissemination
+from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.envelope import Refused
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.messages import (
@@ -43,12 +50,12 @@ from gossamer.gossip.messages import (
     Open,
     Order,
     PartEntries,
+    PingFlags,
     StreamAck,
     StreamProbe,
     Want,
-    Wish,
 )
-from gossamer.gossip.replication import OwnPart, Replicas
+from gossamer.gossip.replication import LocalState, Replicas
 from gossamer.gossip.state import Address, Member, decode_member_update
 from gossamer.gossip.util import Malformed, blob, frozen
 
@@ -69,17 +76,17 @@ class ExchangeState(Enum):
 
 
 @frozen
-class Knowledge:
+class SyncContext:
     """The components of the core that an exchange reads and changes."""
 
-    gate: Gate
-    border: Border
+    gate: Handshake
+    border: MeshAdmission
     invitations: Invitations
-    spread: Dissemination
+    spread: Broadcaster
     membership: Membership
-    own: OwnPart
+    own: LocalState
     replicas: Replicas
-    orders: Orders
+    orders: SplitOrders
 
 
 T = TypeVar("T")
@@ -107,13 +114,13 @@ def answer_probe(context: Context, probe: StreamProbe, now: float) -> StreamAck 
     if probe.name != context.me.name:
         return Another()
     context.signals.pinged(probe.speaker, now)
-    if probe.wishes & Wish.TEST:
+    if probe.wishes & PingFlags.TEST:
         context.signals.path_doubted(probe.speaker, now)
     speaker = context.table.get(probe.speaker)
     heard = None
     if speaker is not None and now - speaker.heard < _LATELY:
         heard = int((now - speaker.heard) * 1000)
-    padding = bytes(FRAME_PADDING) if probe.wishes & Wish.LARGE else b""
+    padding = bytes(FRAME_PADDING) if probe.wishes & PingFlags.LARGE else b""
     return StreamAck(probe.sequence, heard, padding)
 
 
@@ -127,7 +134,7 @@ class SyncExchange(Exchange):
     def __init__(
         self,
         context: Context,
-        knowledge: Knowledge,
+        knowledge: SyncContext,
         enter: Callable[[str, float], int | None],
         closed: Callable[["SyncExchange", str | None, float], None],
         address: Address,

@@ -16,12 +16,12 @@ from gossamer.gossip.messages import (
     Dropped,
     Heads,
     PartEntries,
-    Piece,
+    SnapshotPiece,
     Want,
     decode_entry,
     owner_name,
 )
-from gossamer.gossip.replication import OwnPart, Replicas
+from gossamer.gossip.replication import LocalState, Replicas
 from gossamer.gossip.state import (
     BUCKETS,
     EPOCH_LIMIT,
@@ -50,7 +50,7 @@ Give = tuple[str, int, int]
 class HeadComparison:
     """Compares this peer's heads with another peer's."""
 
-    def __init__(self, context: Context, own: OwnPart, replicas: Replicas) -> None:
+    def __init__(self, context: Context, own: LocalState, replicas: Replicas) -> None:
         self._me = context.me
         self._store = context.store
         self._counters = context.counters
@@ -164,7 +164,7 @@ class PartExchange:
         self._given = 0
         self.wanted: HeadTable = {}
         """The heads of the parts that this side requested, as the other side has them."""
-        self._assembly = Assembly()
+        self._assembly = SnapshotAssembler()
 
     def want(self, wants: list[object], theirs: HeadTable) -> None:
         """Request parts; `wants` has owner, epoch, version, ... of the copies here."""
@@ -213,7 +213,7 @@ class PartExchange:
             case Delta(owner=owner):
                 if replicas.merge_delta(entry, now):
                     self._pass_on(owner, payload, sender, now)
-            case Piece(owner=owner):
+            case SnapshotPiece(owner=owner):
                 records = self._assembly.add(entry)
                 if records is not None and replicas.merge_snapshot(
                     owner, entry.epoch, entry.version, records, now, age=entry.age
@@ -227,7 +227,7 @@ class PartExchange:
             self._replicas.pass_on(owner, entry, sender, now)
 
 
-class Assembly:
+class SnapshotAssembler:
     """Assembles a snapshot from its pieces.
 
     The pieces arrive in order, so at most one snapshot is incomplete.
@@ -238,7 +238,7 @@ class Assembly:
         self._records: dict[str, bytes] = {}
         self._size = 0
 
-    def add(self, piece: Piece) -> dict[str, bytes] | None:
+    def add(self, piece: SnapshotPiece) -> dict[str, bytes] | None:
         """Add a piece; return all records with the last piece, else None.
 
         Raises `Malformed` if the snapshot is larger than a part may be.

@@ -1,6 +1,6 @@
 """The basis of all other rooms: settings, timers, bounded tables, strict CBOR."""
 
-from ._bounded_maps import BoundedMap as BoundedMap, Places as Places
+from ._bounded_maps import BoundedMap as BoundedMap, FairSlots as FairSlots
 from ._cbor import (
     Malformed as Malformed,
     Unknown as Unknown,
@@ -35,7 +35,7 @@ from ._formatting import (
 from ._hybrid_clock import STAMP_LIMIT as STAMP_LIMIT, HybridClock as HybridClock
 from ._quarantine import (
     STRICT as STRICT,
-    Poison as Poison,
+    Quarantine as Quarantine,
     SetAside as SetAside,
 )
 from ._statistics import (

@@ -36,7 +36,7 @@ class BoundedMap(dict[K, V]):
 # to fix a number of places per host.
 
 
-class Places:
+class FairSlots:
     """A bounded number of places, each taken by a host."""
 
     def __init__(self, limit: int) -> None:

@@ -3,7 +3,7 @@
 Each record reaches all peers. If a bug in the code that reads it ended the process, one record
 would end all peers at once.
 So code that handles data of other peers catches its own errors, record by record: it passes the
-error to `Poison.take`, skips the record, and continues with the next one.
+error to `Quarantine.take`, skips the record, and continues with the next one.
 The next version of the record is read again.
 """
 
@@ -45,7 +45,7 @@ class SetAside:
     reason: str
 
 
-class Poison:
+class Quarantine:
     """The records and events that were set aside; the latest are listed by name.
 
     `tell` is called once for each of them, with the error.
@@ -122,5 +122,5 @@ class Poison:
         return isinstance(error, self._fatal) or not isinstance(error, Exception)
 
 
-STRICT = Poison()
-"""Raises every error; the default where no other `Poison` is given."""
+STRICT = Quarantine()
+"""Raises every error; the default where no other `Quarantine` is given."""

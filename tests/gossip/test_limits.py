@@ -14,7 +14,7 @@ from virtual.cores import (
     open_exchange,
 )
 
-from gossamer.gossip import Exchange, Gossip, GossipConfig, Places, encode
+from gossamer.gossip import Exchange, FairSlots, Gossip, GossipConfig, encode
 from gossamer.gossip.messages import Done, Members, PartEntries, Want
 from gossamer.gossip.messages._updates import SNAPSHOT
 from gossamer.gossip.state import operation_size
@@ -24,7 +24,7 @@ from gossamer.gossip.state import operation_size
 
 def test_one_host_gets_half_of_the_places() -> None:
     """A host may take half of the free places, so that other hosts always find some."""
-    places = Places(64)
+    places = FairSlots(64)
     taken = [sum(places.take(host) for _ in range(100)) for host in "abcdefgh"]
     assert taken == [32, 16, 8, 4, 2, 1, 1, 0]
     assert len(places) == 64
@@ -33,14 +33,14 @@ def test_one_host_gets_half_of_the_places() -> None:
 @pytest.mark.parametrize(("limit", "first", "second"), [(1, 1, 0), (2, 1, 1), (3, 2, 1)])
 def test_few_places_are_shared_as_well(limit: int, first: int, second: int) -> None:
     """Of three places one host gets at most two."""
-    places = Places(limit)
+    places = FairSlots(limit)
     assert sum(places.take("a") for _ in range(5)) == first
     assert sum(places.take("b") for _ in range(5)) == second
 
 
 def test_a_place_that_is_given_back_is_free_again() -> None:
     """A returned place is free, and hosts without places use no memory."""
-    places = Places(3)
+    places = FairSlots(3)
     assert [places.take("a") for _ in range(3)] == [True, True, False]
     places.free("a")
     assert places.take("b")

@@ -5,17 +5,17 @@ from typing import Any
 from virtual.cores import EPOCH, Bench, about, address_of, datagram, delta
 
 from gossamer.gossip import Address, GossipConfig
-from gossamer.gossip._rate_limits import Rates
+from gossamer.gossip._rate_limits import RateLimits
 from gossamer.gossip.messages import Ack, Ping
 
 MEMBERS = {("10.0.0.1", 1), ("10.0.0.1", 2), ("2001:db8::1", 1)}
 
 
-def _rates(**limits: Any) -> Rates:
-    return Rates(GossipConfig(name="me", **limits), MEMBERS.__contains__)
+def _rates(**limits: Any) -> RateLimits:
+    return RateLimits(GossipConfig(name="me", **limits), MEMBERS.__contains__)
 
 
-def _admitted(rates: Rates, sender: Address, tries: int, now: float = 0.0) -> int:
+def _admitted(rates: RateLimits, sender: Address, tries: int, now: float = 0.0) -> int:
     return sum(rates.admits(rates.account(sender), now) for _ in range(tries))
 
 

@@ -26,14 +26,14 @@ from gossamer.gossip.messages import (
     Nack,
     NotMe,
     Open,
-    Piece,
     Ping,
+    PingFlags,
     PingReq,
     ReceiptReply,
     ReceiptRequest,
     Relayed,
     Renew,
-    Wish,
+    SnapshotPiece,
     decode_body,
     decode_entry,
     decode_update,
@@ -42,7 +42,7 @@ from gossamer.gossip.messages import (
     encode_head,
     parse_frame,
 )
-from gossamer.gossip.state import Capability, Mark, MemberUpdate, Status, write_tail
+from gossamer.gossip.state import Capability, MemberFlags, MemberUpdate, Status, write_tail
 from gossamer.gossip.util import array, decode, encode
 
 _MESSAGES: dict[str, Message] = {
@@ -57,7 +57,9 @@ _MESSAGES: dict[str, Message] = {
     "hold": ReceiptRequest(11, 3),
     "held": ReceiptReply(11),
     "gone": Gone(9),
-    "ping with wishes and a rival": Ping(12, "b", Wish.CLOCK | Wish.ALONE, ("10.0.0.7", 7940)),
+    "ping with wishes and a rival": Ping(
+        12, "b", PingFlags.CLOCK | PingFlags.ALONE, ("10.0.0.7", 7940)
+    ),
     "renew": Renew(13, (b"mark-1", b"mark-2")),
     "ack with a clock and a source": Ack(12, ROOT, EPOCH + 5, ("10.0.0.8", 7941)),
 }
@@ -71,7 +73,7 @@ _TAIL = write_tail(
     b"",
     capabilities=Capability.TAILS,
     born=EPOCH - 7,
-    marks=Mark.UNREACHED,
+    marks=MemberFlags.UNREACHED,
     rival=("10.0.0.7", 7940),
     second=("fd00::9", 7940),
 )
@@ -87,10 +89,10 @@ _UPDATES = {
 }
 _ENTRIES = {
     "o's operations from the start: k is v": Delta("o", EPOCH, 0, [("k", b"v")]),
-    "o's part at 70 as a whole: k is v, l is ten w": Piece(
+    "o's part at 70 as a whole: k is v, l is ten w": SnapshotPiece(
         "o", EPOCH, 70, more=False, records={"k": b"v", "l": b"w" * 10}
     ),
-    "o's part at 71, a piece with more to come: k is v": Piece(
+    "o's part at 71, a piece with more to come: k is v": SnapshotPiece(
         "o", EPOCH, 71, more=True, records={"k": b"v"}
     ),
     "o's part was dropped": Dropped("o", EPOCH),

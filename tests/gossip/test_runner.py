@@ -13,7 +13,7 @@ from gossamer.gossip import (
     Follower,
     Joined,
     Observer,
-    Poison,
+    Quarantine,
     Runner,
 )
 
@@ -55,7 +55,7 @@ class Ticked:
 class Bench:
     """A runner, and a log of everything that it does."""
 
-    def __init__(self, poison: Poison = STRICT) -> None:
+    def __init__(self, poison: Quarantine = STRICT) -> None:
         self.core = Core()
         self.done: list[str] = []
         self.followers: list[Follower] = []
@@ -204,7 +204,7 @@ class Broken(Ticked):
 
 def test_a_follower_that_fails_again_rests_for_longer() -> None:
     """A follower that fails repeatedly waits longer each time, so that others get their turns."""
-    bench = Bench(Poison(lambda found, error: None))
+    bench = Bench(Quarantine(lambda found, error: None))
     follower = Broken("one", bench.done)
     follower.deadline = 0.0
     bench.followers.append(follower)

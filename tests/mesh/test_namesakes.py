@@ -7,7 +7,7 @@ from virtual.registries import Registries
 
 from gossamer.gossip import EarlierMesh, NameTaken
 from gossamer.gossip.messages import Delta, encode_delta
-from gossamer.gossip.replication._reorder_buffer import Unannounced
+from gossamer.gossip.replication._reorder_buffer import UnannouncedEpochs
 from gossamer.simulations import (
     DROP,
     Carrier,
@@ -78,7 +78,7 @@ def test_earlier_members_never_show_what_a_copied_process_registers(
 
     Members of earlier versions accept records of a later epoch at once.
     """
-    monkeypatch.setattr(Unannounced, "concerns", lambda *_: False)
+    monkeypatch.setattr(UnannouncedEpochs, "concerns", lambda *_: False)
     site = Site(1)
     site.mesh.fabric.add(Lag(0.02))
     site.mesh.earlier_mesh = lambda _: EarlierMesh(site.owner.gossip.mesh_ids)
@@ -122,7 +122,7 @@ def test_the_owner_keeps_its_instances_in_any_order_of_events(
     Members of earlier versions accept those records, until the owner takes a higher epoch.
     """
     if believing:
-        monkeypatch.setattr(Unannounced, "concerns", lambda *_: False)
+        monkeypatch.setattr(UnannouncedEpochs, "concerns", lambda *_: False)
     for lost, wait in product((0, 1, 4, 9), (0.004, 0.07)):
         site = Site(5)
         site.mesh.fabric.add(Lost(lost))

@@ -11,9 +11,9 @@ from gossamer.gossip import (
     MemberForgotten,
     MemberLeft,
     Observer,
-    Parting,
     PartingOrdered,
-    Trouble,
+    SplitFailure,
+    SplitProgress,
 )
 from gossamer.simulations import Mesh, SimulatedPeer
 
@@ -53,7 +53,7 @@ def _join(peer: SimulatedPeer, other: SimulatedPeer) -> None:
     peer.join([other.address])
 
 
-def _part(mesh: Mesh, asked: SimulatedPeer, members: Sequence[SimulatedPeer]) -> Parting:
+def _part(mesh: Mesh, asked: SimulatedPeer, members: Sequence[SimulatedPeer]) -> SplitProgress:
     """Order some members to part, through the peer `asked`, and wait for the result."""
     parting = asked.gossip.partings.begin({each.name: each.address for each in members}, mesh.now)
     asked.drain()
@@ -126,7 +126,7 @@ def test_an_order_is_repeated_for_a_member_that_was_cut_off(seed: int) -> None:
     with mesh.cut([other[1]], [*one, other[0], other[2]]):
         mesh.run_for(30.0)
         parting = _part(mesh, one[2], other)
-    assert parting.troubles == {other[1].name: Trouble.UNREACHED}
+    assert parting.troubles == {other[1].name: SplitFailure.UNREACHED}
     mesh.run_until(lambda: _are_apart(mesh, [*one, other[1]], [other[0], other[2]]), 60.0)
     mesh.run_for(120.0)  # the old mesh forgets the parted members
     parting = _part(mesh, one[2], other)
@@ -140,8 +140,8 @@ def test_the_asked_peer_stays_until_all_others_have_parted() -> None:
     with mesh.cut([other[1]], [*one, other[0], other[2]]):
         parting = _part(mesh, other[0], other)
         assert parting.troubles == {
-            other[0].name: Trouble.STAYED,
-            other[1].name: Trouble.UNREACHED,
+            other[0].name: SplitFailure.STAYED,
+            other[1].name: SplitFailure.UNREACHED,
         }
     mesh.run_until(lambda: _are_apart(mesh, [*one, *other[:2]], [other[2]]), 60.0)
     assert not _part(mesh, other[0], other).troubles

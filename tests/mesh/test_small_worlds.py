@@ -22,7 +22,7 @@ from virtual import promises
 from virtual.disks import MemoryFile
 from virtual.promises import ALL, LIMITS, LIVES
 
-from gossamer.gossip.membership import OwnLife
+from gossamer.gossip.membership import LocalMember
 from gossamer.gossip.membership._suspicions import Suspicions
 from gossamer.peers.runtime.storage import PartChange, RegistryFile, StoredState, WriteBatch
 
@@ -48,7 +48,7 @@ def test_no_order_of_events_breaks_a_promise(plan: Plan) -> None:
 @pytest.mark.long
 def test_a_broken_rule_is_found_with_its_shortest_trace(monkeypatch: pytest.MonkeyPatch) -> None:
     """A peer that does not refute its death stays dead for the others."""
-    monkeypatch.setattr(OwnLife, "on_update", lambda *_: None)
+    monkeypatch.setattr(LocalMember, "on_update", lambda *_: None)
     found = search(Plan(read_trace("register 0, freeze 0, wait"), peers=3))
     breach = found.breach
     assert found.depth == 1
@@ -70,7 +70,7 @@ def test_a_random_trace_loses_the_events_that_do_not_matter(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The same broken rule, among other events."""
-    monkeypatch.setattr(OwnLife, "on_update", lambda *_: None)
+    monkeypatch.setattr(LocalMember, "on_update", lambda *_: None)
     breach = try_in_order(Plan(read_trace("register 1, freeze 0, put 2, wait, lease 1"), peers=3))
     assert isinstance(breach, Breach)
     assert ", ".join(map(str, breach.trace)) == "freeze 0, wait"

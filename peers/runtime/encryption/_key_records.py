@@ -15,7 +15,7 @@ from gossamer.gossip import (
     MemberForgotten,
     PartChanged,
     PartDropped,
-    Poison,
+    Quarantine,
     decode,
     encode,
     frozen,
@@ -91,7 +91,7 @@ class KeysOfOthers:
     Until the member is forgotten, the mesh must not remove the key that it needs to return.
     """
 
-    def __init__(self, mesh: Gossip, poison: Poison) -> None:
+    def __init__(self, mesh: Gossip, poison: Quarantine) -> None:
         self._poison = poison
         self._mesh = mesh
         self._last: dict[str, _Last] = {}

@@ -24,7 +24,7 @@ from gossamer.gossip import (
     Key,
     KeyRing,
     Malformed,
-    Poison,
+    Quarantine,
     RecordTooLarge,
     SettingError as ProtocolError,
     key_label,
@@ -154,7 +154,7 @@ class Keys:
         save: Callable[[KeyRing, Decisions], None],
         now: float,
         file: str | None = None,
-        poison: Poison = STRICT,
+        poison: Quarantine = STRICT,
     ) -> None:
         self._gossip = gossip
         self._wall = wall

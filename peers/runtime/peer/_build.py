@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
-from gossamer.gossip import ConditionChanged, EarlierMesh, Follower, Gossip, Observer, Poison
+from gossamer.gossip import ConditionChanged, EarlierMesh, Follower, Gossip, Observer, Quarantine
 from gossamer.peers.model import ConfigError, RegistryConfig
 from gossamer.peers.runtime.network import (
     Endpoint,
@@ -387,7 +387,7 @@ def _keys(
     seal: KeyedSeal,
     *,
     wall: Callable[[], float],
-    poison: Poison,
+    poison: Quarantine,
 ) -> Keys:
     from gossamer.peers.runtime.encryption import Keys
 

@@ -21,12 +21,12 @@ from gossamer.gossip import (
     Address,
     BoundedMap,
     Exchange,
+    FairSlots,
     Follower,
     Gossip,
     Member,
     Metric,
-    Places,
-    Poison,
+    Quarantine,
     Runner,
     measured,
     site_of,
@@ -116,8 +116,8 @@ class Inbound:
 
     def __init__(self, gossip: Accepting, limit: int) -> None:
         self._gossip = gossip
-        self._places = Places(limit)
-        self._strangers = Places(limit - limit // 4)
+        self._places = FairSlots(limit)
+        self._strangers = FairSlots(limit - limit // 4)
         # The host that each stream counts for; in `_silent`, until its first valid frame.
         self._accounts: dict[Exchange, str] = {}
         self._silent: dict[Exchange, str] = {}
@@ -210,7 +210,7 @@ class Driver:
         *,
         wall: Callable[[], float] = time.time,
         boot_time: Callable[[], float] | None = None,
-        poison: Poison = STRICT,
+        poison: Quarantine = STRICT,
         brake: Brake | None = None,
     ) -> None:
         """`boot_time` is a monotonic clock that goes on while the host sleeps."""

@@ -10,7 +10,7 @@ from gossamer.gossip import (
     Kind,
     Member,
     Metric,
-    Poison,
+    Quarantine,
     Reason,
     SetAside,
     Statistic,
@@ -41,7 +41,7 @@ def each_member(
     zone: str | None,
     has_left: bool,
     began: float,
-    poison: Poison,
+    poison: Quarantine,
 ) -> Iterator[MemberInfo]:
     """Yield all members by name, with this peer, as users see them.
 

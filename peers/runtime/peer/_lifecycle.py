@@ -23,7 +23,7 @@ from gossamer.gossip import (
     LeaveCompleted,
     Metric,
     Observer,
-    Poison,
+    Quarantine,
     Status,
     measured,
 )
@@ -72,7 +72,7 @@ class Life:
         disk: DiskWriter | None = None,
         followers: Sequence[Follower],
         wall: Callable[[], float],
-        poison: Poison,
+        poison: Quarantine,
         supervisor: Supervisor,
         brake: Brake | None = None,
     ) -> None:

@@ -15,7 +15,7 @@ from gossamer.gossip import (
     Gossip,
     NameTaken,
     Observer,
-    Poison,
+    Quarantine,
     SetAside,
 )
 from gossamer.peers.model import BadInput, GossamerError
@@ -195,7 +195,7 @@ _OF_TASKS = (
 )
 
 
-class SupervisedPoison(Poison):
+class SupervisedPoison(Quarantine):
     """Handles the errors of a running peer's followers and fronts, and logs each once.
 
     The supervisor lists the failed follower or front among the failing components.
@@ -208,7 +208,7 @@ class SupervisedPoison(Poison):
     def take(
         self, error: Exception, by: str, owner: str = "", key: str = "", version: int = 0
     ) -> None:
-        """As `Poison.take`."""
+        """As `Quarantine.take`."""
         super().take(error, by, owner, key, version)
         if not _is_bad_foreign(error):
             self._supervisor.note(by, error)

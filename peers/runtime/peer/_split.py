@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.gossip import Event, Gossip, Observer, Parting, PartingOrdered, Trouble
+from gossamer.gossip import Event, Gossip, Observer, PartingOrdered, SplitFailure, SplitProgress
 from gossamer.peers.model import (
     BadInput,
     Conflict,
@@ -28,19 +28,19 @@ if TYPE_CHECKING:
 # In seconds.
 _LOOK = 0.05
 _REASONS = {
-    Trouble.VERSION: (
+    SplitFailure.VERSION: (
         "version",
         "{name} runs a version that cannot be parted: update it, and repeat the command",
     ),
-    Trouble.UNREACHED: (
+    SplitFailure.UNREACHED: (
         "unreached",
         "{name} does not answer, and stays in the old mesh: repeat the command when it runs",
     ),
-    Trouble.UNDONE: (
+    SplitFailure.UNDONE: (
         "undone",
         "{name} received the order but did not follow it: see its log, and repeat the command",
     ),
-    Trouble.STAYED: (
+    SplitFailure.STAYED: (
         "stayed",
         "{name} coordinates the parting, and stays until the others have left: then repeat it",
     ),
@@ -82,7 +82,7 @@ async def part(gossip: Gossip, life: Life, names: Sequence[str]) -> tuple[Parted
     return tuple(_results(parting))
 
 
-def _results(parting: Parting) -> Iterator[PartedMember]:
+def _results(parting: SplitProgress) -> Iterator[PartedMember]:
     for name in parting.order.members:
         trouble = parting.troubles.get(name)
         reason, text = (None, None) if trouble is None else _REASONS[trouble]

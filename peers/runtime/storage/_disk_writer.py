@@ -25,7 +25,7 @@ from gossamer.gossip import (
     Gossip,
     MeshLeft,
     Operation,
-    Part,
+    OwnerState,
     PartChanged,
     PartDropped,
     PartingOrdered,
@@ -64,7 +64,7 @@ class Unwritten:
     bounded even if the disk fails for days.
     """
 
-    def __init__(self, parts: Mapping[str, Part]) -> None:
+    def __init__(self, parts: Mapping[str, OwnerState]) -> None:
         self._parts = parts
         # None means that the whole part is to be written.
         self._keys: dict[str, dict[str, None] | None] = {}

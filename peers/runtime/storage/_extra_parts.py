@@ -16,7 +16,7 @@ the same batches as the peer's own records.
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from math import inf
 
-from gossamer.gossip import Gossip, Member, Operation, Part, format_address
+from gossamer.gossip import Gossip, Member, Operation, OwnerState, format_address
 from gossamer.peers.model import format_mesh_id, one_name
 from gossamer.peers.state.records import KEY_VALUES, Repeats, family_of, instance_key, parse_key
 
@@ -36,7 +36,7 @@ class MeshMark:
     """The ids of the mesh whose records the file has."""
 
     def __init__(self) -> None:
-        self.part = Part(MESH, 1)
+        self.part = OwnerState(MESH, 1)
         self._ids: tuple[int, ...] = ()
 
     def change(self, ids: tuple[int, ...]) -> Sequence[Operation]:
@@ -88,7 +88,7 @@ class UnplacedKeys:
         self._parts = gossip.parts
         self._records = key_records(kept, kept.parts)
         age = unplaced_age(kept, age)
-        self.part = Part(UNPLACED, 0 if age == inf else int(age) + 1)
+        self.part = OwnerState(UNPLACED, 0 if age == inf else int(age) + 1)
         """The part as it is written."""
         own = gossip.parts[gossip.name].records
         first = key_records(kept, (gossip.name, UNPLACED))
@@ -121,7 +121,7 @@ class KeptRepeats:
         """`save` is called after each change, with whether to write it soon."""
         self._save = save
         self._repeats: Repeats | None = None
-        self.part = Part(REPEATS, 1)
+        self.part = OwnerState(REPEATS, 1)
         """The part as it is written."""
 
     def follow(self, repeats: Repeats, kept: StoredState, now: float) -> None:
@@ -157,7 +157,7 @@ class Definitions:
         """
         self._gossip = gossip
         self._note = note
-        self.part = Part(CHECKS, 1)
+        self.part = OwnerState(CHECKS, 1)
         """The part as it is written."""
         self.returned: Callable[[], object] = lambda: None
         """Called when more definitions were restored."""

@@ -14,6 +14,7 @@ from typing import TypeVar
 
 from gossamer.gossip import (
     Address,
+    Capacity,
     ConditionChanged,
     Event,
     Follower,
@@ -21,10 +22,9 @@ from gossamer.gossip import (
     Member,
     MemberUpdated,
     MeshLeft,
-    Part,
+    OwnerState,
     PartChanged,
     Reason,
-    Room,
     Status,
 )
 from gossamer.peers.state.records import Remembered, RememberedPart, SharedClock
@@ -65,7 +65,7 @@ class RestoredMesh:
         """Take the parts of the living members from `kept`, unless they are too old to show."""
         self._gossip = gossip
         self.doubt: Callable[[], Reason | None] = lambda: None
-        self._parts: dict[str, Part] = {}
+        self._parts: dict[str, OwnerState] = {}
         self._members: dict[str, Member] = {}
         self._ends_at = now + gossip.config.part_for - age
         self._reason = Reason(
@@ -141,7 +141,7 @@ class RestoredMesh:
         return Layers(known, self._members) if self._members else known
 
     @property
-    def parts(self) -> Mapping[str, Part]:
+    def parts(self) -> Mapping[str, OwnerState]:
         """The parts of all owners, from the mesh or from disk."""
         known = self._gossip.parts
         return Layers(known, self._parts) if self._parts else known
@@ -174,7 +174,7 @@ class RestoredMesh:
         """Remove a record of this peer's own."""
         return self._gossip.withdraw(key, now)
 
-    def make_room_with(self, spare: Callable[[Room, float], object]) -> None:
+    def make_room_with(self, spare: Callable[[Capacity, float], object]) -> None:
         """Call `spare` before a record is refused for lack of room."""
         self._gossip.make_room_with(spare)
 
@@ -191,7 +191,7 @@ class RestoredMesh:
         self._gossip.renew(owner, mark, within, now)
 
 
-def _restore(owner: str, kept: KeptPart) -> Part:
+def _restore(owner: str, kept: KeptPart) -> OwnerState:
     part = RememberedPart(owner, kept.epoch)
     part.replace(kept.epoch, kept.version, kept.records)
     return part
@@ -211,5 +211,5 @@ def _as_member(name: str, epoch: int, address: Address, now: float) -> Remembere
 
 
 # None as the values, because the registry reads the records itself.
-def _changed(part: Part) -> PartChanged:
+def _changed(part: OwnerState) -> PartChanged:
     return PartChanged(part.owner, tuple((key, None) for key in part.records))

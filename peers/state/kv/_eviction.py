@@ -15,7 +15,7 @@ from itertools import islice
 from math import inf
 from typing import Protocol
 
-from gossamer.gossip import Capability, Part, Reason, Room, Status
+from gossamer.gossip import Capability, Capacity, OwnerState, Reason, Status
 from gossamer.peers.model import RegistryConfig
 from gossamer.peers.state.records import KINDS, Replication, family_of, room_limit, used_room
 
@@ -29,7 +29,7 @@ from ._record_format import FAMILY, Write, record_key, split_record_key
 class Core(Replication, Protocol):
     """The core as the store uses it; the registry needs less."""
 
-    def make_room_with(self, make_room: Callable[[Room, float], object]) -> None:
+    def make_room_with(self, make_room: Callable[[Capacity, float], object]) -> None:
         """Call `make_room` before a record of this peer is refused for lack of room."""
 
     def doubt_keys(self, reason: Reason | None) -> None:
@@ -47,8 +47,8 @@ class RecordAges:
     """Records of one kind by their keys, the oldest first, with the room that each takes."""
 
     def __init__(self) -> None:
-        self._of: dict[str, Room] = {}
-        self.taken = Room(0, 0)
+        self._of: dict[str, Capacity] = {}
+        self.taken = Capacity(0, 0)
 
     def __len__(self) -> int:
         return len(self._of)
@@ -60,9 +60,9 @@ class RecordAges:
         """Return at most this many records, the oldest first."""
         return list(islice(self._of, most))
 
-    def keep(self, record: str, cost: Room) -> None:
+    def keep(self, record: str, cost: Capacity) -> None:
         """Add a record as the latest, or update its room."""
-        before = self._of.get(record, Room(0, 0))
+        before = self._of.get(record, Capacity(0, 0))
         self._of[record] = cost
         self._change(cost.records - before.records, cost.size - before.size)
 
@@ -77,7 +77,7 @@ class RecordAges:
             self._change(-before.records, -before.size)
 
     def _change(self, records: int, size: int) -> None:
-        self.taken = Room(self.taken.records + records, self.taken.size + size)
+        self.taken = Capacity(self.taken.records + records, self.taken.size + size)
 
 
 class HistoryRecords:
@@ -92,7 +92,7 @@ class HistoryRecords:
         keyspace.writes_changed = self.classify
 
     @property
-    def part(self) -> Part:
+    def part(self) -> OwnerState:
         """This peer's part."""
         return self._mesh.parts[self._mesh.name]
 
@@ -120,7 +120,7 @@ class HistoryRecords:
     def add_packed(self, record: str) -> None:
         """Add a record of packed deletions in this peer's part."""
         size = len(record) + len(self.part.records.get(record, b"")) + _RECORD_COST
-        self.packed.keep(record, Room(1, size))
+        self.packed.keep(record, Capacity(1, size))
 
     def discard(self, record: str) -> None:
         """Remove a record that is not in this peer's part any more."""
@@ -136,14 +136,14 @@ class HistoryRecords:
             if len(self._keyspace.pieces.users(digest)) <= 1:
                 yield piece_key(digest)
 
-    def _cost(self, record: str, write: Write) -> Room:
+    def _cost(self, record: str, write: Write) -> Capacity:
         records = self.part.records
         costs = [
             len(each.encode()) + len(records[each]) + _RECORD_COST
             for each in (record, *self.pieces(write))
             if each in records
         ]
-        return Room(len(costs), sum(costs))
+        return Capacity(len(costs), sum(costs))
 
 
 # The most deletions that are packed together: the log of a part has room for these changes.
@@ -184,12 +184,12 @@ class Eviction:
         finally:
             self._moves_values = True
 
-    def make_room(self, lacks: Room, now: float) -> None:
+    def make_room(self, lacks: Capacity, now: float) -> None:
         """Make as much room as is lacking, or as much as possible."""
         if self._is_packing:
             return
         kept, part = self.history_records, self.history_records.part
-        most = Room(len(part.records) - lacks.records, part.size - lacks.size)
+        most = Capacity(len(part.records) - lacks.records, part.size - lacks.size)
         self.evict(kept.earlier, most, now)
         while not self._fits(most) and self.pack_deletions(now):
             pass
@@ -202,14 +202,14 @@ class Eviction:
         """Evict earlier values until these records fit; return whether they do."""
         part, operations = self.history_records.part, list(records.items())
         grown, limit = part.grown(operations), part.limit
-        lacks = Room(grown.records - limit.records, grown.size - limit.size)
+        lacks = Capacity(grown.records - limit.records, grown.size - limit.size)
         if max(lacks) <= 0:
             return True
-        most = Room(len(part.records) - lacks.records, part.size - lacks.size)
+        most = Capacity(len(part.records) - lacks.records, part.size - lacks.size)
         self.evict(self.history_records.earlier, most, now)
         return part.admits(operations)
 
-    def evict(self, kind: RecordAges, most: Room, now: float) -> None:
+    def evict(self, kind: RecordAges, most: Capacity, now: float) -> None:
         """Evict records of a kind, the oldest first, until the part is not larger than `most`."""
         while kind and not self._fits(most):
             [record] = kind.oldest(1)
@@ -255,7 +255,7 @@ class Eviction:
             self.history_records.discard(record)
         return True
 
-    def _move_values(self, most: Room, now: float) -> None:
+    def _move_values(self, most: Capacity, now: float) -> None:
         if not any(member.status.living for member in self._mesh.members.values()):
             return
         values = (key for key in self.history_records.part.records if family_of(key) == FAMILY)
@@ -264,7 +264,7 @@ class Eviction:
                 break
             self._mesh.withdraw(record, now)
 
-    def _fits(self, most: Room) -> bool:
+    def _fits(self, most: Capacity) -> bool:
         part = self.history_records.part
         return len(part.records) <= most.records and part.size <= most.size
 

@@ -12,7 +12,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice, product
 
-from gossamer.gossip import STRICT, Poison
+from gossamer.gossip import STRICT, Quarantine
 from gossamer.peers.model import KeyValue, one_name
 from gossamer.peers.state.records import Deadlines, family_of
 
@@ -53,7 +53,9 @@ class KeySubscription:
 class Keyspace:
     """The writes of each key, and the values that readers get."""
 
-    def __init__(self, first_index: int, ephemeral: EphemeralKeys, poison: Poison = STRICT) -> None:
+    def __init__(
+        self, first_index: int, ephemeral: EphemeralKeys, poison: Quarantine = STRICT
+    ) -> None:
         self._writes: dict[str, Writes] = {}
         self._shown: dict[str, Write] = {}
         self._names: list[str] = []

@@ -22,7 +22,7 @@ from functools import lru_cache
 from hashlib import blake2b
 from math import inf
 
-from gossamer.gossip import RecordTooLarge, Room, Status
+from gossamer.gossip import Capacity, RecordTooLarge, Status
 from gossamer.peers.state.records import KEY_VALUES, Deadlines, Remembered, family_of
 
 from ._chunks import piece_key
@@ -197,7 +197,7 @@ class Placement:
     def _drop_oldest(self, kind: RecordAges, now: float) -> None:
         part = self._history_records.part
         [record] = kind.oldest(1)
-        self.eviction.evict(kind, Room(len(part.records) - 1, part.size), now)
+        self.eviction.evict(kind, Capacity(len(part.records) - 1, part.size), now)
         self._forget(record, now)
 
     def _forget(self, record: str, now: float) -> None:
@@ -317,7 +317,7 @@ class Placement:
     def _has_spare(self, records: Mapping[str, bytes], spare: int) -> bool:
         part = self._history_records.part
         grown, limit = part.grown(list(records.items())), part.limit
-        free = Room(limit.records // spare, limit.size // spare) if spare else Room(0, 0)
+        free = Capacity(limit.records // spare, limit.size // spare) if spare else Capacity(0, 0)
         return (
             grown.records + free.records <= limit.records
             and grown.size + free.size <= limit.size

@@ -18,8 +18,8 @@ from gossamer.gossip import (
     MemberReturned,
     MeshLeft,
     Metric,
-    Poison,
     PreviousLife,
+    Quarantine,
     Statistic,
     family,
     measured,
@@ -129,7 +129,7 @@ class KeyValueStore:
         config: RegistryConfig | None = None,
         notify: Callable[[int, str], object] = lambda _, __: None,
         warn: Callable[[str], object] = lambda _: None,
-        poison: Poison = STRICT,
+        poison: Quarantine = STRICT,
     ) -> None:
         """`notify` is called with the number of conflicts that were dropped early, and one key.
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from math import inf
 
-from gossamer.gossip import Room
+from gossamer.gossip import Capacity
 from gossamer.peers.model import (
     DEFAULT_TYPE,
     KeyValue,
@@ -85,7 +85,7 @@ class Writer:
                     field=limit,
                 )
 
-    def _growth(self, drafts: Iterable[Draft]) -> Room:
+    def _growth(self, drafts: Iterable[Draft]) -> Capacity:
         """Return the number of additional records, and of additional bytes."""
         records = size = 0
         for each in drafts:
@@ -95,7 +95,7 @@ class Writer:
                 size += len(each.value)
             size -= before
         # Several writes together also need a commit marker.
-        return Room(records + (records > 1), size)
+        return Capacity(records + (records > 1), size)
 
     def write(self, drafts: Sequence[Draft], by: str | None, now: float) -> list[KeyValue]:
         """Publish writes: first their pieces, then the writes, then their commit marker."""

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from functools import lru_cache
 from typing import NamedTuple
 
-from gossamer.gossip import Part, RecordTooLarge, Room
+from gossamer.gossip import Capacity, OwnerState, RecordTooLarge
 from gossamer.peers.model import TooLarge, Unavailable
 
 from ._extensions import TailTooLarge
@@ -46,26 +46,26 @@ KINDS = tuple(_SHARES)
 _LIVING = KINDS[:3]
 
 
-def reserved_room(part: Part) -> Mapping[str, Room]:
+def reserved_room(part: OwnerState) -> Mapping[str, Capacity]:
     """Return the reserved room of each kind."""
     return _share(part.limit)
 
 
 @lru_cache(maxsize=8)
-def _share(whole: Room) -> Mapping[str, Room]:
+def _share(whole: Capacity) -> Mapping[str, Capacity]:
     return {
-        kind: Room(whole.records // share.records, whole.size // share.size)
+        kind: Capacity(whole.records // share.records, whole.size // share.size)
         for kind, share in _SHARES.items()
     }
 
 
-def used_room(part: Part) -> Mapping[str, Room]:
+def used_room(part: OwnerState) -> Mapping[str, Capacity]:
     """Return the room that each kind uses in this peer's part."""
     instances = _sum(part.taken(INSTANCES), part.taken(NAMESPACED[INSTANCES]))
     earlier, deletions = part.earlier, part.deletions
     keys = _sum(part.taken(VALUES), part.taken(PIECES))
     packed = part.taken(PACKED)
-    others = _minus(Room(len(part.records), part.size), instances, keys, packed)
+    others = _minus(Capacity(len(part.records), part.size), instances, keys, packed)
     return {
         "instances": instances,
         "interventions": others,
@@ -75,7 +75,7 @@ def used_room(part: Part) -> Mapping[str, Room]:
     }
 
 
-def room_limit(part: Part, kind: str) -> Room:
+def room_limit(part: OwnerState, kind: str) -> Capacity:
     """Return the most room that a kind can use at present.
 
     Live data can evict history, and deletions can evict earlier values.
@@ -83,7 +83,7 @@ def room_limit(part: Part, kind: str) -> Room:
     return _room_limit(part, kind, used_room(part))
 
 
-def _room_limit(part: Part, kind: str, used: Mapping[str, Room]) -> Room:
+def _room_limit(part: OwnerState, kind: str, used: Mapping[str, Capacity]) -> Capacity:
     own = reserved_room(part)
     if kind not in _LIVING:
         other = "deletions" if kind == "earlier values" else "earlier values"
@@ -98,7 +98,7 @@ def _room_limit(part: Part, kind: str, used: Mapping[str, Room]) -> Room:
     return _largest(own[kind], _minus(part.limit, *others))
 
 
-def check_growth(part: Part, kind: str, growth: Room) -> None:
+def check_growth(part: OwnerState, kind: str, growth: Capacity) -> None:
     """Raise `RecordTooLarge` if a kind of live data would grow beyond its room."""
     used, own = used_room(part), reserved_room(part)[kind]
     grown = _sum(used[kind], growth)
@@ -125,15 +125,15 @@ def raising_unavailable() -> Iterator[None]:
         raise Unavailable(f"this peer is full: {error}", field=error.limit) from error
 
 
-def _sum(one: Room, other: Room) -> Room:
-    return Room(one.records + other.records, one.size + other.size)
+def _sum(one: Capacity, other: Capacity) -> Capacity:
+    return Capacity(one.records + other.records, one.size + other.size)
 
 
-def _minus(whole: Room, *rooms: Room) -> Room:
+def _minus(whole: Capacity, *rooms: Capacity) -> Capacity:
     for room in rooms:
-        whole = Room(whole.records - room.records, whole.size - room.size)
+        whole = Capacity(whole.records - room.records, whole.size - room.size)
     return whole
 
 
-def _largest(one: Room, other: Room) -> Room:
-    return Room(max(one.records, other.records), max(one.size, other.size))
+def _largest(one: Capacity, other: Capacity) -> Capacity:
+    return Capacity(max(one.records, other.records), max(one.size, other.size))

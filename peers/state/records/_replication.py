@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from typing import Protocol
 
-from gossamer.gossip import Address, Member, Part, Reason
+from gossamer.gossip import Address, Member, OwnerState, Reason
 
 from ._stamps import SharedClock
 
@@ -17,7 +17,7 @@ class Remembered(Member):
     __slots__ = ()
 
 
-class RememberedPart(Part):
+class RememberedPart(OwnerState):
     """Another owner's part as this peer's disk has it, which may be a minute behind."""
 
     __slots__ = ()
@@ -45,7 +45,7 @@ class Replication(Protocol):
         ...
 
     @property
-    def parts(self) -> Mapping[str, Part]:
+    def parts(self) -> Mapping[str, OwnerState]:
         """The parts of all owners, this peer's included, by name."""
         ...
 

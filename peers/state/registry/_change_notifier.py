@@ -14,7 +14,7 @@ from operator import attrgetter
 from types import TracebackType
 from typing import NamedTuple, Self
 
-from gossamer.gossip import STRICT, Poison, Status
+from gossamer.gossip import STRICT, Quarantine, Status
 from gossamer.peers.model import ALL_NAMESPACES, Instance, one_name, split_name
 from gossamer.peers.state.records import Replication, Subject
 
@@ -245,7 +245,7 @@ class Subscription:
 class Subscriptions:
     """All open subscriptions, by service."""
 
-    def __init__(self, services: Services, poison: Poison = STRICT) -> None:
+    def __init__(self, services: Services, poison: Quarantine = STRICT) -> None:
         self._services = services
         self._poison = poison
         # Dicts serve as ordered sets: subscribers are called in the order of their subscriptions.

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from types import MappingProxyType
 
-from gossamer.gossip import STRICT, Poison
+from gossamer.gossip import STRICT, Quarantine
 from gossamer.peers.model import Instance
 from gossamer.peers.state.records import (
     INSTANCES,
@@ -72,7 +72,7 @@ class View:
         owners_limit: int,
         writers_limit: int,
         families: Mapping[str, Family] = MappingProxyType({}),
-        poison: Poison = STRICT,
+        poison: Quarantine = STRICT,
     ) -> None:
         self._mesh = mesh
         self._is_preserved = is_preserved

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 
-from gossamer.gossip import STRICT, BoundedMap, Poison, Reason, frozen
+from gossamer.gossip import STRICT, BoundedMap, Quarantine, Reason, frozen
 from gossamer.peers.model import (
     SERVICE_LENGTH,
     Instance,
@@ -253,7 +253,7 @@ class Services:
     Any thread may read `snapshots`: each is replaced as a whole.
     """
 
-    def __init__(self, index: int, poison: Poison = STRICT) -> None:
+    def __init__(self, index: int, poison: Quarantine = STRICT) -> None:
         """`index` is the first value of the index, which grows with each change."""
         self._poison = poison
         self.index = index

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from gossamer.gossip import BoundedMap, LeasesRenewed, RecordTooLarge, Room
+from gossamer.gossip import BoundedMap, Capacity, LeasesRenewed, RecordTooLarge
 from gossamer.peers.model import (
     Registration,
     RegistryConfig,
@@ -150,7 +150,7 @@ class OwnRecords:
         # Instances may always use their reserved room.
         if len(self) >= reserved_room(part)["instances"].records and subject not in self:
             with raising_unavailable():
-                check_growth(part, "instances", Room(1, 0))
+                check_growth(part, "instances", Capacity(1, 0))
 
     def publish(self, subject: Subject, record: Record, now: float, *, age: float = 0.0) -> None:
         """Publish a registration whose last heartbeat was `age` seconds ago.

@@ -3,12 +3,12 @@
 A record that fails when it is read is taken out, and lookups show its instance without it.
 If an instance fails later, such as when its owner dies, all its records are taken out.
 The answers for its service then have a reason with the number of missing records.
-A changed record is tried again. `Poison` has the list of these records, and logs them.
+A changed record is tried again. `Quarantine` has the list of these records, and logs them.
 """
 
 from collections.abc import Callable, Mapping
 
-from gossamer.gossip import Poison
+from gossamer.gossip import Quarantine
 from gossamer.peers.model import Filter, Instance, Lookup, MemberInfo
 from gossamer.peers.state.records import (
     INSTANCES,
@@ -37,7 +37,7 @@ class FaultyRecords:
 
     def __init__(
         self,
-        poison: Poison,
+        poison: Quarantine,
         mesh: Replication,
         owners: Mapping[str, Owner],
         entries: Mapping[Subject, Entry],

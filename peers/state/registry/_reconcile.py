@@ -20,7 +20,7 @@ from dataclasses import replace
 from math import ceil, inf
 from typing import NamedTuple
 
-from gossamer.gossip import Poison, RecordTooLarge, frozen
+from gossamer.gossip import Quarantine, RecordTooLarge, frozen
 from gossamer.peers.model import OWN_SOURCES, format_address
 from gossamer.peers.state.records import (
     Record,
@@ -212,7 +212,7 @@ class Upkeep:
         memory: Memory,
         notify: Notify,
         place: Callable[[Subject, Entry | None, float], object],
-        poison: Poison,
+        poison: Quarantine,
     ) -> None:
         """`place` handles each changed instance as well, in case it is permanent."""
         self._place = place

@@ -11,7 +11,7 @@ from itertools import islice
 from math import inf
 from typing import TypeVar
 
-from gossamer.gossip import Histogram, Metric, Poison, slotted
+from gossamer.gossip import Histogram, Metric, Quarantine, slotted
 from gossamer.peers.state.records import (
     ACCEPTANCES,
     INSTANCES,
@@ -185,7 +185,7 @@ class RecordReader:
     def __init__(
         self,
         families: Mapping[str, Family],
-        poison: Poison,
+        poison: Quarantine,
         faulty: FaultyRecords,
     ) -> None:
         self._families = families

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from itertools import islice
 from math import inf
 
-from gossamer.gossip import Poison, RecordTooLarge
+from gossamer.gossip import Quarantine, RecordTooLarge
 from gossamer.peers.model import OWN_SOURCES, RegistryConfig
 from gossamer.peers.state.records import (
     INSTANCES,
@@ -59,7 +59,7 @@ class FormerLife:
         *,
         interventions: Interventions,
         reports: Interventions,
-        poison: Poison,
+        poison: Quarantine,
         notify: Notify,
     ) -> None:
         self._notify = notify

@@ -10,7 +10,7 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Unpack
 
-from gossamer.gossip import STRICT, Event, Metric, PartChanged, Poison, Reason, by_key
+from gossamer.gossip import STRICT, Event, Metric, PartChanged, Quarantine, Reason, by_key
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     CheckState,
@@ -72,7 +72,7 @@ class Registry:
         families: Mapping[str, Family] = MappingProxyType({}),
         notify: Notify = lambda _, __: None,
         readiness_changed: Callable[[], object] = lambda: None,
-        poison: Poison = STRICT,
+        poison: Quarantine = STRICT,
     ) -> None:
         self.config = config or RegistryConfig()
         self._zone = zone or None

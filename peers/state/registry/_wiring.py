@@ -18,8 +18,8 @@ from gossamer.gossip import (
     MeshLeft,
     PartChanged,
     PartDropped,
-    Poison,
     PreviousLife,
+    Quarantine,
     Refuted,
     RenewalsHeard,
     SeedReturned,
@@ -73,7 +73,7 @@ class RegistryObjects:
         families: Mapping[str, Family],
         notify: Notify,
         readiness_changed: Callable[[], object],
-        poison: Poison,
+        poison: Quarantine,
     ) -> None:
         self.poison = poison
         self.mesh = mesh

@@ -2,13 +2,13 @@
 
 from virtual.cores import NOW, context
 
-from gossamer.gossip.sync._open_exchanges import Admission
+from gossamer.gossip.sync._open_exchanges import InboundLimits
 
 
 def test_places_are_few_and_come_back() -> None:
     """A host with its share of places gets a time to retry; a finished exchange frees its place."""
     peer = context(inbound_exchanges=3)
-    admission = Admission(peer, NOW)
+    admission = InboundLimits(peer, NOW)
     assert admission.enter("h1", NOW) is None
     assert admission.enter("h2", NOW) is None
     wait = admission.enter("h1", NOW)
@@ -23,7 +23,7 @@ def test_places_are_few_and_come_back() -> None:
 
 def test_what_a_host_brings_is_bounded_for_ten_seconds() -> None:
     """At its limit of items a host waits for the next window of ten seconds; other hosts do not."""
-    admission = Admission(context(host_items=100), NOW)
+    admission = InboundLimits(context(host_items=100), NOW)
     for brought in (60, 39, 1):
         assert admission.enter("h", NOW) is None
         admission.leave("h", brought)

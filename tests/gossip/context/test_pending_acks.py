@@ -1,4 +1,4 @@
-from gossamer.gossip.context import Questions
+from gossamer.gossip.context import PendingAcks
 from gossamer.gossip.state import Address
 
 
@@ -15,7 +15,7 @@ class Listening:
 
 def test_an_answer_finds_its_asker_until_the_question_is_closed() -> None:
     """An answer reaches only the sender of its question, and only while the question is open."""
-    questions = Questions()
+    questions = PendingAcks()
     one, other = Listening(), Listening()
     questions.open(1, one)
     questions.open(2, other)
@@ -32,7 +32,7 @@ def test_an_answer_finds_its_asker_until_the_question_is_closed() -> None:
 
 def test_of_two_questions_with_one_number_the_later_is_open() -> None:
     """Closing an earlier question does not close a later one with the same number."""
-    questions = Questions()
+    questions = PendingAcks()
     one, other = Listening(), Listening()
     questions.open(1, one)
     questions.open(1, other)

@@ -4,7 +4,7 @@ import pytest
 from virtual.cores import EPOCH, NOW, Bench
 
 from gossamer.gossip import ClockDiffers, TimeCorrected
-from gossamer.gossip.messages import Ack, Greeting, Ping, Wish
+from gossamer.gossip.messages import Ack, Greeting, Ping, PingFlags
 
 MINUTE = 60.0
 
@@ -26,7 +26,7 @@ class Clocks(Bench):
             self.core.tick(self.now, self._wall() + self.own)
             for sent in self.sent(Ping):
                 ping = sent.told(Ping)
-                if ping.wishes & Wish.CLOCK and ping.target in self.members:
+                if ping.wishes & PingFlags.CLOCK and ping.target in self.members:
                     clock = round((self._wall() + self.members[ping.target]) * 1000)
                     ack = Ack(ping.sequence, self.core.root, clock=clock)
                     self.hear(ping.target, ack)

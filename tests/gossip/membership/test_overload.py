@@ -4,10 +4,10 @@ import pytest
 from virtual.cores import Bench, about, address_of, context
 
 from gossamer.gossip import ConditionChanged, Member, Status
-from gossamer.gossip.membership._overload import Patience
-from gossamer.gossip.state import OWN_TAIL, Mark, decode_member_update, write_tail
+from gossamer.gossip.membership._overload import OverloadGrace
+from gossamer.gossip.state import OWN_TAIL, MemberFlags, decode_member_update, write_tail
 
-OVERLOADED = write_tail(OWN_TAIL, marks=Mark.OVERLOADED)
+OVERLOADED = write_tail(OWN_TAIL, marks=MemberFlags.OVERLOADED)
 
 
 def codes(bench: Bench) -> list[str]:
@@ -18,7 +18,7 @@ def said(bench: Bench) -> list[tuple[int, bool]]:
     """Return the incarnations that the core sent of itself, each with its mark of overload."""
     found = [decode_member_update(each) for each in bench.updates() if b"me" in each]
     return [
-        (each.incarnation, bool(each.about.marks & Mark.OVERLOADED))
+        (each.incarnation, bool(each.about.marks & MemberFlags.OVERLOADED))
         for each in found
         if each.name == "me"
     ]
@@ -92,15 +92,15 @@ def test_a_process_that_is_gone_is_dead_on_evidence_all_the_same() -> None:
 
 
 @pytest.fixture
-def patience() -> Patience:
-    return Patience(context(member_limit=2))
+def patience() -> OverloadGrace:
+    return OverloadGrace(context(member_limit=2))
 
 
 def row(name: str, epoch: int = 1) -> Member:
     return Member(name, epoch, 0, Status.ALIVE, address_of(name), "", 0, since=0.0, tail=OVERLOADED)
 
 
-def test_who_is_overloaded_for_ever_gains_one_minute_in_ten(patience: Patience) -> None:
+def test_who_is_overloaded_for_ever_gains_one_minute_in_ten(patience: OverloadGrace) -> None:
     """A member that always claims an overload gets extra time for one minute in ten.
 
     The receiver limits this by name, so a new epoch does not start another minute.
@@ -109,7 +109,7 @@ def test_who_is_overloaded_for_ever_gains_one_minute_in_ten(patience: Patience) 
     assert granted == [600 * n + second for n in range(6) for second in range(60)]
 
 
-def test_grants_are_bounded_and_none_is_forgotten_early(patience: Patience) -> None:
+def test_grants_are_bounded_and_none_is_forgotten_early(patience: OverloadGrace) -> None:
     """If too many members claim an overload, further ones have the usual time.
 
     A full table drops no entry early.

@@ -2,13 +2,13 @@ from random import Random
 
 from hypothesis import given, strategies as st
 
-from gossamer.gossip.membership import ProbePlanner
+from gossamer.gossip.membership import ProbeOrder
 
 _seeds = st.integers(0, 1 << 32)
 
 
-def planner_of(names: list[str], seed: int) -> ProbePlanner:
-    planner = ProbePlanner(Random(seed))
+def planner_of(names: list[str], seed: int) -> ProbeOrder:
+    planner = ProbeOrder(Random(seed))
     for name in names:
         planner.add(name)
     return planner
@@ -83,7 +83,7 @@ def test_the_removed_are_not_probed() -> None:
 
 def test_there_may_be_nobody() -> None:
     """Without members there is no probe, before the first joined or after the last was removed."""
-    planner = ProbePlanner(Random(1))
+    planner = ProbeOrder(Random(1))
     assert planner.next() is None
     planner.add("a")
     planner.remove("a")
@@ -116,7 +116,7 @@ def test_adding_twice_is_adding_once() -> None:
 @given(st.lists(st.tuples(st.sampled_from("ars"), st.integers(0, 3)), max_size=400), _seeds)
 def test_any_churn_leaves_a_round_with_everybody(actions: list[tuple[str, int]], seed: int) -> None:
     """However members come and go, each listed one is probed within a bounded number of periods."""
-    planner = ProbePlanner(Random(seed))
+    planner = ProbeOrder(Random(seed))
     listed = set()
     for action, number in actions:
         if action == "a":

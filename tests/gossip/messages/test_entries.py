@@ -4,13 +4,13 @@ from hypothesis import given, strategies as st
 from gossamer.gossip.messages import (
     Delta,
     Dropped,
-    Piece,
+    SnapshotPiece,
     decode_entry,
     encode_dropped,
     encode_part,
 )
 from gossamer.gossip.messages._updates import PIECE_BYTES
-from gossamer.gossip.state import VALUE_LIMIT, Operation, Part, operation_size
+from gossamer.gossip.state import VALUE_LIMIT, Operation, OwnerState, operation_size
 from gossamer.gossip.state._owner_state import LOG_OPERATIONS
 from gossamer.gossip.util import Malformed, Unknown, encode
 
@@ -21,18 +21,18 @@ _operations: st.SearchStrategy[list[Operation]] = st.lists(
 )
 
 
-def part_of(operations: list[Operation], epoch: int = 5) -> Part:
-    part = Part("o", epoch)
+def part_of(operations: list[Operation], epoch: int = 5) -> OwnerState:
+    part = OwnerState("o", epoch)
     part.append(operations)
     return part
 
 
-def pieces_of(entries: list[bytes]) -> list[Piece]:
+def pieces_of(entries: list[bytes]) -> list[SnapshotPiece]:
     """Decode entries that must all be pieces of a snapshot."""
     pieces = []
     for entry in entries:
         piece = decode_entry(entry)
-        assert isinstance(piece, Piece)
+        assert isinstance(piece, SnapshotPiece)
         pieces.append(piece)
     return pieces
 
@@ -50,7 +50,7 @@ def test_entries_bring_any_earlier_replica_up_to_date(
         match decode_entry(entry):
             case Delta(since=since, operations=fresh):
                 assert replica.merge(since, fresh) is not None
-            case Piece(more=False) as piece:
+            case SnapshotPiece(more=False) as piece:
                 replica.replace(piece.epoch, piece.version, piece.records)
             case other:
                 pytest.fail(f"{other} has no place here")
@@ -80,7 +80,7 @@ def test_a_replica_below_the_floor_gets_a_snapshot() -> None:
     part = part_of([("a", b"0"), ("b", b"0"), ("b", None)] + [("a", b"1")] * LOG_OPERATIONS)
 
     assert pieces_of(encode_part(part, 5, part.floor - 1)) == [
-        Piece("o", 5, part.version, more=False, records={"a": b"1"})
+        SnapshotPiece("o", 5, part.version, more=False, records={"a": b"1"})
     ]
 
 
@@ -98,14 +98,14 @@ def test_an_empty_part_below_the_floor_is_an_empty_snapshot() -> None:
     part = part_of([("a", b"1"), ("a", None)] * LOG_OPERATIONS)
 
     assert pieces_of(encode_part(part, 5, 0)) == [
-        Piece("o", 5, part.version, more=False, records={})
+        SnapshotPiece("o", 5, part.version, more=False, records={})
     ]
 
 
 @given(st.lists(st.integers(0, VALUE_LIMIT), min_size=1, max_size=12))
 def test_a_snapshot_is_cut_into_pieces(sizes: list[int]) -> None:
     """Pieces keep their size limit or have one record, and only the last one is marked as last."""
-    part = Part("o", 5)
+    part = OwnerState("o", 5)
     part.replace(5, 9, {str(number): bytes(size) for number, size in enumerate(sizes)})
 
     pieces = pieces_of(encode_part(part, 5, 0))
@@ -121,7 +121,7 @@ def test_a_snapshot_is_cut_into_pieces(sizes: list[int]) -> None:
 
 def test_two_records_share_a_piece_up_to_its_bound() -> None:
     """A piece is filled to its last byte before the next one begins."""
-    part = Part("o", 5)
+    part = OwnerState("o", 5)
     room = PIECE_BYTES - 2 * operation_size("a", b"")
     for size, count in ((room, 1), (room + 1, 2)):
         part.replace(5, 9, {"a": b"", "b": bytes(size)})
@@ -174,7 +174,7 @@ def test_an_entry_is_read_by_the_items_that_are_known(further: list[object]) -> 
     operations: list[Operation] = [("k", b"v")]
     for items, expected in (
         ([1, "o", 5, 0, ["k", b"v"], 7], Delta("o", 5, 0, operations, age=7)),
-        ([3, "o", 5, 1, 0, ["k", b"v"], 7], Piece("o", 5, 1, False, {"k": b"v"}, age=7)),
+        ([3, "o", 5, 1, 0, ["k", b"v"], 7], SnapshotPiece("o", 5, 1, False, {"k": b"v"}, age=7)),
         ([4, "o", 5], Dropped("o", 5)),
     ):
         assert decode_entry(encode([*items, *further])) == expected
@@ -185,7 +185,7 @@ def test_an_entry_without_an_age_tells_none(further: list[object]) -> None:
     """Earlier versions send no age, and any other value in its place is ignored."""
     for items in ([1, "o", 5, 0, ["k", b"v"]], [3, "o", 5, 1, 0, ["k", b"v"]]):
         entry = decode_entry(encode([*items, *further]))
-        assert isinstance(entry, Delta | Piece)
+        assert isinstance(entry, Delta | SnapshotPiece)
         assert entry.age is None
 
 

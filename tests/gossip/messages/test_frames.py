@@ -25,10 +25,10 @@ from gossamer.gossip.messages import (
     Open,
     Order,
     PartEntries,
+    PingFlags,
     StreamAck,
     StreamProbe,
     Want,
-    Wish,
     parse_frame,
 )
 from gossamer.gossip.state import BUCKETS
@@ -85,7 +85,7 @@ def test_the_first_version_said_less() -> None:
 @pytest.mark.parametrize(
     "frame",
     [
-        StreamProbe(7, "a", "b", Wish.LARGE, b"padding"),
+        StreamProbe(7, "a", "b", PingFlags.LARGE, b"padding"),
         StreamAck(7, 30),
         StreamAck(7, None, b"padding"),
     ],

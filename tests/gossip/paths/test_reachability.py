@@ -5,9 +5,9 @@ from virtual.cores import ROOT, Bench, about, address_of
 
 from gossamer.gossip import MemberSuspected, ReachChanged, SeenElsewhere, Status
 from gossamer.gossip.messages import Ack, Ping
-from gossamer.gossip.state import OWN_TAIL, Mark, decode_member_update, read_tail, write_tail
+from gossamer.gossip.state import OWN_TAIL, MemberFlags, decode_member_update, read_tail, write_tail
 
-UNREACHED = write_tail(OWN_TAIL, marks=Mark.UNREACHED)
+UNREACHED = write_tail(OWN_TAIL, marks=MemberFlags.UNREACHED)
 
 
 class Reached(Bench):
@@ -30,7 +30,7 @@ class Reached(Bench):
     def says_so(self) -> bool:
         """Return whether the peer announces that it is unreachable."""
         tail = decode_member_update(self.core.own_update).tail
-        return Mark.UNREACHED in read_tail(tail).marks
+        return MemberFlags.UNREACHED in read_tail(tail).marks
 
     @property
     def reasons(self) -> dict[str, str]:

@@ -4,7 +4,7 @@ from virtual.cores import EPOCH, NOW, context
 
 from gossamer.gossip.context import Outcome
 from gossamer.gossip.messages import Delta
-from gossamer.gossip.replication._reorder_buffer import Gaps, PendingDelta
+from gossamer.gossip.replication._reorder_buffer import PendingDelta, ReorderBuffer
 
 
 def _waiting(owner: str, since: int, teller: str = "t") -> PendingDelta:
@@ -13,7 +13,7 @@ def _waiting(owner: str, since: int, teller: str = "t") -> PendingDelta:
 
 def test_what_waited_comes_back_in_order_and_once() -> None:
     """Pending deltas are returned once, ordered by version, in whatever order they arrived."""
-    gaps = Gaps(context())
+    gaps = ReorderBuffer(context())
     for since in (3, 1, 2):
         assert gaps.wait(_waiting("o", since), NOW) is Outcome.UNCHANGED
     assert len(gaps) == 3
@@ -26,7 +26,7 @@ def test_a_gap_that_nothing_fills_has_the_part_fetched() -> None:
     peer = context()
     wanted: list[tuple[str, str]] = []
     peer.signals.part_wanted.listen(lambda owner, teller, now: wanted.append((owner, teller)))
-    gaps = Gaps(peer)
+    gaps = ReorderBuffer(peer)
     gaps.wait(_waiting("o", 1, "a"), NOW)
     gaps.wait(_waiting("o", 2, "b"), NOW + 0.1)
     peer.timers.run(NOW + 0.149)
@@ -39,7 +39,7 @@ def test_a_gap_that_nothing_fills_has_the_part_fetched() -> None:
 def test_a_gap_that_was_filled_wants_nothing() -> None:
     """If the missing delta arrived in time, the timer does nothing."""
     peer = context()
-    gaps = Gaps(peer)
+    gaps = ReorderBuffer(peer)
     gaps.wait(_waiting("o", 1), NOW)
     gaps.end("o")
     peer.timers.run(NOW + 1.0)
@@ -49,7 +49,7 @@ def test_a_gap_that_was_filled_wants_nothing() -> None:
 def test_owners_and_deltas_that_wait_are_bounded() -> None:
     """Up to 16 deltas of an owner wait, and deltas of up to 256 owners."""
     peer = context()
-    gaps = Gaps(peer)
+    gaps = ReorderBuffer(peer)
     for since in range(20):
         gaps.wait(_waiting("o0", since + 1), NOW)
     assert len(gaps) == 16

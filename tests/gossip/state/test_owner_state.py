@@ -4,7 +4,7 @@ from random import Random
 import pytest
 from hypothesis import given, strategies as st
 
-from gossamer.gossip.state import PART_BYTES, PART_RECORDS, Operation, Part, operation_size
+from gossamer.gossip.state import PART_BYTES, PART_RECORDS, Operation, OwnerState, operation_size
 from gossamer.gossip.state._owner_state import (
     LOG_BYTES,
     LOG_BYTES_OVER,
@@ -21,18 +21,18 @@ _histories: st.SearchStrategy[list[Operation]] = st.lists(
 )
 
 
-def part_of(operations: list[Operation]) -> Part:
-    part = Part("o", 5)
+def part_of(operations: list[Operation]) -> OwnerState:
+    part = OwnerState("o", 5)
     part.append(operations)
     return part
 
 
-def state(part: Part) -> tuple[object, ...]:
+def state(part: OwnerState) -> tuple[object, ...]:
     """Return everything that a part shows to other peers."""
     return part.head, dict(part.records), part.size, part.fingerprint
 
 
-def receive(replica: Part, history: list[Operation], since: int, version: int) -> None:
+def receive(replica: OwnerState, history: list[Operation], since: int, version: int) -> None:
     """Deliver the delta (since, version] to a replica, or the snapshot at version if since < 0."""
     if since >= 0:
         replica.merge(since, history[since:version])
@@ -56,7 +56,7 @@ def test_a_replica_is_always_a_prefix_of_its_owner(
 ) -> None:
     """In any order of arrival, a replica equals its owner at some version."""
     history, arrivals = drawn
-    replica = Part("o", 5)
+    replica = OwnerState("o", 5)
 
     for since, version in arrivals:
         before = replica.version
@@ -78,7 +78,7 @@ def test_replicas_converge_whatever_came_before(
 
     ends = []
     for order in (arrivals, shuffled):
-        replica = Part("o", 5)
+        replica = OwnerState("o", 5)
         for since, version in order:
             receive(replica, history, since, version)
         receive(replica, history, 0, len(history))
@@ -91,7 +91,7 @@ def test_replicas_converge_whatever_came_before(
 def test_merging_is_idempotent(drawn: tuple[list[Operation], list[tuple[int, int]]]) -> None:
     """A repeated delta or snapshot changes nothing, not even the log."""
     history, arrivals = drawn
-    replica = Part("o", 5)
+    replica = OwnerState("o", 5)
 
     for since, version in arrivals:
         receive(replica, history, since, version)
@@ -241,7 +241,7 @@ def test_the_log_is_the_longest_suffix_within_its_bounds(sizes: list[tuple[str, 
         count += 1
 
     together = part_of(operations)
-    one_by_one = Part("o", 5)
+    one_by_one = OwnerState("o", 5)
     for operation in operations:
         one_by_one.append([operation])
 
@@ -266,7 +266,7 @@ def test_the_size_of_a_key_is_counted_in_bytes() -> None:
 
 def test_a_part_holds_a_bounded_number_of_records() -> None:
     """At the limit a new key is refused, but existing ones can still be overwritten."""
-    part = Part("o", 5)
+    part = OwnerState("o", 5)
     part.replace(5, 1, {str(number): b"" for number in range(PART_RECORDS - 1)})
     assert part.accepts("new", b"")
 
@@ -278,7 +278,7 @@ def test_a_part_holds_a_bounded_number_of_records() -> None:
 
 def test_a_part_holds_a_bounded_number_of_bytes() -> None:
     """A part accepts records up to its last byte; overwriting frees the old value's bytes."""
-    part = Part("o", 5)
+    part = OwnerState("o", 5)
     block = bytes(PART_BYTES // 32 - operation_size("00", b""))
     part.replace(5, 1, {f"{number:02}": block for number in range(31)})
     assert part.accepts("31", block)
@@ -301,4 +301,4 @@ def test_fingerprints_tell_owner_epoch_and_version_apart(other: tuple[str, int, 
 
 def test_a_part_that_says_nothing_has_no_fingerprint() -> None:
     """An empty part at version 0 counts like a missing one, for any owner."""
-    assert part_fingerprint("o", 5, 0) == Part("o", 5).fingerprint == 0
+    assert part_fingerprint("o", 5, 0) == OwnerState("o", 5).fingerprint == 0

@@ -10,7 +10,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from gossamer.gossip.state import BUCKETS, Store, bucket_of
+from gossamer.gossip.state import BUCKETS, OwnerStates, bucket_of
 from gossamer.gossip.state._owner_state import part_fingerprint
 
 # An owner in the same bucket as "0", so that a bucket combines several parts.
@@ -22,7 +22,7 @@ _values = st.one_of(st.none(), st.just(b"x"))
 _operations = st.lists(st.tuples(st.sampled_from("kl"), _values), max_size=3)
 
 
-def check(store: Store) -> None:
+def check(store: OwnerStates) -> None:
     """Compare root and buckets with values computed from the parts."""
     prints = {part.owner: part_fingerprint(part.owner, part.epoch, part.version) for part in store}
     buckets = [0] * BUCKETS
@@ -37,7 +37,7 @@ class AnyStore(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.store = Store()
+        self.store = OwnerStates()
 
     @rule(owner=_owners, epoch=st.integers(1, 3), operations=_operations)
     def append(self, owner: str, epoch: int, operations: list[tuple[str, bytes | None]]) -> None:
@@ -70,7 +70,7 @@ def test_root_and_buckets_equal_their_recomputation() -> None:
 
 def test_a_part_is_opened_once() -> None:
     """The first `open` creates a part with its epoch; later ones return it unchanged."""
-    store = Store()
+    store = OwnerStates()
     part = store.open("o", 3)
     store.append(part, [("k", b"v")])
 
@@ -81,7 +81,7 @@ def test_a_part_is_opened_once() -> None:
 
 def test_a_dropped_part_leaves_nothing() -> None:
     """Dropping a part restores the earlier root, and the owner can get a new part."""
-    store = Store()
+    store = OwnerStates()
     store.append(store.open("other", 1), [("k", b"v")])
     before = store.root, list(store.buckets)
     part = store.open("o", 3)
@@ -95,7 +95,7 @@ def test_a_dropped_part_leaves_nothing() -> None:
 
 def test_stores_agree_by_heads_alone() -> None:
     """Equal heads give equal roots, whether a replica got a snapshot or single operations."""
-    one, other = Store(), Store()
+    one, other = OwnerStates(), OwnerStates()
     one.append(one.open("o", 3), [("k", b"1"), ("k", b"2")])
     assert one.root != other.root
 
@@ -107,7 +107,7 @@ def test_stores_agree_by_heads_alone() -> None:
 
 def test_a_merge_across_a_gap_leaves_the_root() -> None:
     """A delta that cannot be applied does not change the root."""
-    store = Store()
+    store = OwnerStates()
     part = store.open("o", 3)
     store.append(part, [("k", b"v")])
     before = store.root

@@ -35,7 +35,7 @@ from gossamer.gossip.messages import (
     StreamProbe,
     Want,
 )
-from gossamer.gossip.state import Operation, Part
+from gossamer.gossip.state import Operation, OwnerState
 from gossamer.gossip.sync import SyncExchange
 from gossamer.gossip.util import decode
 
@@ -367,7 +367,7 @@ def test_each_entry_is_judged_by_itself() -> None:
             [0, 0, 0, -1, 0],
         ]
     )
-    part = Part("o", EPOCH)
+    part = OwnerState("o", EPOCH)
     part.append([("k", b"v")])
     good = encode([1, "o", EPOCH, 0, ["k", b"v"]])
     say([PartEntries.KIND, [b"", b"\xff" * 9, encode([3, "o", EPOCH, 1, 0, ["k"]]), good]])

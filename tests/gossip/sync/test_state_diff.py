@@ -4,53 +4,58 @@ import pytest
 from virtual.cores import EPOCH, NOW, context
 
 from gossamer.gossip.context import Context
-from gossamer.gossip.dissemination import Dissemination
-from gossamer.gossip.messages import PartEntries, Piece, Want, decode_entry
-from gossamer.gossip.replication import AbsentOwners, OwnPart, Replicas
+from gossamer.gossip.dissemination import Broadcaster
+from gossamer.gossip.messages import PartEntries, SnapshotPiece, Want, decode_entry
+from gossamer.gossip.replication import AbsentOwners, LocalState, Replicas
 from gossamer.gossip.state import BUCKETS, PART_RECORDS
-from gossamer.gossip.sync._state_diff import Assembly, HeadComparison, PartExchange, parse_heads
+from gossamer.gossip.sync._state_diff import (
+    HeadComparison,
+    PartExchange,
+    SnapshotAssembler,
+    parse_heads,
+)
 from gossamer.gossip.util import Malformed, blob
 
 
 def test_the_last_piece_completes_a_snapshot() -> None:
     """The pieces of one part are collected; only the last one returns the whole snapshot."""
-    assembly = Assembly()
-    assert assembly.add(Piece("o", 1, 9, more=True, records={"a": b"1"})) is None
-    assert assembly.add(Piece("o", 1, 9, more=True, records={"b": b"2"})) is None
-    whole = assembly.add(Piece("o", 1, 9, more=False, records={"c": b"3"}))
+    assembly = SnapshotAssembler()
+    assert assembly.add(SnapshotPiece("o", 1, 9, more=True, records={"a": b"1"})) is None
+    assert assembly.add(SnapshotPiece("o", 1, 9, more=True, records={"b": b"2"})) is None
+    whole = assembly.add(SnapshotPiece("o", 1, 9, more=False, records={"c": b"3"}))
     assert whole == {"a": b"1", "b": b"2", "c": b"3"}
 
 
 @pytest.mark.parametrize("other", [("p", 1, 9), ("o", 2, 9), ("o", 1, 8)], ids=str)
 def test_a_piece_of_another_snapshot_begins_anew(other: tuple[str, int, int]) -> None:
     """A piece of another owner, epoch or version drops the incomplete snapshot."""
-    assembly = Assembly()
-    assembly.add(Piece("o", 1, 9, more=True, records={"a": b"1"}))
-    whole = assembly.add(Piece(*other, more=False, records={"b": b"2"}))
+    assembly = SnapshotAssembler()
+    assembly.add(SnapshotPiece("o", 1, 9, more=True, records={"a": b"1"}))
+    whole = assembly.add(SnapshotPiece(*other, more=False, records={"b": b"2"}))
     assert whole == {"b": b"2"}
 
 
 def test_after_a_whole_snapshot_the_next_begins_anew() -> None:
     """A part that is sent twice is returned twice, and the two are not mixed."""
-    assembly = Assembly()
-    first = assembly.add(Piece("o", 1, 9, more=False, records={"a": b"1"}))
-    second = assembly.add(Piece("o", 1, 9, more=False, records={"b": b"2"}))
+    assembly = SnapshotAssembler()
+    first = assembly.add(SnapshotPiece("o", 1, 9, more=False, records={"a": b"1"}))
+    second = assembly.add(SnapshotPiece("o", 1, 9, more=False, records={"b": b"2"}))
     assert (first, second) == ({"a": b"1"}, {"b": b"2"})
 
 
 def test_a_snapshot_has_a_part_s_bounds() -> None:
     """A snapshot with more records than a part may have is refused, however many pieces it has."""
-    assembly = Assembly()
+    assembly = SnapshotAssembler()
     records = {f"k{number}": b"" for number in range(PART_RECORDS)}
-    assert assembly.add(Piece("o", 1, 9, more=True, records=records)) is None
+    assert assembly.add(SnapshotPiece("o", 1, 9, more=True, records=records)) is None
     with pytest.raises(Malformed, match="too large"):
-        assembly.add(Piece("o", 1, 9, more=True, records={"one more": b""}))
+        assembly.add(SnapshotPiece("o", 1, 9, more=True, records={"one more": b""}))
 
 
 def _holding(**heads: tuple[int, int]) -> tuple[Context, HeadComparison]:
     peer = context()
-    spread = Dissemination(peer)
-    own = OwnPart(peer, spread, overtaken=lambda epoch, now: None)
+    spread = Broadcaster(peer)
+    own = LocalState(peer, spread, overtaken=lambda epoch, now: None)
     replicas = Replicas(peer, spread, own, AbsentOwners(), NOW)
     for owner, (epoch, version) in heads.items():
         part = peer.store.open(owner, epoch)
@@ -63,8 +68,8 @@ def test_the_smallest_parts_come_in_a_small_frame_of_their_own() -> None:
     peer, _ = _holding(small=(1, 1), other=(1, 2))
     for owner in ("large", "larger"):
         peer.store.append(peer.store.open(owner, 1), [("k", bytes(5000))])
-    spread = Dissemination(peer)
-    own = OwnPart(peer, spread, overtaken=lambda epoch, now: None)
+    spread = Broadcaster(peer)
+    own = LocalState(peer, spread, overtaken=lambda epoch, now: None)
     told: list[PartEntries | Want] = []
     exchange = PartExchange(peer, Replicas(peer, spread, own, AbsentOwners(), NOW), told.append)
     exchange.give([(owner, 0, 0) for owner in ("larger", "small", "large", "other")], NOW)

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from gossamer.gossip.membership import OwnLife
+from gossamer.gossip.membership import LocalMember
 from gossamer.gossip.replication import Replicas
-from gossamer.gossip.state import Operation, Part
+from gossamer.gossip.state import Operation, OwnerState
 from gossamer.simulations import Progress
 from gossamer.simulations.faithful import run_faithful
 from gossamer.simulations.report import SimulationReport
@@ -481,15 +481,17 @@ def test_settings_that_cannot_work_are_refused() -> None:
 
 def test_a_merge_that_forgets_removals_shows(monkeypatch: pytest.MonkeyPatch) -> None:
     """Replicas that skip removals have equal roots, but lookups stay wrong until the end."""
-    true_merge = Part.merge
+    true_merge = OwnerState.merge
 
-    def merge(part: Part, since: int, operations: list[Operation]) -> tuple[Operation, ...] | None:
+    def merge(
+        part: OwnerState, since: int, operations: list[Operation]
+    ) -> tuple[Operation, ...] | None:
         kept = [
             (key, part.records.get(key) if value is None else value) for key, value in operations
         ]
         return true_merge(part, since, kept)
 
-    monkeypatch.setattr(Part, "merge", merge)
+    monkeypatch.setattr(OwnerState, "merge", merge)
     report = run(workload=WorkloadSettings(services=1, instances=8, deregistrations=0.5, lookups=2))
     assert report.converged
     assert report.lookups is not None
@@ -514,7 +516,7 @@ def test_a_merge_that_ignores_what_it_is_sent_shows(monkeypatch: pytest.MonkeyPa
 @pytest.mark.long
 def test_a_membership_that_does_not_refute_shows(monkeypatch: pytest.MonkeyPatch) -> None:
     """Suspects that do not refute are declared dead, although others could reach them."""
-    monkeypatch.setattr(OwnLife, "on_update", lambda *_: None)
+    monkeypatch.setattr(LocalMember, "on_update", lambda *_: None)
     report = run(at(1, HALVES, lasts=3), duration=30.0)
     assert report.false_accusations.deaths > 0
     assert report.false_accusations.deaths_of_healthy > 0

@@ -15,7 +15,7 @@ from unittest.mock import patch
 from samples.forms import later_frame, later_message
 from samples.keys import key, ring
 
-from gossamer.gossip import Gossip, Member, Part, Reason, Seal, decode, encode
+from gossamer.gossip import Gossip, Member, OwnerState, Reason, Seal, decode, encode
 from gossamer.gossip.context import Identity, MeshClock
 from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
@@ -176,7 +176,7 @@ class _Replication:
         return self._gossip.members
 
     @property
-    def parts(self) -> Mapping[str, Part]:
+    def parts(self) -> Mapping[str, OwnerState]:
         return self._gossip.parts
 
     @property

@@ -9,7 +9,7 @@ import random
 from collections.abc import Iterable, Mapping
 from functools import partial
 
-from gossamer.gossip import STRICT, Exchange, Follower, Gossip, GossipConfig, Poison, Runner
+from gossamer.gossip import STRICT, Exchange, Follower, Gossip, GossipConfig, Quarantine, Runner
 from gossamer.peers.model import Registration, RegistryConfig
 from gossamer.peers.state.kv import FAMILIES as KEY_VALUES, KeyValueStore
 from gossamer.peers.state.records import Family
@@ -102,7 +102,7 @@ class InstantMesh:
         *names: str,
         config: RegistryConfig | None = None,
         families: Mapping[str, Family] | None = None,
-        poison: Poison = STRICT,
+        poison: Quarantine = STRICT,
         protocol: Mapping[str, object] | None = None,
     ) -> None:
         """Start peers; `protocol` has settings for their cores."""

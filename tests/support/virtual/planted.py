@@ -5,7 +5,7 @@ from collections.abc import Callable, Container, Sequence
 from types import FrameType
 from typing import Any
 
-from gossamer.gossip import Event, Follower, Poison, SetAside
+from gossamer.gossip import Event, Follower, Quarantine, SetAside
 
 
 class PlantedError(RuntimeError):
@@ -54,7 +54,7 @@ class Planted:
                 raise PlantedError(where)
 
 
-def collecting() -> tuple[Poison, list[SetAside]]:
-    """Return a `Poison` that collects errors, and the list of these errors."""
+def collecting() -> tuple[Quarantine, list[SetAside]]:
+    """Return a `Quarantine` that collects errors, and the list of these errors."""
     told: list[SetAside] = []
-    return Poison(lambda found, _: told.append(found)), told
+    return Quarantine(lambda found, _: told.append(found)), told

@@ -3,6 +3,11 @@
 It imports none of the registry's types, so that commands start quickly.
 """
 
+from typing import Any
+
+from ._credentials import Credentials as Credentials, clean_token as clean_token
+from ._durations import read_duration as read_duration
+from ._error_hints import nearest as nearest, rename_settings as rename_settings, suggest as suggest
 from ._files import (
     BadText as BadText,
     at_home as at_home,
@@ -10,23 +15,19 @@ from ._files import (
     name_foreign as name_foreign,
     parse_json as parse_json,
 )
-from ._servers import (
-    Credentials as Credentials,
-    Events as Events,
-    Json as Json,
+from ._server_sent_events import Events as Events
+from ._urls import (
     Server as Server,
-    clean_token as clean_token,
     has_name_form as has_name_form,
-    nearest as nearest,
     path_of as path_of,
     query_of as query_of,
-    read_duration as read_duration,
     read_server as read_server,
-    rename_settings as rename_settings,
     split_addresses as split_addresses,
     split_authority as split_authority,
-    suggest as suggest,
 )
+
+Json = dict[str, Any]
+"""A document from the network, not checked yet."""
 
 ENCRYPTED = b"\0gossamer\1"
 """The first bytes of values in the key-value store that a client has encrypted."""

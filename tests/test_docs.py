@@ -140,7 +140,7 @@ def test_links_in_the_pages_lead_to_files() -> None:
 
 
 def test_the_tour_leads_to_code_that_is_there() -> None:
-    """When you move a file or rename a function that docs/explanation/tour.md names, correct the page."""
+    """When you move a file or rename a function that tour.md names, correct the page."""
     page = manual_page("tour.md").read_text()
     stops = re.findall(r"^\| `(\S+\.py)` \| (?:`(\w+)`)?", page, re.MULTILINE)
     assert len(stops) >= 10

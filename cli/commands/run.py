@@ -93,8 +93,8 @@ _SECTIONS = {
     "--http-token-file",
     metavar="FILE",
     shell_complete=suggest_files,
-    help="File with HTTP tokens and what each of them permits (docs/guides/run/security.md).  [default: all"
-    " clients may do everything]",
+    help="File with HTTP tokens and what each of them permits (docs/guides/run/security.md)."
+    "  [default: all clients may do everything]",
 )
 @click.option(
     "--http-cert",
@@ -119,25 +119,29 @@ _SECTIONS = {
     "--consul",
     multiple=True,
     metavar="HOST:PORT",
-    help="Serve Consul's HTTP API here; repeatable (docs/guides/integrate/consul.md).  [default: off]",
+    help="Serve Consul's HTTP API here; repeatable (docs/guides/integrate/consul.md)."
+    "  [default: off]",
 )
 @click.option(
     "--nacos",
     multiple=True,
     metavar="HOST:PORT",
-    help="Serve clients of Nacos here; repeatable (docs/guides/integrate/nacos.md).  [default: off]",
+    help="Serve clients of Nacos here; repeatable (docs/guides/integrate/nacos.md)."
+    "  [default: off]",
 )
 @click.option(
     "--xds",
     multiple=True,
     metavar="HOST:PORT",
-    help="Serve discovery for Envoy and gRPC here (xDS); repeatable (docs/guides/integrate/xds.md).  [default: off]",
+    help="Serve discovery for Envoy and gRPC here (xDS); repeatable (docs/guides/integrate/xds.md)."
+    "  [default: off]",
 )
 @click.option(
     "--dns",
     multiple=True,
     metavar="HOST:PORT",
-    help="Serve DNS here, on UDP and TCP; repeatable (docs/guides/integrate/dns.md).  [default: off]",
+    help="Serve DNS here, on UDP and TCP; repeatable (docs/guides/integrate/dns.md)."
+    "  [default: off]",
 )
 @click.option(
     "--dns-domain",

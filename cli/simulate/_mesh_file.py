@@ -176,7 +176,7 @@ def _heading(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
     else:
         yield "# What happens if a tenth of the peers crash?"
         yield "#   gossamer simulate crash --mesh mine.toml"
-    yield "# You can also add events to this file, and run it: docs/reference/scenarios.md explains how."
+    yield "# You can also add events to this file, and run it: see docs/reference/scenarios.md."
     yield ""
     if parts := left_out(mesh):
         yield "# Each run with this file says this in its verdict."

@@ -1,6 +1,6 @@
 """A real Eureka server and a peer get the same requests; the tests compare the responses by field.
 
-Every difference is in the table of docs/guides/integrate/eureka.md, or has its reason beside it here.
+Every difference is in the table of eureka.md, or has its reason beside it here.
 """
 
 import json
@@ -156,7 +156,7 @@ def _in_xml(element: ET.Element, path: str) -> Iterator[tuple[str, str]]:
 
 
 def differences(said: Said, theirs: Answer, ours: Answer) -> Iterator[str]:
-    """Yield the differences between two responses, in the words of docs/guides/integrate/eureka.md's table."""
+    """Yield the differences between two responses, in the words of eureka.md's table."""
     if theirs.status != ours.status:
         segments = said.path.partition("?")[0].split("/")[2:]
         if segments[0] == "apps" and segments[1:] != ["delta"]:

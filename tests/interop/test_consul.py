@@ -280,7 +280,7 @@ def resolve(server: str, name: str, kind: str) -> tuple[str, list[str]]:
 
 
 def test_names_below_consul_resolve_as_at_a_real_agent(agent: Agent, peer: RunningPeer) -> None:
-    """Names have the same addresses and ports; docs/guides/integrate/dns.md explains weights and targets."""
+    """Names have the same addresses and ports; dns.md explains weights and targets."""
     registrations = [
         {"ID": "atlas-1", "Tags": ["v1"], "Port": 8001, "Address": "127.0.0.5"},
         {"ID": "atlas-2", "Tags": ["v2"], "Port": 8002},

@@ -1,4 +1,4 @@
-"""The migration from real Eureka servers to peers that docs/guides/integrate/eureka.md describes."""
+"""The migration from real Eureka servers to peers that eureka.md describes."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""Peers in servers that fork, reload and end by signals, embedded as docs/guides/embed/python.md shows."""
+"""Peers in servers that fork, reload and end by signals, embedded as python.md shows."""
 
 import asyncio
 import http.client

@@ -99,7 +99,10 @@ _ENTRIES = ("token", "certificate", "scopes")
 # (`peers/model/api/_operations.py`) uses them; docs/guides/run/security.md has a row for each.
 _SCOPES = {"read": False, "register": True, "operate": False, "kv": True, "traffic": True}
 _FILES = SecretFiles(
-    "http_token_file", "token file", "see docs/guides/run/security.md for what it contains", size=1 << 20
+    "http_token_file",
+    "token file",
+    "see docs/guides/run/security.md for what it contains",
+    size=1 << 20,
 )
 
 

@@ -25,7 +25,7 @@ def free_port() -> int:
 
 
 def documented(module: str, service: str, port: str, seed: str) -> str:
-    """Return the program in docs/guides/embed/python.md that uses a module, adapted to a mesh on loopback."""
+    """Return the program in python.md that uses a module, adapted to a mesh on loopback."""
     page = manual_page("python.md").read_text()
     blocks: list[str] = re.findall(r"^```python\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
     (program,) = (each for each in blocks if f"gossamer.contrib.{module} " in each)

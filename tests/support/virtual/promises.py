@@ -1,4 +1,4 @@
-"""The promises of `docs/explanation/failure-model.md` that tests of whole meshes check, and their limits.
+"""The promises of `failure-model.md` that tests of whole meshes check, and their limits.
 
 Both are in the words of that page.
 """

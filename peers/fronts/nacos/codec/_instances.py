@@ -1,4 +1,4 @@
-"""How instances correspond to Nacos' hosts, in both directions; docs/guides/integrate/nacos.md has a table.
+"""How instances correspond to Nacos' hosts, in both directions; nacos.md has a table.
 
 Fields that the registry lacks are kept with the instance, as those of Eureka and Consul are.
 """

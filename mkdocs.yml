@@ -5,8 +5,8 @@ theme: readthedocs
 extra_css: [website.css]
 nav:
   - Gossamer: index.md
-  - Run peers: start/peers.md
-  - Register and look up instances: start/instances.md
+  - Run peers: guides/run/peers.md
+  - Register and look up instances: guides/run/instances.md
   - The HTTP interface: reference/http.md
   - A peer in your program: guides/embed/python.md
   - A program beside a peer: guides/embed/attach.md
@@ -15,7 +15,7 @@ nav:
   - Balance calls: guides/embed/balance.md
   - Services that a peer registers: guides/run/sources.md
   - Test your program: guides/embed/testing.md
-  - Rehearse a partition: start/simulate.md
+  - Rehearse a partition: guides/run/simulate.md
   - Scenarios: reference/scenarios.md
   - Health checks: guides/run/health.md
   - Deploying: guides/run/deploy.md

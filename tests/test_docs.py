@@ -208,7 +208,7 @@ def test_the_website_is_built_without_a_warning(tmp_path: Path) -> None:
     assert result.returncode == 0, result.stderr
     assert "gossamer.Peer.lookup" in (tmp_path / "reference/reference/index.html").read_text()
     assert "gossamer_uptime_seconds" in (tmp_path / "guides/run/metrics/index.html").read_text()
-    assert 'href="start/peers/"' in (tmp_path / "index.html").read_text()
+    assert 'href="guides/run/peers/"' in (tmp_path / "index.html").read_text()
 
 
 @pytest.mark.processes

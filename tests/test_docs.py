@@ -12,7 +12,7 @@ from urllib.request import urlopen
 
 import click
 import pytest
-from manual import manual_page, manual_pages
+from manual import known_differences, manual_page, manual_pages
 from real.command_line import gossamer
 from real.http_services import http_services
 from real.processes import eventually, peers_in
@@ -116,6 +116,12 @@ def test_settings_in_the_pages_are_accepted(page: str, tmp_path: Path) -> None:
     (block,) = _blocks(manual_page(page), "toml")
     (tmp_path / "peer.toml").write_text(block)
     assert PeerConfig.from_toml(tmp_path / "peer.toml") != PeerConfig()
+
+
+@pytest.mark.parametrize("page", ["consul.md", "eureka.md", "nacos.md"])
+def test_each_difference_from_another_registry_has_its_patterns(page: str) -> None:
+    """When you change the subject of a row, change it in tests/interop/differences.toml too."""
+    assert known_differences(page)
 
 
 def _links() -> list[tuple[Path, str]]:

@@ -12,13 +12,12 @@ from typing import Any, Final, NamedTuple
 from xml.etree import ElementTree as ET
 
 import pytest
-from manual import manual_page
+from manual import known_differences
 from real.processes import peers_in
 from vendors.eureka import as_xml
 from vendors.eureka_programs import ROOT, Spring
 
 LIFE: Final = ROOT / "tests" / "support" / "vendors" / "eureka_life.json"
-PAGE: Final = manual_page("eureka.md")
 
 JSON: Final = {"Accept": "application/json"}
 COMPACT: Final = {**JSON, "X-Eureka-Accept": "compact"}
@@ -268,9 +267,7 @@ def test_peers_answer_as_a_real_eureka_server(both: tuple[str, str]) -> None:
         found, answers = compare(both, said)
         for each in found:
             seen.setdefault(each, f"{each}: {answers}")
-    table = PAGE.read_text().partition("## What differs\n")[2]
-    seen_in = re.findall(r"^\|.*\|([^|]+)\|$", table, re.MULTILINE)
-    listed = {name for cell in seen_in for name in re.findall("`(.+?)`", cell)}
+    listed = known_differences("eureka.md")
     unlisted = [seen[each] for each in sorted(seen.keys() - listed)]
     assert not unlisted, "\n".join(unlisted)
     assert not listed - seen.keys(), "these answers do not differ"

@@ -15,14 +15,13 @@ import dns.query
 import dns.rcode
 import dns.rdatatype
 import pytest
-from manual import manual_page
+from manual import known_differences
 from real.http_services import HttpService
 from real.processes import RunningPeer, eventually, peers_in
 from vendors.consul_programs import LIMIT, NODE, Agent, Answer, address, agent_in, ask, needs_consul
 
 pytestmark = needs_consul
 
-PAGE: Final = manual_page("consul.md")
 REQUESTS: Final = Path(__file__).with_name("consul_requests.txt")
 MISTAKES: Final = Path(__file__).with_name("consul_mistakes.txt")
 HEADERS: Final = ("Content-Type", "Allow", "X-Consul-")
@@ -137,9 +136,7 @@ def test_peers_answer_as_a_real_agent(agent: Agent, peer: RunningPeer) -> None:
             agent.await_synced()
         for each in differences(theirs, ours):
             seen.setdefault(f"{line}: {each}", f"\n   {theirs}\n   {ours}")
-    table = PAGE.read_text().partition("## Differences from Consul's agent\n")[2]
-    cells = re.findall(r"^\|.*\|([^|]+)\|$", table, re.MULTILINE)
-    listed = {name for cell in cells for name in re.findall("`(.+?)`", cell)}
+    listed = known_differences("consul.md")
     unlisted = [
         f"{name}{answers}"
         for name, answers in seen.items()

@@ -18,12 +18,11 @@ from threading import Thread
 from typing import Any, Final
 
 import grpc
-from manual import manual_page
+from manual import known_differences
 from real.processes import Peers
 from vendors.nacos_programs import nacos_port
 from vendors.nacos_wire import REQUEST, STREAM, decode, encode, raw_channel
 
-PAGE: Final = manual_page("nacos.md")
 TRANSCRIPTS: Final = sorted(Path(__file__).with_name("nacos").glob("*.jsonl"))
 # In place of the password in the transcripts, since a token is longer.
 SECRET: Final = "secret-of-sixteen"
@@ -252,8 +251,7 @@ def test_peers_answer_as_real_servers(peers: Peers, tmp_path: Path) -> None:
     # Some transcripts contain pauses in which an instance becomes unhealthy.
     with ThreadPoolExecutor(len(TRANSCRIPTS)) as threads:
         seen = [each for found in threads.map(differences, TRANSCRIPTS) for each in found]
-    cells = re.findall(r"^\|.*\|([^|]+)\|$", PAGE.read_text().rpartition("\n## ")[2], re.MULTILINE)
-    listed = {name for cell in cells for name in re.findall("`(.+?)`", cell)}
+    listed = known_differences("nacos.md")
     unlisted = [each for each in seen if not any(name in each for name in listed)]
     assert not unlisted, "\n".join(unlisted)
     stale = {name for name in listed if not any(name in each for each in seen)}

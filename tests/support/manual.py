@@ -1,5 +1,6 @@
 """Finds the pages of the manual by name, so that no test knows their folders."""
 
+import tomllib
 from pathlib import Path
 from typing import Final
 
@@ -20,3 +21,13 @@ def manual_page(name: str) -> Path:
     found = [page for page in manual_pages() if page.name == name]
     assert len(found) == 1, f"{DOCS} has {len(found)} pages named {name}"
     return found[0]
+
+
+def known_differences(name: str) -> set[str]:
+    """Return the patterns for a page's table of differences; fail if their subjects differ."""
+    text = (DOCS.parent / "tests/interop/differences.toml").read_text("utf-8")
+    patterns = tomllib.loads(text)[name]
+    table = manual_page(name).read_text("utf-8").rpartition("\n| subject |")[2].partition("\n\n")[0]
+    subjects = {row.split("|")[1].strip() for row in table.splitlines()[2:]}
+    assert subjects == patterns.keys(), f"{name} and differences.toml: {subjects ^ patterns.keys()}"
+    return {pattern for row in patterns.values() for pattern in row}

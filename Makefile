@@ -80,7 +80,7 @@ long: $(VENV)/.installed-test-all
 # What uses cbor2, cryptography, dnspython, h11, trio, click and rich most; TESTS=... runs others.
 LOWEST := tests/gossip/messages tests/gossip/envelope tests/peers/system/http \
 	tests/peers/runtime/encryption tests/peers/fronts/dns/test_answers.py \
-	tests/cli/test_usage.py tests/cli/test_lookup.py
+	tests/cli/test_usage.py tests/cli/commands/test_lookup.py
 
 lowest: $(VENV)-lowest/.installed
 	$(VENV)-lowest/bin/pytest -n auto $(BY_FILE) -m "not processes" $(or $(TESTS),$(LOWEST))

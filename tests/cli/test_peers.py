@@ -173,7 +173,7 @@ def test_heartbeat_and_deregister(here: str, there: str) -> None:
 
 
 def test_two_services_with_one_id_are_told_apart(here: str, there: str) -> None:
-    """R1, R2: a heartbeat names the winner to the loser; `--owner` and `--stamp` select one."""
+    """A heartbeat names the winner to the loser; `--owner` and `--stamp` select one."""
     for http, port in ((here, "8080"), (there, "9090")):
         options = ["--port", port, "--address", "10.0.0.5", "--id", "one", "--ttl", "60"]
         assert gossamer("register", "twice", *options, http=http).code == 0

@@ -1,4 +1,4 @@
-"""Addresses: hosts that get a new one, NAT, hosts files, IP versions (A1 to A4, A7)."""
+"""Addresses: hosts that get a new one, NAT, hosts files, IP versions."""
 
 import re
 import time
@@ -35,7 +35,7 @@ def changes(peer: LabPeer, name: str, seconds: float) -> list[str]:
     return seen
 
 
-# A1: a running host gets another address
+# A running host gets another address
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def changes(peer: LabPeer, name: str, seconds: float) -> list[str]:
         pytest.param(2, False, id="a-joiner-in-its-network", marks=only_lab),
     ],
 )
-def test_a1_a_new_address_is_known_everywhere_within_seconds(
+def test_a_new_address_is_known_everywhere_within_seconds(
     lab: Lab, who: int, elsewhere: bool
 ) -> None:
     """No member is declared dead, and instances without an address of their own move too."""
@@ -79,7 +79,7 @@ def test_a1_a_new_address_is_known_everywhere_within_seconds(
     eventually(lambda: mover.lookup("payments") == {"new"}, 3)
 
 
-def test_a1_one_more_interface_moves_nobody(lab: Lab) -> None:
+def test_one_more_interface_moves_nobody(lab: Lab) -> None:
     """If a tunnel or a container bridge appears and goes, the peer keeps its address."""
     peers = lab.mesh(3)
     mover = peers[1]
@@ -92,7 +92,7 @@ def test_a1_one_more_interface_moves_nobody(lab: Lab) -> None:
     assert all(peer.is_calm(3) for peer in peers)
 
 
-def test_a1_a_whole_mesh_may_get_new_addresses_at_once(lab: Lab) -> None:
+def test_a_whole_mesh_may_get_new_addresses_at_once(lab: Lab) -> None:
     """Peers that know no new address find each other through the names of their seeds."""
     hosts = lab.hosts(3)
     lab.dns.set("mesh.example", *(host.address for host in hosts))
@@ -110,7 +110,7 @@ def test_a1_a_whole_mesh_may_get_new_addresses_at_once(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), 30)
 
 
-def test_a1_a_given_address_that_is_gone_is_named(lab: Lab) -> None:
+def test_a_given_address_that_is_gone_is_named(lab: Lab) -> None:
     """With `--advertise` the peer keeps the address, logs both, and reports `degraded`."""
     seed, host = lab.hosts(2)
     first = seed.peer("first")
@@ -123,7 +123,7 @@ def test_a1_a_given_address_that_is_gone_is_named(lab: Lab) -> None:
     assert any(old in line and new in line for line in peer.logged("advertise"))
 
 
-def test_a1_a_host_may_be_without_any_address_for_a_while(lab: Lab) -> None:
+def test_a_host_may_be_without_any_address_for_a_while(lab: Lab) -> None:
     """If the old lease ends before the new one begins, the new address spreads immediately."""
     peers = lab.mesh(3)
     interface = peers[2].host.interfaces[0]
@@ -135,7 +135,7 @@ def test_a1_a_host_may_be_without_any_address_for_a_while(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), 30)
 
 
-def test_a1_a_peer_may_start_before_its_network(lab: Lab) -> None:
+def test_a_peer_may_start_before_its_network(lab: Lab) -> None:
     """The peer serves, logs the missing address, and joins as soon as its host has one."""
     seed, host = lab.hosts(2)
     first = seed.peer("first")
@@ -149,7 +149,7 @@ def test_a1_a_peer_may_start_before_its_network(lab: Lab) -> None:
     everywhere([first, early], shows("early", f"{addresses[0]}:{PORT}"), 10)
 
 
-def test_a1_two_hosts_may_swap_their_addresses(lab: Lab) -> None:
+def test_two_hosts_may_swap_their_addresses(lab: Lab) -> None:
     """Each member is listed at the other's former address, and no member is declared dead."""
     network = lab.network()
     hosts = lab.hosts(4, network)
@@ -169,7 +169,7 @@ def test_a1_two_hosts_may_swap_their_addresses(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(4), 30)
 
 
-# A2: which address a peer advertises
+# Which address a peer advertises
 
 
 @pytest.mark.parametrize(
@@ -181,7 +181,7 @@ def test_a1_two_hosts_may_swap_their_addresses(lab: Lab) -> None:
         (("--bind", "0.0.0.0:7940"), ("--bind", "127.0.0.1:7941")),
     ],
 )
-def test_a2_peers_of_one_host_meet_whatever_they_are_bound_to(
+def test_peers_of_one_host_meet_whatever_they_are_bound_to(
     lab: Lab, first: tuple[str, ...], second: tuple[str, ...]
 ) -> None:
     """Without `--bind`, a peer uses loopback if the other peer on its host does.
@@ -196,7 +196,7 @@ def test_a2_peers_of_one_host_meet_whatever_they_are_bound_to(
 
 
 @pytest.mark.parametrize("who", ["the first", pytest.param("a joiner", marks=only_lab)])
-def test_a2_a_hosts_file_that_gives_the_own_name_loopback_does_no_harm(lab: Lab, who: str) -> None:
+def test_a_hosts_file_that_gives_the_own_name_loopback_does_no_harm(lab: Lab, who: str) -> None:
     """Debian maps the host's own name to 127.0.1.1; a peer advertises an interface's address."""
     debian, other = lab.host(hostname="web-1"), lab.host()
     debian.set_names({"web-1": "127.0.1.1"})
@@ -213,7 +213,7 @@ def test_a2_a_hosts_file_that_gives_the_own_name_loopback_does_no_harm(lab: Lab,
 @pytest.mark.parametrize(
     "ipv6", [pytest.param(False, id="ipv4", marks=only_lab), pytest.param(True, id="ipv6")]
 )
-def test_a2_a_host_without_a_default_route_tells_the_address_of_its_interface(
+def test_a_host_without_a_default_route_tells_the_address_of_its_interface(
     lab: Lab, ipv6: bool
 ) -> None:
     """In an internal container network, the first peer has neither a seed nor a default route."""
@@ -227,7 +227,7 @@ def test_a2_a_host_without_a_default_route_tells_the_address_of_its_interface(
     throughout(lambda: all(peer.is_calm(3) for peer in peers), 5)
 
 
-def test_a2_who_claims_loopback_is_let_in_by_no_other_host(lab: Lab) -> None:
+def test_who_claims_loopback_is_let_in_by_no_other_host(lab: Lab) -> None:
     """No other host accepts its updates, and both sides log the reason."""
     one, two, three = lab.hosts(3)
     claims = one.peer("claims", "--advertise", f"127.0.0.1:{PORT}")
@@ -239,7 +239,7 @@ def test_a2_who_claims_loopback_is_let_in_by_no_other_host(lab: Lab) -> None:
         eventually(lambda peer=peer: peer.logged(r"loopback"), 30)  # type: ignore[misc]
 
 
-def test_a2_peers_of_one_host_may_all_claim_loopback(lab: Lab) -> None:
+def test_peers_of_one_host_may_all_claim_loopback(lab: Lab) -> None:
     """A mesh on one machine needs no network."""
     host = lab.host()
     first = host.peer("first", "--bind", "127.0.0.1:7940")
@@ -248,13 +248,11 @@ def test_a2_peers_of_one_host_may_all_claim_loopback(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), 30)
 
 
-# A3 and A4: peers that no member reaches at their advertised address
+# Peers that no member reaches at their advertised address
 
 
 @pytest.mark.parametrize("change_ports", [True, pytest.param(False, marks=only_lab)])
-def test_a3_a_peer_behind_nat_names_both_addresses_and_the_flag(
-    lab: Lab, change_ports: bool
-) -> None:
+def test_a_peer_behind_nat_names_both_addresses_and_the_flag(lab: Lab, change_ports: bool) -> None:
     """The peer is degraded, its status at others is stable, and it suggests `--advertise`."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -271,7 +269,7 @@ def test_a3_a_peer_behind_nat_names_both_addresses_and_the_flag(
     assert len(changes(peers[2], "hidden", 15)) <= 3
 
 
-def test_a3_a_forwarded_port_that_is_advertised_works(lab: Lab) -> None:
+def test_a_forwarded_port_that_is_advertised_works(lab: Lab) -> None:
     """A peer behind NAT is a normal member if it advertises its forwarded port."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -282,7 +280,7 @@ def test_a3_a_forwarded_port_that_is_advertised_works(lab: Lab) -> None:
 
 
 @only_lab
-def test_a3_a_site_behind_nat_is_told_so_though_its_peers_reach_each_other(lab: Lab) -> None:
+def test_a_site_behind_nat_is_told_so_though_its_peers_reach_each_other(lab: Lab) -> None:
     """Its peers report the address that others see, and their status at others is stable."""
     peers = lab.mesh(3)
     site = lab.hosts(3, lab.network())
@@ -300,7 +298,7 @@ def test_a3_a_site_behind_nat_is_told_so_though_its_peers_reach_each_other(lab: 
     "claim",
     ["nobody", *(pytest.param(each, marks=only_lab) for each in ("closed-port", "another-host"))],
 )
-def test_a4_a_peer_that_is_reached_nowhere_is_told_so_and_damped(lab: Lab, claim: str) -> None:
+def test_a_peer_that_is_reached_nowhere_is_told_so_and_damped(lab: Lab, claim: str) -> None:
     """The peer is degraded and names the address; its instances do not come and go at others."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -319,7 +317,7 @@ def test_a4_a_peer_that_is_reached_nowhere_is_told_so_and_damped(lab: Lab, claim
 
 
 @only_lab
-def test_a4_refutations_grow_ever_more_rare(lab: Lab) -> None:
+def test_refutations_grow_ever_more_rare(lab: Lab) -> None:
     """In two minutes other members see few changes, instead of forty in thirty seconds."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -331,7 +329,7 @@ def test_a4_refutations_grow_ever_more_rare(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("form", ["name", "interface"])
-def test_a4_advertise_takes_a_name_or_an_interface(lab: Lab, form: str) -> None:
+def test_advertise_takes_a_name_or_an_interface(lab: Lab, form: str) -> None:
     """`interface:eth1` stands for the present address of this interface."""
     backbone = lab.network()
     one, two = lab.hosts(2)
@@ -345,10 +343,10 @@ def test_a4_advertise_takes_a_name_or_an_interface(lab: Lab, form: str) -> None:
     everywhere([first, second], shows("first", f"{wanted}:{PORT}"), 30)
 
 
-# A7: peers with both IP versions
+# Peers with both IP versions
 
 
-def test_a7_one_socket_serves_both_families(lab: Lab) -> None:
+def test_one_socket_serves_both_families(lab: Lab) -> None:
     """Without any flag, a peer with both IP versions is a member for peers with only one."""
     both, four, six = lab.host(ipv6=True), lab.host(), lab.host(ipv4=False, ipv6=True)
     first = both.peer("both")
@@ -359,7 +357,7 @@ def test_a7_one_socket_serves_both_families(lab: Lab) -> None:
     eventually(lambda: set(first.members("alive")) == {"both", "four", "six"}, 30)
 
 
-def test_a7_a_death_is_known_in_the_other_family_as_soon(lab: Lab) -> None:
+def test_a_death_is_known_in_the_other_family_as_soon(lab: Lab) -> None:
     """A peer with both versions detects the death, and needs no witness that has only the other."""
     both, four, six = lab.host(ipv6=True), lab.host(), lab.host(ipv4=False, ipv6=True)
     first = both.peer("both")
@@ -372,7 +370,7 @@ def test_a7_a_death_is_known_in_the_other_family_as_soon(lab: Lab) -> None:
     eventually(lambda: second.member("six")["status"] == "dead", 4)
 
 
-def test_a7_a_wildcard_of_ipv6_next_to_ipv4_peers_is_healthy(lab: Lab) -> None:
+def test_a_wildcard_of_ipv6_next_to_ipv4_peers_is_healthy(lab: Lab) -> None:
     """Packets from IPv4 peers have mapped addresses, which must not be reported as a fault."""
     both, four = lab.host(ipv6=True), lab.host()
     first = both.peer("both", "--bind", f"[::]:{PORT}")
@@ -381,7 +379,7 @@ def test_a7_a_wildcard_of_ipv6_next_to_ipv4_peers_is_healthy(lab: Lab) -> None:
     throughout(lambda: first.is_calm(2) and second.is_calm(2), 6)
 
 
-def test_a7_a_seed_of_the_other_family_is_named_for_what_it_is(lab: Lab) -> None:
+def test_a_seed_of_the_other_family_is_named_for_what_it_is(lab: Lab) -> None:
     """A host without IPv6 gets this reason, instead of a name that does not resolve."""
     six, four = lab.host(ipv4=False, ipv6=True), lab.host()
     six.peer("six", "--bind", f"[::]:{PORT}")
@@ -391,7 +389,7 @@ def test_a7_a_seed_of_the_other_family_is_named_for_what_it_is(lab: Lab) -> None
     assert not peer.logged("seed.example.* does not resolve")
 
 
-def test_a7_a_link_local_seed_works_or_is_refused(lab: Lab) -> None:
+def test_a_link_local_seed_works_or_is_refused(lab: Lab) -> None:
     """A link-local address has a zone, which is valid only on the host that names it."""
     network = lab.network()
     one, two = (lab.host(network=network, ipv6=True) for _ in range(2))

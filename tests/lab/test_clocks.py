@@ -1,4 +1,4 @@
-"""Clocks that are wrong, or corrected while peers run; leases and expiries (N3 to N7, H3)."""
+"""Clocks that are wrong, or corrected while peers run; leases and expiries."""
 
 import json
 import time
@@ -28,13 +28,13 @@ def ready(peer: LabPeer) -> bool:
     return peer.ask("GET", "/health/ready")[0] == 200
 
 
-# N3: three days ahead
+# Three days ahead
 
 
 @pytest.mark.parametrize(
     "kept", [pytest.param(False, id="no-data", marks=only_lab), pytest.param(True, id="data")]
 )
-def test_n3_a_restart_days_ahead_is_told_and_joins_when_its_clock_is_right(
+def test_a_restart_days_ahead_is_told_and_joins_when_its_clock_is_right(
     lab: Lab, tmp_path: Path, kept: bool
 ) -> None:
     """The peer logs the difference, and is neither joined nor ready until its clock is right."""
@@ -55,13 +55,13 @@ def test_n3_a_restart_days_ahead_is_told_and_joins_when_its_clock_is_right(
     everywhere(peers, lambda peer: peer.lookup("orders") == {"unseen"}, 10)
 
 
-# N4: clocks that are corrected
+# Clocks that are corrected
 
 
 @pytest.mark.parametrize(
     "start", ["1970", "suspended", pytest.param("3-days-behind", marks=only_lab)]
 )
-def test_n4_after_all_clocks_were_set_right_peers_restart_and_come(lab: Lab, start: str) -> None:
+def test_after_all_clocks_were_set_right_peers_restart_and_come(lab: Lab, start: str) -> None:
     """Peers compare an epoch with the present wall clock, not with the one at their start."""
     before, after = {
         "1970": (in_1970(), 0.0),
@@ -86,7 +86,7 @@ def test_n4_after_all_clocks_were_set_right_peers_restart_and_come(lab: Lab, sta
 
 
 @only_lab
-def test_n4_one_peer_that_starts_in_1970_is_a_member_before_and_after(lab: Lab) -> None:
+def test_one_peer_that_starts_in_1970_is_a_member_before_and_after(lab: Lab) -> None:
     """A machine without a battery for its clock joins, and is known again after a restart."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -102,7 +102,7 @@ def test_n4_one_peer_that_starts_in_1970_is_a_member_before_and_after(lab: Lab) 
     everywhere([*peers, again], lambda peer: peer.is_calm(4), 30)
 
 
-def test_n4_a_restart_in_1970_of_a_peer_that_was_known_is_accepted(lab: Lab) -> None:
+def test_a_restart_in_1970_of_a_peer_that_was_known_is_accepted(lab: Lab) -> None:
     """The other members have a later epoch of this peer, and send it."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -116,7 +116,7 @@ def test_n4_a_restart_in_1970_of_a_peer_that_was_known_is_accepted(lab: Lab) -> 
 
 @only_lab
 @pytest.mark.parametrize("step", [3 * DAY, -3 * DAY, -365 * DAY])
-def test_n4_a_step_while_running_ends_no_lease_early_or_late(lab: Lab, step: float) -> None:
+def test_a_step_while_running_ends_no_lease_early_or_late(lab: Lab, step: float) -> None:
     """Leases run on the monotonic clock, so setting the wall clock does not change them."""
     hosts = lab.hosts(2)
     first = hosts[0].peer("first")
@@ -138,7 +138,7 @@ def test_n4_a_step_while_running_ends_no_lease_early_or_late(lab: Lab, step: flo
 
 @only_lab
 @pytest.mark.parametrize("ahead", [120.0, -300.0])
-def test_n6_a_clock_that_is_off_is_shown_to_all(lab: Lab, ahead: float) -> None:
+def test_a_clock_that_is_off_is_shown_to_all(lab: Lab, ahead: float) -> None:
     """The peer shows the difference in `info` and its log, the others in `members`."""
     peers = lab.mesh(3)
     off = lab.host().peer("off", "--join", peers[0].gossip, clock=ahead)
@@ -154,7 +154,7 @@ def test_n6_a_clock_that_is_off_is_shown_to_all(lab: Lab, ahead: float) -> None:
         assert abs(peer.info()["clock_offset"] or 0) < 5
 
 
-def test_n6_a_way_that_is_slow_in_one_direction_is_no_wrong_clock(lab: Lab) -> None:
+def test_a_way_that_is_slow_in_one_direction_is_no_wrong_clock(lab: Lab) -> None:
     """The clock seems off by half of the extra delay in one direction, and by no more."""
     peers = lab.mesh(3)
     host = lab.host(relay=True)
@@ -169,13 +169,13 @@ def test_n6_a_way_that_is_slow_in_one_direction_is_no_wrong_clock(lab: Lab) -> N
     assert not far.logged("clock")
 
 
-# N5: an expiry is a duration
+# An expiry is a duration
 
 
 @pytest.mark.parametrize(
     "ahead", [120.0, *(pytest.param(each, marks=only_lab) for each in (-120.0, -300.0))]
 )
-def test_n5_an_override_holds_for_as_long_as_was_asked(lab: Lab, ahead: float) -> None:
+def test_an_override_holds_for_as_long_as_was_asked(lab: Lab, ahead: float) -> None:
     """At a peer whose clock is minutes off, an override of 10 s ends after 10 s at all peers."""
     peers = lab.mesh(3)
     off = lab.host().peer("off", "--join", peers[0].gossip, clock=ahead)
@@ -195,11 +195,11 @@ def test_n5_an_override_holds_for_as_long_as_was_asked(lab: Lab, ahead: float) -
     assert time.monotonic() - began < 18
 
 
-# N6: different clocks during a partition
+# Different clocks during a partition
 
 
 @pytest.mark.parametrize("ahead", [120.0, -120.0], ids=["ahead", "behind"])
-def test_n6_what_was_done_last_holds_after_a_cut_whatever_the_clocks_say(
+def test_what_was_done_last_holds_after_a_cut_whatever_the_clocks_say(
     lab: Lab, ahead: float
 ) -> None:
     """The peer with the wrong clock acts first if it is ahead, and last if it is behind."""
@@ -239,13 +239,13 @@ def _let_pass(seconds: float) -> None:
     time.sleep(seconds)
 
 
-# N7: leases across restarts and changes of owner
+# Leases across restarts and changes of owner
 
 
 @pytest.mark.parametrize(
     "kept", [pytest.param(False, id="no-data", marks=only_lab), pytest.param(True, id="data")]
 )
-def test_n7_a_lease_that_is_over_does_not_begin_again_with_a_restart(
+def test_a_lease_that_is_over_does_not_begin_again_with_a_restart(
     lab: Lab, tmp_path: Path, kept: bool
 ) -> None:
     """An owner that restarts ten seconds after its instance expired does not restore it."""
@@ -265,7 +265,7 @@ def test_n7_a_lease_that_is_over_does_not_begin_again_with_a_restart(
 
 
 @only_lab
-def test_n7_restarts_give_a_lease_no_more_time(lab: Lab) -> None:
+def test_restarts_give_a_lease_no_more_time(lab: Lab) -> None:
     """The lease ends its full time after the last contact with the life that got the heartbeat."""
     peers = lab.mesh(3)
     host, flags = lab.host(), ("--join", peers[0].gossip)
@@ -283,7 +283,7 @@ def test_n7_restarts_give_a_lease_no_more_time(lab: Lab) -> None:
 
 
 @only_lab
-def test_n7_a_lease_that_ended_where_it_was_taken_over_is_over_for_its_first_owner(
+def test_a_lease_that_ended_where_it_was_taken_over_is_over_for_its_first_owner(
     lab: Lab,
 ) -> None:
     """The last heartbeat went to another peer, so the first owner must not restore the instance."""
@@ -306,7 +306,7 @@ def test_n7_a_lease_that_ended_where_it_was_taken_over_is_over_for_its_first_own
 
 
 @only_lab
-def test_n7_what_was_deregistered_behind_a_cut_does_not_come_back_with_its_owner(lab: Lab) -> None:
+def test_what_was_deregistered_behind_a_cut_does_not_come_back_with_its_owner(lab: Lab) -> None:
     """A restarted owner gets its old instances from a peer that missed the deregistration."""
     peers = lab.mesh(4)
     host = lab.host()
@@ -328,13 +328,13 @@ def test_n7_what_was_deregistered_behind_a_cut_does_not_come_back_with_its_owner
     throughout(lambda: not any(peer.lookup("orders") for peer in all_of_them), 10)
 
 
-# H3: a stored epoch that is ahead
+# A stored epoch that is ahead
 
 
 @pytest.mark.parametrize(
     "damage", ["clock-was-ahead", "huge", pytest.param("a-digit", marks=only_lab)]
 )
-def test_h3_a_kept_epoch_that_is_ahead_is_set_aside(lab: Lab, tmp_path: Path, damage: str) -> None:
+def test_a_kept_epoch_that_is_ahead_is_set_aside(lab: Lab, tmp_path: Path, damage: str) -> None:
     """The peer logs the wrong epoch, takes a new one, and is a normal member."""
     peers = lab.mesh(3)
     host, data = lab.host(), tmp_path / "data"

@@ -1,4 +1,4 @@
-"""Names: two living peers with one name (N1), and default names (N2)."""
+"""Names: two living peers with one name, and default names."""
 
 import signal
 import sys
@@ -65,7 +65,7 @@ def last_sentence(log: str) -> str:
         pytest.param("the namesake", "none", marks=only_lab),
     ],
 )
-def test_n1_a_newcomer_whose_name_lives_ends_and_nobody_else_minds(
+def test_a_newcomer_whose_name_lives_ends_and_nobody_else_minds(
     lab: Lab, tmp_path: Path, through: str, data: str
 ) -> None:
     """The newcomer exits with 2 and one sentence; the first peer keeps its name and instances.
@@ -85,7 +85,7 @@ def test_n1_a_newcomer_whose_name_lives_ends_and_nobody_else_minds(
     throughout(known.all_are_well, 5)
 
 
-def test_n1_a_second_peer_of_a_name_on_the_same_host_is_refused_too(lab: Lab) -> None:
+def test_a_second_peer_of_a_name_on_the_same_host_is_refused_too(lab: Lab) -> None:
     """A peer with the same name at another port is refused as well."""
     known = Known(lab)
     home = known.hosts[2]
@@ -95,7 +95,7 @@ def test_n1_a_second_peer_of_a_name_on_the_same_host_is_refused_too(lab: Lab) ->
     throughout(known.all_are_well, 5)
 
 
-def test_n1_attempts_without_end_are_logged_ever_more_rarely(lab: Lab) -> None:
+def test_attempts_without_end_are_logged_ever_more_rarely(lab: Lab) -> None:
     """If a supervisor restarts the newcomer repeatedly, the logs stay short."""
     known = Known(lab)
     host = lab.host()
@@ -107,7 +107,7 @@ def test_n1_attempts_without_end_are_logged_ever_more_rarely(lab: Lab) -> None:
         assert 1 <= len(peer.logged(rf"\bweb\b.*{host.address}")) <= 4
 
 
-def test_n1_of_two_that_start_together_one_stays(lab: Lab) -> None:
+def test_of_two_that_start_together_one_stays(lab: Lab) -> None:
     """Two peers with one name start through different members; one of them exits with 2."""
     peers = lab.mesh(4)
     rivals = [
@@ -123,7 +123,7 @@ def test_n1_of_two_that_start_together_one_stays(lab: Lab) -> None:
 
 
 @only_lab
-def test_n1_a_conflict_ends_when_the_other_has_gone(lab: Lab) -> None:
+def test_a_conflict_ends_when_the_other_has_gone(lab: Lab) -> None:
     """All members show the conflict for 60 s after the last attempt, and not much longer."""
     known = Known(lab)
     host = lab.host()
@@ -157,7 +157,7 @@ trio.run(main)
 """
 
 
-def test_n1_an_embedded_newcomer_hears_of_the_conflict_and_goes_on_answering(lab: Lab) -> None:
+def test_an_embedded_newcomer_hears_of_the_conflict_and_goes_on_answering(lab: Lab) -> None:
     """`joined()` raises `Conflict`; lookups still work, and others do not see its registrations."""
     known = Known(lab)
     host = lab.host()
@@ -180,7 +180,7 @@ def test_n1_an_embedded_newcomer_hears_of_the_conflict_and_goes_on_answering(lab
         pytest.param(True, "copied", marks=only_lab),
     ],
 )
-def test_n1_a_name_is_free_again_as_soon_as_its_peer_is_dead(
+def test_a_name_is_free_again_as_soon_as_its_peer_is_dead(
     lab: Lab, tmp_path: Path, host_dies: bool, data: str
 ) -> None:
     """A replacement on another host is accepted before any member has detected the death."""
@@ -210,7 +210,7 @@ def test_n1_a_name_is_free_again_as_soon_as_its_peer_is_dead(
     assert all(peer.info()["conflict"] is None for peer in present)
 
 
-def test_n1_a_peer_that_left_may_come_back_anywhere(lab: Lab) -> None:
+def test_a_peer_that_left_may_come_back_anywhere(lab: Lab) -> None:
     """A restart on another host is no conflict."""
     known = Known(lab)
     known.web.stop()
@@ -221,7 +221,7 @@ def test_n1_a_peer_that_left_may_come_back_anywhere(lab: Lab) -> None:
     assert all(peer.info()["conflict"] is None for peer in present)
 
 
-def test_n1_after_a_cut_that_hid_a_namesake_the_earlier_one_stays(lab: Lab) -> None:
+def test_after_a_cut_that_hid_a_namesake_the_earlier_one_stays(lab: Lab) -> None:
     """The later peer, which has served, keeps running outside the mesh and reports the conflict."""
     known = Known(lab)
     lab.cut([known.hosts[1]], [known.hosts[0], known.hosts[2]])
@@ -249,7 +249,7 @@ def test_n1_after_a_cut_that_hid_a_namesake_the_earlier_one_stays(lab: Lab) -> N
 
 
 @pytest.mark.parametrize("how", ["stopped", pytest.param("cut off", marks=only_lab)])
-def test_n1_a_peer_that_was_away_while_another_took_its_name_is_the_later_one(
+def test_a_peer_that_was_away_while_another_took_its_name_is_the_later_one(
     lab: Lab, how: str
 ) -> None:
     """A peer that returns after another one took its name gives the name up, and reports this."""
@@ -283,7 +283,7 @@ def test_n1_a_peer_that_was_away_while_another_took_its_name_is_the_later_one(
     throughout(replaced, 5)
 
 
-def test_n2_two_peers_without_a_name_on_one_host_are_two_members(lab: Lab) -> None:
+def test_two_peers_without_a_name_on_one_host_are_two_members(lab: Lab) -> None:
     """`run` uses the host's name, and appends the port if it is not the default one."""
     seed, host = lab.host("seed"), lab.host(hostname="web-1")
     first = seed.peer("seed")
@@ -308,9 +308,7 @@ trio.run(main)
 """
 
 
-def test_n2_services_that_embed_a_peer_without_a_name_do_not_collide(
-    lab: Lab, tmp_path: Path
-) -> None:
+def test_services_that_embed_a_peer_without_a_name_do_not_collide(lab: Lab, tmp_path: Path) -> None:
     """Each name has the host's name and eight hex digits, which a data directory keeps."""
     seed, host = lab.host("seed"), lab.host(hostname="web-1")
     first = seed.peer("seed")

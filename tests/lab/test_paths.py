@@ -1,4 +1,4 @@
-"""Paths that lose some packets: by size, by direction, or between two peers (A5, A6)."""
+"""Paths that lose some packets: by size, by direction, or between two peers."""
 
 from collections.abc import Callable
 
@@ -26,11 +26,11 @@ def named(*others: str) -> Callable[[LabPeer], bool]:
     return check
 
 
-# A5: large packets are lost
+# Large packets are lost
 
 
 @only_lab
-def test_a5_a_limit_of_size_is_found_in_an_idle_mesh(lab: Lab) -> None:
+def test_a_limit_of_size_is_found_in_an_idle_mesh(lab: Lab) -> None:
     """Both ends report the path and the loss of large packets, without any registration."""
     peers = lab.mesh(3)
     with (
@@ -44,7 +44,7 @@ def test_a5_a_limit_of_size_is_found_in_an_idle_mesh(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), _FOUND)
 
 
-def test_a5_records_that_cannot_come_are_said_to_be_missing(lab: Lab) -> None:
+def test_records_that_cannot_come_are_said_to_be_missing(lab: Lab) -> None:
     """`info`, lookups and the log report whose records are missing, since when and why.
 
     The report ends with the fault.
@@ -74,7 +74,7 @@ def test_a5_records_that_cannot_come_are_said_to_be_missing(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), _FOUND)
 
 
-def test_a5_another_peer_brings_what_one_path_loses(lab: Lab) -> None:
+def test_another_peer_brings_what_one_path_loses(lab: Lab) -> None:
     """If two peers cannot exchange large packets, a third one delivers the records."""
     one, two, third = lab.mesh(3)
     lab.drop(one.host, two.host, above=1280)
@@ -85,13 +85,13 @@ def test_a5_another_peer_brings_what_one_path_loses(lab: Lab) -> None:
     everywhere([two, third], lambda peer: peer.lookup("orders") == {"large"}, 25)
 
 
-# A6: one direction, or one pair
+# One direction, or one pair
 
 
 @only_lab
 @pytest.mark.parametrize("transport", ["udp", "tcp", None], ids=["udp", "tcp", "both"])
 @pytest.mark.parametrize("above", [None, 1280], ids=["all", "large"])
-def test_a6_one_direction_between_two_peers_is_named(
+def test_one_direction_between_two_peers_is_named(
     lab: Lab, transport: Transport | None, above: int | None
 ) -> None:
     """Only the two peers report each other, no member is declared dead, and the mesh works."""
@@ -105,7 +105,7 @@ def test_a6_one_direction_between_two_peers_is_named(
     everywhere(peers, lambda peer: peer.is_calm(4), _FOUND)
 
 
-def test_a6_a_pair_that_is_cut_is_named_by_both(lab: Lab) -> None:
+def test_a_pair_that_is_cut_is_named_by_both(lab: Lab) -> None:
     """Two peers that reach all others but not each other stay members, and report the path."""
     peers = lab.mesh(4)
     one, two, *others = peers
@@ -118,7 +118,7 @@ def test_a6_a_pair_that_is_cut_is_named_by_both(lab: Lab) -> None:
 
 
 @only_lab
-def test_a6_a_peer_that_hears_one_other_alone_is_named(lab: Lab) -> None:
+def test_a_peer_that_hears_one_other_alone_is_named(lab: Lab) -> None:
     """The peer stays a member, and reports all others from which it receives nothing."""
     peers = lab.mesh(5)
     first, *deaf, half = peers
@@ -131,7 +131,7 @@ def test_a6_a_peer_that_hears_one_other_alone_is_named(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(5), _FOUND)
 
 
-def test_a6_a_path_that_doubles_and_reorders_is_no_fault(lab: Lab) -> None:
+def test_a_path_that_doubles_and_reorders_is_no_fault(lab: Lab) -> None:
     """Packets that arrive twice, or out of order, change nothing and are not reported."""
     peers = lab.mesh(2)
     host = lab.host(relay=True)

@@ -163,7 +163,7 @@ def test_two_faults_of_one_path_are_named_together_and_end_apart() -> None:
 
 
 @pytest.mark.long
-def test_a6_peers_that_hear_few_or_cannot_talk_are_named() -> None:
+def test_peers_that_hear_few_or_cannot_talk_are_named() -> None:
     """One peer of six receives from only one other, and two cannot communicate: all report it."""
     mesh = Mesh(6, trace=False)
     peers = mesh.settle(6)
@@ -189,7 +189,7 @@ def _fail_on_accusations(now: float, peer: SimulatedPeer, event: Event) -> None:
 
 
 @pytest.mark.long
-def test_a5_what_large_packets_would_bring_is_said_to_be_missing() -> None:
+def test_what_large_packets_would_bring_is_said_to_be_missing() -> None:
     """All others report whose records are missing, since when and why.
 
     The report ends soon after the fault.

@@ -14,7 +14,7 @@ from virtual.registries import Registries
 from gossamer.gossip import Status
 from gossamer.gossip.messages import encode_delta
 from gossamer.gossip.state import decode_member_update
-from gossamer.peers.state.records._record_format import instance_key
+from gossamer.peers.state.records._record_format import instance_record_key
 from gossamer.simulations import Mesh, SimulatedPeer
 
 PEERS = 6
@@ -97,7 +97,7 @@ def left(victim: SimulatedPeer) -> bytes:
 def withdrawn(victim: SimulatedPeer) -> bytes:
     """Claim, in the name of an owner, that it has withdrawn its instance."""
     part = victim.gossip.parts[victim.name]
-    operation = (instance_key(("orders", "i")), None)
+    operation = (instance_record_key(("orders", "i")), None)
     return encode_delta(victim.name, part.epoch, part.version, [operation])
 
 

@@ -113,13 +113,13 @@ MUTANTS = (
     Mutant(
         "clearing an override that the peer does not show is dropped",
         "peers/state/registry/_actions.py",
-        "self._memory.repeats.note(RepeatKind.CLEAR, subject, now)",
+        "self._tombstones.noops.note(NoopKind.CLEAR, subject, now)",
         "pass",
     ),
     Mutant(
         "a report of the status that the peer shows is dropped",
         "peers/state/registry/_tombstones.py",
-        "self.repeats.note(RepeatKind.REPORT, subject, now, encode([status, output, *place]))",
+        "self.noops.note(NoopKind.REPORT, subject, now, encode([status, output, *place]))",
         "pass",
     ),
     Mutant(

@@ -20,7 +20,7 @@ from gossamer.gossip.state import TAIL_LIMIT
 from gossamer.gossip.util import array
 from gossamer.peers.state.records import RecordRefused, RecordUnknown, parse_key
 from gossamer.peers.state.records._record_format import decode_record
-from gossamer.peers.state.registry._remote_op_format import decode_intervention
+from gossamer.peers.state.registry._remote_op_format import decode_remote_op
 from gossamer.simulations import Mesh
 
 CAPTURED = capture()
@@ -251,7 +251,7 @@ def test_changed_records_are_refused_or_read(seed: int) -> None:
         sample = rng.choice(CAPTURED.records)
         change = bytes_changed if rng.random() < 0.3 else value_of_record
         data = change(sample, rng)
-        for decoder in (decode_record, decode_intervention):
+        for decoder in (decode_record, decode_remote_op):
             try:
                 decoder(data)
             except (RecordRefused, RecordUnknown):

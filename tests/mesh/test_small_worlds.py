@@ -138,7 +138,7 @@ _EXCUSED = {
     promises.BACKUP: ("register 0, backup 0, cut 0, deregister 0, recover 0", 2, 0),
     promises.LATER_PROCESS: ("cut 0, register 1, namesake 1, restart 1", 2, 0),
     promises.TWO_PROCESSES: ("namesake 0, cut 1, wait", 2, 0),
-    promises.REPEATS: ("cut 0, put 0, delete 1, restart 1", 2, 0),
+    promises.NOOPS: ("cut 0, put 0, delete 1, restart 1", 2, 0),
     promises.CLOCKS: ("cut 0, ahead 0, restart 0, put 0, put 1", 3, 0),
     promises.ADDRESSES: ("mute 0, stray 0, relocate 2", 3, 1),
     promises.UNKNOWN: ("crash 1, crash 2, wait, cut 0, restart 1, restart 2, wait", 3, 0),

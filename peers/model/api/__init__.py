@@ -33,7 +33,7 @@ from ._operations import (
     Operation as Operation,
     Operations as Operations,
     Runs as Runs,
-    Subject as Subject,
+    Scope as Scope,
 )
 from ._protocols import (
     Catalog as Catalog,

@@ -24,7 +24,7 @@ from gossamer.peers.model import (
     split_name,
 )
 
-from ._operations import PEER, Subject
+from ._operations import PEER, Scope
 from ._protocols import Catalog, HistoryWatch, LookupWatch
 
 # Answers that are translated once; balancers and caches recognise an answer by its identity.
@@ -41,7 +41,7 @@ def within(catalog: Catalog, namespace: str | None) -> Catalog:
     """
     if not namespace:
         return catalog
-    return cast(Catalog, _Within(catalog, check_namespace(namespace)))
+    return cast(Catalog, _NamespacedCatalog(catalog, check_namespace(namespace)))
 
 
 def unguarded(catalog: Catalog) -> Catalog:
@@ -53,7 +53,7 @@ def unguarded(catalog: Catalog) -> Catalog:
     return cast(Catalog, getattr(catalog, "unguarded", catalog))
 
 
-class _Within:
+class _NamespacedCatalog:
     """Has the methods of `Catalog`; those that name no service are the catalog's own."""
 
     def __init__(self, catalog: Catalog, namespace: str) -> None:
@@ -63,9 +63,9 @@ class _Within:
 
     def __getattr__(self, name: str) -> Any:
         subject = PEER[name].subject if name in PEER else None
-        if subject is Subject.SERVICE:
+        if subject is Scope.SERVICE:
             return partial(self._call, getattr(self._catalog, name))
-        if subject is Subject.NONE:
+        if subject is Scope.NONE:
             return getattr(self._catalog, name)
         raise AttributeError(f"{name} is not for one namespace: see peers/model/api/_operations.py")
 
@@ -106,7 +106,7 @@ class _Within:
         return [(at, _show(each)) for at, each in self._catalog.ended(self._namespace)]
 
     def watch(self, service: str | None = None) -> LookupWatch:
-        return _Watch(self._catalog.watch(self._full(service)), self._show_all)
+        return _NamespacedWatch(self._catalog.watch(self._full(service)), self._show_all)
 
     def watch_events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
@@ -160,7 +160,7 @@ def _show(instance: Instance) -> Instance:
     return Instance(split_name(instance.service)[1], *_after_service(instance))
 
 
-class _Watch(LookupWatch):
+class _NamespacedWatch(LookupWatch):
     """Translates the lookups of a watch."""
 
     def __init__(self, watch: LookupWatch, show: Callable[[Lookup], Lookup]) -> None:

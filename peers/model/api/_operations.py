@@ -31,7 +31,7 @@ class Runs(Enum):
     """Asynchronous: it blocks in threads, and is awaited under asyncio. It has a `timeout`."""
 
 
-class Subject(Enum):
+class Scope(Enum):
     """The services that an operation concerns, and so the namespaces."""
 
     NONE = auto()
@@ -68,7 +68,7 @@ class Operation:
     after_end: bool = False
     """Whether it returns None once the peer has ended; others that change something then raise
     `Unavailable`."""
-    subject: Subject | None = None
+    subject: Scope | None = None
     """For the table `PEER`; without one, the guard and `within` refuse the operation."""
 
 
@@ -125,75 +125,73 @@ _NOT_LEFT = "this peer has not left"
 
 PEER: Operations = {
     # Reading the registry
-    "lookup": _reads(ANYONE, subject=Subject.SERVICE),
+    "lookup": _reads(ANYONE, subject=Scope.SERVICE),
     "choose": _reads(),
-    "knows": _reads(ANYONE, subject=Subject.SERVICE),
-    "traffic": _reads(ANYONE, subject=Subject.SERVICE),
-    "find": _asks(ANYONE, subject=Subject.SERVICE),
+    "knows": _reads(ANYONE, subject=Scope.SERVICE),
+    "traffic": _reads(ANYONE, subject=Scope.SERVICE),
+    "find": _asks(ANYONE, subject=Scope.SERVICE),
     "own": _asks(),
-    "silence": _asks(ANYONE, subject=Subject.SERVICE),
-    "ended": _asks(ANYONE, subject=Subject.NAMESPACE),
-    "services": _reads(ANYONE, subject=Subject.SEVERAL),
-    "each_service": _reads(ANYONE, subject=Subject.SEVERAL),
-    "members": _asks(ANYONE, subject=Subject.NONE),
-    "each_member": _asks(ANYONE, subject=Subject.NONE),
-    "check_runs": _asks(ANYONE, subject=Subject.SERVICE),
-    "condition": _reads(ANYONE, subject=Subject.NONE),
-    "convergence": _reads(ANYONE, subject=Subject.NONE),
-    "metrics": _asks(ANYONE, subject=Subject.NONE),
+    "silence": _asks(ANYONE, subject=Scope.SERVICE),
+    "ended": _asks(ANYONE, subject=Scope.NAMESPACE),
+    "services": _reads(ANYONE, subject=Scope.SEVERAL),
+    "each_service": _reads(ANYONE, subject=Scope.SEVERAL),
+    "members": _asks(ANYONE, subject=Scope.NONE),
+    "each_member": _asks(ANYONE, subject=Scope.NONE),
+    "check_runs": _asks(ANYONE, subject=Scope.SERVICE),
+    "condition": _reads(ANYONE, subject=Scope.NONE),
+    "convergence": _reads(ANYONE, subject=Scope.NONE),
+    "metrics": _asks(ANYONE, subject=Scope.NONE),
     "statistics": _asks(),
-    "info": _asks("read:*/", subject=Subject.SEVERAL),
-    "index": _asks(ANYONE, subject=Subject.SERVICE),
+    "info": _asks("read:*/", subject=Scope.SEVERAL),
+    "index": _asks(ANYONE, subject=Scope.SERVICE),
     "events": _reads(),
     # Following it
-    "watch": _acts(ANYONE, subject=Subject.SERVICE),
-    "watch_events": _acts(ANYONE, subject=Subject.SEVERAL),
-    "changed": _waits(ANYONE, late=_unchanged, subject=Subject.SERVICE),
+    "watch": _acts(ANYONE, subject=Scope.SERVICE),
+    "watch_events": _acts(ANYONE, subject=Scope.SEVERAL),
+    "changed": _waits(ANYONE, late=_unchanged, subject=Scope.SERVICE),
     "wait_for": _waits(late=_too_few),
     # Changing it
     "register": _acts(),
-    "register_or_replace": _acts(
-        "register:{wanted.full_name}", _registered, subject=Subject.SEVERAL
-    ),
-    "heartbeat": _acts(_SERVICE, subject=Subject.SERVICE),
+    "register_or_replace": _acts("register:{wanted.full_name}", _registered, subject=Scope.SEVERAL),
+    "heartbeat": _acts(_SERVICE, subject=Scope.SERVICE),
     "report": _acts(
-        _SERVICE, "reported {result.id} of {result.service} as {status}", subject=Subject.SERVICE
+        _SERVICE, "reported {result.id} of {result.service} as {status}", subject=Scope.SERVICE
     ),
-    "report_check": _acts(_SERVICE, subject=Subject.SERVICE),
+    "report_check": _acts(_SERVICE, subject=Scope.SERVICE),
     "set_status": _acts(
         _SERVICE,
         "set the status of {result.id} of {result.service} to {status}",
-        subject=Subject.SERVICE,
+        subject=Scope.SERVICE,
     ),
     "clear_status": _acts(
-        _SERVICE, "cleared the status of {result.id} of {result.service}", subject=Subject.SERVICE
+        _SERVICE, "cleared the status of {result.id} of {result.service}", subject=Scope.SERVICE
     ),
-    "deregister": _acts(_SERVICE, _deregistered, subject=Subject.SERVICE),
+    "deregister": _acts(_SERVICE, _deregistered, subject=Scope.SERVICE),
     "drain": _waits(late="this peer has not drained", after_end=True),
-    "set_aside": _acts(ANYONE, subject=Subject.SEVERAL),
+    "set_aside": _acts(ANYONE, subject=Scope.SEVERAL),
     # Waiting until a change is safe
-    "securing": _acts(ANYONE, subject=Subject.NONE),
+    "securing": _acts(ANYONE, subject=Scope.NONE),
     "secure": _waits(late="the changes are not known to be secured"),
     "replicated": _waits(late="fewer than {peers} other peers have {instance.id!r}"),
     # Operating the peer and its mesh
-    "accept_loss": _acts("operate", _gave_up, subject=Subject.SERVICE),
-    "forget": _acts("operate", _forgot, subject=Subject.NONE),
-    "begin_maintenance": _acts("operate", "took this peer out of service", subject=Subject.NONE),
-    "end_maintenance": _acts("operate", "put this peer back into service", subject=Subject.NONE),
-    "set_maintenance": _waits("operate", _maintained, subject=Subject.NONE),
+    "accept_loss": _acts("operate", _gave_up, subject=Scope.SERVICE),
+    "forget": _acts("operate", _forgot, subject=Scope.NONE),
+    "begin_maintenance": _acts("operate", "took this peer out of service", subject=Scope.NONE),
+    "end_maintenance": _acts("operate", "put this peer back into service", subject=Scope.NONE),
+    "set_maintenance": _waits("operate", _maintained, subject=Scope.NONE),
     "part": _waits(
         "operate",
         _parted,
         late="the members {members} are not known to have parted",
-        subject=Subject.NONE,
+        subject=Scope.NONE,
     ),
     "join": _waits(
-        "operate", _joined, late="the seeds {seeds} were not looked up", subject=Subject.NONE
+        "operate", _joined, late="the seeds {seeds} were not looked up", subject=Scope.NONE
     ),
     "joined": _waits(late=_NOT_JOINED),
     "settled": _waits(late=_NOT_JOINED),
     "reload": _acts(),
-    "request_leave": _acts("operate", "had this peer leave", after_end=True, subject=Subject.NONE),
+    "request_leave": _acts("operate", "had this peer leave", after_end=True, subject=Scope.NONE),
     "leave": _waits(late=_NOT_LEFT, after_end=True),
     "left": _waits(late=_NOT_LEFT, after_end=True),
     "abort": _acts(after_end=True),

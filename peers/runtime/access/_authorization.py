@@ -40,7 +40,7 @@ from gossamer.peers.model.api import (
     Operations,
     Operator,
     Runs,
-    Subject,
+    Scope,
 )
 from gossamer.peers.runtime.health import read_checks, stays_at
 from gossamer.peers.system.http import (
@@ -172,10 +172,10 @@ class GuardedCatalog(Guarded):
 
     def __getattr__(self, name: str) -> Any:
         row = PEER.get(name)
-        if row is None or row.subject in {None, Subject.SEVERAL}:
+        if row is None or row.subject in {None, Scope.SEVERAL}:
             raise AttributeError(f"{name} is not for callers: see peers/model/api/_operations.py")
         found = super().__getattr__(name)
-        if not row.scope and row.subject is not Subject.NONE:
+        if not row.scope and row.subject is not Scope.NONE:
             found = self.__dict__[name] = _in_readable_namespace(found, row.subject)
         return found
 
@@ -232,11 +232,9 @@ class GuardedCatalog(Guarded):
         return watch
 
 
-def _in_readable_namespace(
-    method: Callable[..., Any], subject: Subject | None
-) -> Callable[..., Any]:
+def _in_readable_namespace(method: Callable[..., Any], subject: Scope | None) -> Callable[..., Any]:
     """Wrap a method that reads, to refuse a namespace for which the caller has no scope."""
-    first = "namespace" if subject is Subject.NAMESPACE else "service"
+    first = "namespace" if subject is Scope.NAMESPACE else "service"
 
     def read(*args: Any, **fields: Any) -> Any:
         given = {**fields, first: args[0]} if args else fields

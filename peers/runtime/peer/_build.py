@@ -30,7 +30,7 @@ from gossamer.peers.runtime.network import (
     refuse_loopback,
 )
 from gossamer.peers.runtime.settings import PeerConfig, parse_bind, ports_to_try
-from gossamer.peers.state.history import EventLog, Historian, MeshCourse
+from gossamer.peers.state.history import ConvergenceHistory, EventLog, HistoryRecorder
 from gossamer.peers.state.records import KEY_NOTICE, KEY_VALUES, KEYS_RECORD, Ignored
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.log import describe_event, logger
@@ -164,10 +164,10 @@ async def build_peer(
             poison=poison,
         )
         history = EventLog(life_id, wall())
-        historian = Historian(
+        historian = HistoryRecorder(
             history, mesh=mesh, registry=registry, describe=partial(describe_event, config.name)
         )
-        course = MeshCourse(gossip, registry, trio.current_time())
+        course = ConvergenceHistory(gossip, registry, trio.current_time())
         # Followers receive events in this order: the stores that users read, then the log, so that
         # the lines of the other followers about an event stand below the event.
         followers: list[Follower] = [registry, kv, event_log(gossip), historian, course]
@@ -291,7 +291,7 @@ def _use_disk(
     earlier.resume(gossip, followers, trio.current_time())
     kv.begin(trio.current_time())
     disk = DiskWriter(gossip, storage, earlier, wall=wall)
-    disk.repeats.follow(registry.repeats, earlier.kept, trio.current_time())
+    disk.noops.follow(registry.noops, earlier.kept, trio.current_time())
     restored.doubt = disk.doubt
     parts = {owner: part.records for owner, part in earlier.kept.parts.items()}
     registry.permanents.recover(parts, earlier.age, trio.current_time())

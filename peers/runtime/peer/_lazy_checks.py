@@ -11,7 +11,7 @@ from gossamer.gossip import Metric, measured
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.health import Checks
-    from gossamer.peers.state.registry import Permanents
+    from gossamer.peers.state.registry import PermanentInstances
 
     from ._instance_addresses import Resolve
 
@@ -22,7 +22,7 @@ class LateChecks:
     def __init__(
         self,
         make: Callable[[trio.Nursery], Checks],
-        permanents: Permanents,
+        permanents: PermanentInstances,
         resolve: Resolve,
         *,
         has_kept: bool,

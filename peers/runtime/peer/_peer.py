@@ -21,7 +21,7 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import Condition, Front, Source
 from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
-from gossamer.peers.state.history import EventLog, MeshCourse
+from gossamer.peers.state.history import ConvergenceHistory, EventLog
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.process import when_forked
 
@@ -109,7 +109,7 @@ class Peer(Lookups, Actions):
         kv: LateStore,
         rules: TrafficRules,
         history: EventLog,
-        course: MeshCourse,
+        course: ConvergenceHistory,
         restored: RestoredMesh | None = None,
         keys: Keys | None = None,
     ) -> None:

@@ -42,7 +42,7 @@ from ._extra_parts import (
     CHECKS,
     DEPARTED,
     MESH,
-    REPEATS,
+    NOOPS,
     UNPLACED,
     Definitions,
     KeptRepeats,
@@ -155,16 +155,16 @@ class DiskWriter:
         """The definitions of the health checks of this peer's own instances."""
         self._mark = MeshMark()
         self._unplaced = UnplacedKeys(gossip, earlier.kept, earlier.age)
-        self.repeats = KeptRepeats(self._note_repeat)
+        self.noops = KeptRepeats(self._note_repeat)
         """This peer's decisions that changed nothing."""
-        extra = self.definitions.part, self._mark.part, self._unplaced.part, self.repeats.part
+        extra = self.definitions.part, self._mark.part, self._unplaced.part, self.noops.part
         beside = {each.owner: each for each in extra}
         self._unwritten = Unwritten(Layers(beside, gossip.parts))
         # Parts that only the file has are removed from it.
         self._unwritten.note_all([gossip.name, *earlier.kept.parts])
         if self._unplaced.part.records:
             self._unwritten.note_all([UNPLACED])
-        self._own = gossip.name, CHECKS, MESH, UNPLACED, REPEATS
+        self._own = gossip.name, CHECKS, MESH, UNPLACED, NOOPS
         self._worker = earlier.worker
         # The number of changes of the own part, and how many of them are synced.
         self._noted = 1
@@ -299,8 +299,8 @@ class DiskWriter:
             self._wanted.set()
 
     def _collect_repeats(self) -> None:
-        if changes := self.repeats.update():
-            self._unwritten.note(REPEATS, changes)
+        if changes := self.noops.update():
+            self._unwritten.note(NOOPS, changes)
 
     async def _keep_own(self) -> None:
         pause = _RETRY_FIRST
@@ -341,8 +341,8 @@ class DiskWriter:
                 gossip.events.append(earlier.life(gossip.name))
                 self.changed()
             self.definitions.restore(earlier.kept)
-            self.repeats.restore(earlier.kept, trio.current_time())
-            self._unwritten.note_all([REPEATS])
+            self.noops.restore(earlier.kept, trio.current_time())
+            self._unwritten.note_all([NOOPS])
             logger.warning(
                 "this peer is in an earlier mesh again, and has restored its records from %s",
                 earlier.directory,
@@ -364,7 +364,7 @@ class DiskWriter:
                 if view_at >= placed_at:
                     self._drop_unplaced()
                 self._collect_repeats()
-                if REPEATS in self._unwritten:
+                if NOOPS in self._unwritten:
                     self._wanted.set()
                 await self._write_view()
                 view_at = trio.current_time() + _VIEW_EVERY

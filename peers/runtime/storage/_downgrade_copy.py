@@ -47,7 +47,7 @@ from ._database import (
     numbered,
     set_aside,
 )
-from ._extra_parts import CHECKS, REPEATS, UNPLACED
+from ._extra_parts import CHECKS, NOOPS, UNPLACED
 
 KEPT_NAME = f"{NAME}.kept"
 _MARK = "\nkept "
@@ -78,7 +78,7 @@ def _to_keep(
 
                 with suppress(RecordRefused, RecordUnknown):
                     keys.update(records_tied_to_namespace(key, value))
-        elif owner != CHECKS and is_of_later_version(key, value, is_repeat=owner == REPEATS):
+        elif owner != CHECKS and is_of_later_version(key, value, is_noop=owner == NOOPS):
             keys.add(key)
     if not keys:
         return {}  # as nearly always
@@ -98,9 +98,7 @@ class KeptFile:
         self._found: StoredState | None = found
         self._file: RegistryFile | None = None
         # By the name of the original part: the keys that the file has.
-        self._keys: dict[str, set[str]] = {
-            each: set() for each in (name, CHECKS, UNPLACED, REPEATS)
-        }
+        self._keys: dict[str, set[str]] = {each: set() for each in (name, CHECKS, UNPLACED, NOOPS)}
         self._is_synced = True
 
     def open(self) -> None:

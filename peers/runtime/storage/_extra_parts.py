@@ -7,7 +7,7 @@
     departed  the addresses of members that have died or left; a seed there belongs to that mesh
     unplaced  records of keys that the file had at the start, and that no peer has published since;
               they must survive another restart. Its epoch is their age, see `unplaced_age`
-    repeats   this peer's decisions that changed nothing, and so are not in its part; see `Repeats`
+    repeats   this peer's decisions that changed nothing, and so are not in its part; see `NoopDecisions`
 
 They are written like the parts of members: `departed` with the living members, and the others in
 the same batches as the peer's own records.
@@ -18,7 +18,13 @@ from math import inf
 
 from gossamer.gossip import Gossip, Member, Operation, OwnerState, format_address
 from gossamer.peers.model import format_mesh_id, one_name
-from gossamer.peers.state.records import KEY_VALUES, Repeats, family_of, instance_key, parse_key
+from gossamer.peers.state.records import (
+    KEY_VALUES,
+    NoopDecisions,
+    family_of,
+    instance_record_key,
+    parse_key,
+)
 
 from ._data_directory import read_mesh_ids
 from ._database import StoredState
@@ -28,7 +34,7 @@ CHECKS = "\nchecks"
 MESH = "\nmesh"
 DEPARTED = "\ndeparted"
 UNPLACED = "\nunplaced"
-REPEATS = "\nrepeats"
+NOOPS = "\nrepeats"
 _DEPARTED_LIMIT = 256
 
 
@@ -120,25 +126,25 @@ class KeptRepeats:
     def __init__(self, save: Callable[[bool], object]) -> None:
         """`save` is called after each change, with whether to write it soon."""
         self._save = save
-        self._repeats: Repeats | None = None
-        self.part = OwnerState(REPEATS, 1)
+        self._noops: NoopDecisions | None = None
+        self.part = OwnerState(NOOPS, 1)
         """The part as it is written."""
 
-    def follow(self, repeats: Repeats, kept: StoredState, now: float) -> None:
+    def follow(self, noops: NoopDecisions, kept: StoredState, now: float) -> None:
         """Restore the repeats that a file has, and keep the later ones."""
-        self._repeats = repeats
-        repeats.save_with(self._save)
+        self._noops = noops
+        noops.save_with(self._save)
         self.restore(kept, now)
 
     def restore(self, kept: StoredState, now: float) -> None:
         """Restore the repeats that a file has, unless they are too old."""
-        if self._repeats is not None and REPEATS in kept.parts:
-            found = self._repeats.restore(kept.parts[REPEATS].records, now)
+        if self._noops is not None and NOOPS in kept.parts:
+            found = self._noops.restore(kept.parts[NOOPS].records, now)
             self.part.append(each for each in found.items() if each[0] not in self.part.records)
 
     def update(self) -> Sequence[Operation]:
         """Return the changes of the part since the last call."""
-        unsaved = () if self._repeats is None else self._repeats.take_unsaved()
+        unsaved = () if self._noops is None else self._noops.take_unsaved()
         changes = [each for each in unsaved if self.part.records.get(each[0]) != each[1]]
         if changes:
             self.part.append(changes)
@@ -183,7 +189,7 @@ class Definitions:
 
         Definitions for other instances are ignored.
         """
-        key = instance_key((service, id))
+        key = instance_record_key((service, id))
         if key not in self._own and not key.isascii():
             key = next((each for each in self._own if one_name(each) == key), key)
         if document is None or key in self._own:

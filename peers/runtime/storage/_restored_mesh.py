@@ -27,7 +27,7 @@ from gossamer.gossip import (
     Reason,
     Status,
 )
-from gossamer.peers.state.records import Remembered, RememberedPart, SharedClock
+from gossamer.peers.state.records import MemberFromDisk, SharedClock, StateFromDisk
 
 from ._database import KeptPart, StoredState
 
@@ -192,13 +192,13 @@ class RestoredMesh:
 
 
 def _restore(owner: str, kept: KeptPart) -> OwnerState:
-    part = RememberedPart(owner, kept.epoch)
+    part = StateFromDisk(owner, kept.epoch)
     part.replace(kept.epoch, kept.version, kept.records)
     return part
 
 
-def _as_member(name: str, epoch: int, address: Address, now: float) -> Remembered:
-    return Remembered(
+def _as_member(name: str, epoch: int, address: Address, now: float) -> MemberFromDisk:
+    return MemberFromDisk(
         name=name,
         epoch=epoch,
         incarnation=0,

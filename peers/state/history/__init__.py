@@ -1,9 +1,9 @@
 """The history of a peer: a bounded log of events, its writer and its readers."""
 
-from ._convergence import MeshCourse as MeshCourse
+from ._convergence import ConvergenceHistory as ConvergenceHistory
 from ._event_log import (
     EVENTS as EVENTS,
     EventLog as EventLog,
     Reader as Reader,
 )
-from ._recorder import EventLine as EventLine, Historian as Historian
+from ._recorder import EventLine as EventLine, HistoryRecorder as HistoryRecorder

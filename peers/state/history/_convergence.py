@@ -13,7 +13,7 @@ SAMPLES = 360
 _DELAY = "registration_delay"
 
 
-class MeshCourse:
+class ConvergenceHistory:
     """A follower that takes a sample at the end of each period, and keeps the last hour."""
 
     def __init__(self, gossip: Gossip, registry: Registry, now: float) -> None:

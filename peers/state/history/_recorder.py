@@ -313,7 +313,7 @@ _FRESH = 10.0
 _FOUND_MOST = 16
 
 
-class Historian:
+class HistoryRecorder:
     """A follower that writes the events of one peer into its log."""
 
     def __init__(

@@ -14,13 +14,13 @@ from hashlib import blake2b
 from gossamer.peers.model import KV_VALUE_BYTES
 from gossamer.peers.state.records import RecordRefused
 
-PIECES = "w"
-PIECE_BYTES = 32 * 1024
-PIECES_MOST = KV_VALUE_BYTES // PIECE_BYTES
+CHUNKS = "w"
+CHUNK_BYTES = 32 * 1024
+CHUNKS_MOST = KV_VALUE_BYTES // CHUNK_BYTES
 DIGEST_BYTES = 16
 
 
-def cut(value: bytes) -> dict[str, bytes]:
+def split_into_chunks(value: bytes) -> dict[str, bytes]:
     """Return the pieces of a value by their digests, in order; equal pieces occur once."""
     return {_digest(each): each for each in _split(value)}
 
@@ -30,20 +30,20 @@ def digests(value: bytes) -> tuple[str, ...]:
     return tuple(map(_digest, _split(value)))
 
 
-def piece_key(digest: str) -> str:
+def chunk_key(digest: str) -> str:
     """Return the key of a piece's record."""
-    return f"{PIECES}\n{digest}"
+    return f"{CHUNKS}\n{digest}"
 
 
-def check_piece(record: str, data: bytes) -> str:
+def check_chunk(record: str, data: bytes) -> str:
     """Return the digest of a piece; raises `RecordRefused` if it does not match the content."""
     _, _, digest = record.partition("\n")
-    if len(data) > PIECE_BYTES or digest != _digest(data):
+    if len(data) > CHUNK_BYTES or digest != _digest(data):
         raise RecordRefused("the digest of a piece does not match its content")
     return digest
 
 
-class PieceStore:
+class ChunkStore:
     """The pieces that this peer has, and the writes that need them."""
 
     def __init__(self) -> None:
@@ -84,7 +84,7 @@ class PieceStore:
 
 
 def _split(value: bytes) -> list[bytes]:
-    return [value[at : at + PIECE_BYTES] for at in range(0, len(value), PIECE_BYTES)]
+    return [value[at : at + CHUNK_BYTES] for at in range(0, len(value), CHUNK_BYTES)]
 
 
 def _digest(data: bytes) -> str:

@@ -15,7 +15,7 @@ from contextlib import suppress
 
 from gossamer.gossip import Reason, RecordTooLarge, encode
 from gossamer.peers.model import KEYS_ON_DISK
-from gossamer.peers.state.records import FORM, KEY_NOTICE, Remembered, read_items, read_whole
+from gossamer.peers.state.records import FORM, KEY_NOTICE, MemberFromDisk, read_items, read_whole
 
 from ._eviction import Core
 
@@ -25,7 +25,7 @@ _LONGEST_MS = 1 << 48
 _CODES = ("keys-without-room", "from-disk", KEYS_ON_DISK)
 
 
-class KeyDoubts:
+class DegradedKeyReasons:
     """The reasons to doubt the keys of this peer."""
 
     def __init__(self, mesh: Core) -> None:
@@ -40,10 +40,10 @@ class KeyDoubts:
             self._mesh.doubt_keys(next(found, None))
 
 
-class Notices:
+class DiskNotices:
     """Publishes the notice of this peer, and reads those of the others."""
 
-    def __init__(self, mesh: Core, doubts: KeyDoubts, now: float) -> None:
+    def __init__(self, mesh: Core, doubts: DegradedKeyReasons, now: float) -> None:
         self._mesh = mesh
         self._doubts = doubts
         self._began = now
@@ -81,6 +81,6 @@ class Notices:
 
     def _is_awaited(self, name: str) -> bool:
         member = self._mesh.members.get(name)
-        if member is None or isinstance(member, Remembered) or not member.status.living:
+        if member is None or isinstance(member, MemberFromDisk) or not member.status.living:
             return False
         return member.born - self._away[name] < self._mesh.clock.time(self._began)

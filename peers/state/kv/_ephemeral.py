@@ -15,7 +15,7 @@ from math import inf
 from typing import Protocol
 
 from gossamer.peers.model import Instance, missing, one_name
-from gossamer.peers.state.records import Deadlines, Repeats, Subject
+from gossamer.peers.state.records import Deadlines, InstanceKey, NoopDecisions
 
 from ._record_format import Write
 
@@ -28,7 +28,7 @@ class _Subscription(Protocol):
 
 
 class _Finder(Protocol):
-    def has_kept(self, subject: Subject, time_ms: int, /) -> bool: ...
+    def has_kept(self, subject: InstanceKey, time_ms: int, /) -> bool: ...
 
 
 class _Readiness(Protocol):
@@ -45,7 +45,7 @@ class InstanceRegistry(Protocol):
     def readiness(self) -> _Readiness: ...
 
     @property
-    def repeats(self) -> Repeats: ...
+    def has_same_values(self) -> NoopDecisions: ...
 
     def get(self, service: str, id: str, /) -> Instance: ...
 

@@ -17,9 +17,9 @@ from typing import Protocol
 
 from gossamer.gossip import Capability, Capacity, OwnerState, Reason, Status
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.records import KINDS, Replication, family_of, room_limit, used_room
+from gossamer.peers.state.records import KINDS, Replication, family_of, quota_limit, used_quota
 
-from ._chunks import piece_key
+from ._chunks import chunk_key
 from ._keyspace import Keyspace
 from ._merge import Writes, conflicts
 from ._packed_tombstones import pack
@@ -130,17 +130,17 @@ class HistoryRecords:
         part = self.part
         part.earlier, part.deletions = self.earlier.taken, self.deletions.taken
 
-    def pieces(self, write: Write) -> Iterator[str]:
+    def chunks(self, write: Write) -> Iterator[str]:
         """Yield the records of the pieces that only this write needs."""
         for digest in dict.fromkeys(write.needs):
-            if len(self._keyspace.pieces.users(digest)) <= 1:
-                yield piece_key(digest)
+            if len(self._keyspace.chunks.users(digest)) <= 1:
+                yield chunk_key(digest)
 
     def _cost(self, record: str, write: Write) -> Capacity:
         records = self.part.records
         costs = [
             len(each.encode()) + len(records[each]) + _RECORD_COST
-            for each in (record, *self.pieces(write))
+            for each in (record, *self.chunks(write))
             if each in records
         ]
         return Capacity(len(costs), sum(costs))
@@ -215,8 +215,8 @@ class Eviction:
             [record] = kind.oldest(1)
             is_write = family_of(record) == FAMILY
             write = self._keyspace.find(*split_record_key(record)) if is_write else None
-            for piece in () if write is None else self.history_records.pieces(write):
-                self._mesh.withdraw(piece, now)
+            for chunk in () if write is None else self.history_records.chunks(write):
+                self._mesh.withdraw(chunk, now)
             self._mesh.withdraw(record, now)
             self.history_records.discard(record)
 
@@ -299,7 +299,7 @@ def spread(core: Core) -> int:
     return max(1, sum(member.status.living for member in core.members.values()))
 
 
-class RoomWarnings:
+class QuotaWarnings:
     """Warns when a kind of record nearly fills its room."""
 
     def __init__(
@@ -318,13 +318,13 @@ class RoomWarnings:
         """Return the used share of each kind's room; 1 means full."""
         part = self._core.parts[self._core.name]
         found: dict[str, float] = {}
-        for kind, used in used_room(part).items():
-            room = room_limit(part, kind)
+        for kind, used in used_quota(part).items():
+            room = quota_limit(part, kind)
             found[kind] = max(used.records / room.records, used.size / room.size)
-        keyspace, config, room = self._keyspace, self._config, room_limit(part, "values")
+        keyspace, config, room = self._keyspace, self._config, quota_limit(part, "values")
         peers = spread(self._core)
         found["instances"] = max(
-            found["instances"], used_room(part)["instances"].records / config.instances
+            found["instances"], used_quota(part)["instances"].records / config.instances
         )
         found["values"] = max(
             found["values"],

@@ -16,10 +16,10 @@ from gossamer.gossip import STRICT, Quarantine
 from gossamer.peers.model import KeyValue, one_name
 from gossamer.peers.state.records import Deadlines, family_of
 
-from ._chunks import PIECES, PieceStore, piece_key
+from ._chunks import CHUNKS, ChunkStore, chunk_key
 from ._ephemeral import EphemeralKeys
 from ._merge import Writes, conflicts, merge, next_change, remaining, shown
-from ._packed_tombstones import PACKED, PackedDeletions
+from ._packed_tombstones import PACKED, PackedTombstones
 from ._record_format import KEPT_CONFLICTS_MOST, Write, record_key, split_record_key
 
 # The latest changes, which answer whether a value has changed since an index.
@@ -67,9 +67,9 @@ class Keyspace:
         self._conflicts: dict[str, dict[str, int]] = {}
         self._ephemeral = ephemeral
         self._poison = poison
-        self.pieces = PieceStore()
+        self.chunks = ChunkStore()
         """The pieces of large values."""
-        self.packed = PackedDeletions()
+        self.packed = PackedTombstones()
         """The keys of which only the deletion is kept."""
         self.writes_changed: Callable[[str, Writes, int], object] = lambda _key, _writes, _time: (
             None
@@ -88,7 +88,7 @@ class Keyspace:
         self.living_size = 0
         """The bytes of the values that readers get, with their keys."""
         # The pieces of these values, each with the number of values that need it.
-        self._living_pieces = Counter[str]()
+        self._living_chunks = Counter[str]()
         self.lost: Callable[[str, Write], object] | None = None
         """Called with the key and the write of each new conflict."""
         self.conflicts_found = 0
@@ -105,7 +105,7 @@ class Keyspace:
     @property
     def living_records(self) -> int:
         """The number of records that the present values need."""
-        return len(self._shown) + len(self._living_pieces)
+        return len(self._shown) + len(self._living_chunks)
 
     @property
     def size(self) -> int:
@@ -219,9 +219,9 @@ class Keyspace:
     def wanted(self, record: str) -> bytes | None:
         """Return the value of a record that a peer must have in its part; None if none needs to."""
         family, _, digest = record.partition("\n")
-        if family == PIECES:
-            is_needed = digest in self.pieces and self.pieces.users(digest)
-            return self.pieces[digest] if is_needed else None
+        if family == CHUNKS:
+            is_needed = digest in self.chunks and self.chunks.users(digest)
+            return self.chunks[digest] if is_needed else None
         if family == PACKED:
             return self.packed.data(record)
         write = self._incomplete.get(record) or self.find(*split_record_key(record))
@@ -230,20 +230,20 @@ class Keyspace:
     def set_incomplete(self, record: str, write: Write) -> None:
         """Keep a write with the pieces that are here, until the missing ones arrive."""
         self._incomplete[record] = write
-        self.pieces.use(record, write.needs)
+        self.chunks.use(record, write.needs)
 
     def discard_incomplete(self, record: str) -> None:
         """Drop an incomplete write, if this is one."""
         write = self._incomplete.pop(record, None)
         if write is not None:
-            self.pieces.release(record, write.needs)
+            self.chunks.release(record, write.needs)
 
     def completed(self) -> list[tuple[str, Write]]:
         """Return the incomplete writes whose last piece has arrived, with their record keys."""
         return [
             (record, write)
             for record, write in self._incomplete.items()
-            if all(each in self.pieces for each in write.needs)
+            if all(each in self.chunks for each in write.needs)
         ]
 
     def add(self, key: str, write: Write, time_ms: int) -> Sequence[str]:
@@ -340,10 +340,10 @@ class Keyspace:
         self._size += _size(key, after) - _size(key, before)
         for write in after:
             if write.needs and write not in before:
-                self.pieces.use(record_key(key, write.id), write.needs)
+                self.chunks.use(record_key(key, write.id), write.needs)
         for write in before:
             if write.needs and write not in after:
-                self.pieces.release(record_key(key, write.id), write.needs)
+                self.chunks.release(record_key(key, write.id), write.needs)
         if before[:1] != after[:1]:
             for write in before[:1]:
                 self._ephemeral.untie(key, write)
@@ -403,16 +403,16 @@ class Keyspace:
             return
         if former is not None:
             self.living_size -= _size(key, (former,))
-            for piece in former.needs:
-                self._living_pieces[piece] -= 1
-                if not self._living_pieces[piece]:
-                    del self._living_pieces[piece]
+            for chunk in former.needs:
+                self._living_chunks[chunk] -= 1
+                if not self._living_chunks[chunk]:
+                    del self._living_chunks[chunk]
         if write is None:
             del self._shown[key]
         else:
             self._shown[key] = write
             self.living_size += _size(key, (write,))
-            self._living_pieces.update(write.needs)
+            self._living_chunks.update(write.needs)
         self.index += 1
         name = one_name(key)
         self._changes.append(name)
@@ -453,4 +453,4 @@ def _size(key: str, writes: Writes) -> int:
 def _records(key: str, writes: Sequence[Write]) -> Iterator[str]:
     for write in writes:
         yield record_key(key, write.id)
-        yield from map(piece_key, write.needs)
+        yield from map(chunk_key, write.needs)

@@ -43,7 +43,7 @@ def merge(one: Writes, other: Writes) -> Writes:
         return one
     found = {write.id: write for write in (*one, *other)}
     every = tuple(found[each] for each in sorted(found, reverse=True))
-    latest = _cut(every, HISTORY, HISTORY_BYTES)
+    latest = _truncate(every, HISTORY, HISTORY_BYTES)
     earlier = every[len(latest) :]
     return latest + _lost(earlier, every) if earlier else latest
 
@@ -52,10 +52,10 @@ def _lost(earlier: Writes, every: Writes) -> Writes:
     """Return the conflicts among earlier writes, as far as they are kept."""
     # Writes of early versions have no causal context, so they are never conflicts.
     lost = (write for write in earlier if write.context and not _is_replaced(write, every))
-    return _cut(tuple(lost), CONFLICTS, CONFLICTS_BYTES)
+    return _truncate(tuple(lost), CONFLICTS, CONFLICTS_BYTES)
 
 
-def _cut(writes: Writes, most: int, most_bytes: int) -> Writes:
+def _truncate(writes: Writes, most: int, most_bytes: int) -> Writes:
     kept: list[Write] = []
     size = 0
     for each in writes[:most]:

@@ -1,6 +1,6 @@
 """Deletions of keys that had no value: they end earlier values that arrive later.
 
-Such a deletion is a repeat (`Repeats` in the registry), and no write: it is in no history, and
+Such a deletion is a repeat (`NoopDecisions` in the registry), and no write: it is in no history, and
 takes no room from other deletions. It becomes a write when an earlier value arrives.
 The repeat has the bytes of that write, so all peers that know it make the same record.
 """
@@ -8,7 +8,13 @@ The repeat has the bytes of that write, so all peers that know it make the same 
 from contextlib import suppress
 
 from gossamer.peers.model import TRAFFIC_KEYS, one_name
-from gossamer.peers.state.records import RecordRefused, RecordUnknown, Repeat, RepeatKind, Repeats
+from gossamer.peers.state.records import (
+    NoopDecision,
+    NoopDecisions,
+    NoopKind,
+    RecordRefused,
+    RecordUnknown,
+)
 
 from ._eviction import Core
 from ._keyspace import Keyspace
@@ -16,51 +22,49 @@ from ._placement import Placement
 from ._record_format import Write, read_deletion, record_key
 
 
-class RepeatedDeletions:
+class NoopDeletions:
     """Turns repeats into deletions when an earlier value contradicts them."""
 
     def __init__(
-        self, mesh: Core, keyspace: Keyspace, placement: Placement, repeats: Repeats
+        self, mesh: Core, keyspace: Keyspace, placement: Placement, noops: NoopDecisions
     ) -> None:
         self._mesh = mesh
         self._keyspace = keyspace
         self._placement = placement
-        self._repeats = repeats
-        self._keys = repeats.known[RepeatKind.DELETE]
-        self._prefixes = repeats.known[RepeatKind.DELETE_ALL]
-        repeats.arrived[RepeatKind.DELETE] = lambda names, _, now: self._review(names[0], now)
-        repeats.arrived[RepeatKind.DELETE_ALL] = lambda names, _, now: self._review_all(
-            names[0], now
-        )
+        self._noops = noops
+        self._keys = noops.known[NoopKind.DELETE]
+        self._prefixes = noops.known[NoopKind.DELETE_ALL]
+        noops.arrived[NoopKind.DELETE] = lambda names, _, now: self._review(names[0], now)
+        noops.arrived[NoopKind.DELETE_ALL] = lambda names, _, now: self._review_all(names[0], now)
 
     def note(self, key: str, deletion: Write, now: float, *, is_prefix: bool = False) -> None:
         """Remember a deletion that was not published, of a key or of all keys under a prefix."""
-        kind = RepeatKind.DELETE_ALL if is_prefix else RepeatKind.DELETE
-        self._repeats.note(kind, (one_name(key),), now, deletion.data)
+        kind = NoopKind.DELETE_ALL if is_prefix else NoopKind.DELETE
+        self._noops.note(kind, (one_name(key),), now, deletion.data)
 
     def check(self, key: str, write: Write, now: float) -> None:
         """Delete a key if a repeat is later than a write; call it before readers get the write."""
         if not (self._keys or self._prefixes) or write.is_deletion:
             return  # the usual case
-        repeat = self._after(one_name(key), write.stamp, now)
+        noop = self._after(one_name(key), write.stamp, now)
         history, time_ms = self._keyspace.history(key), self._mesh.clock.time(now)
-        if repeat is None or (history and history[0].id > write.id):
+        if noop is None or (history and history[0].id > write.id):
             return
         with suppress(RecordRefused, RecordUnknown):
-            deletion = read_deletion(repeat.stamp, repeat.data)
+            deletion = read_deletion(noop.stamp, noop.data)
             record = record_key(key, deletion.id)
             for each in (*self._keyspace.add(key, deletion, time_ms), record):
                 self._placement.check_soon(each, now)
             # The others take the record only if this peer does not.
-            if repeat.peer == self._mesh.name and self._keyspace.wanted(record) is not None:
+            if noop.peer == self._mesh.name and self._keyspace.wanted(record) is not None:
                 self._placement.claim(record, deletion.data, now)
 
-    def _after(self, key: str, stamp: int, now: float) -> Repeat | None:
-        found = [self._repeats.after(RepeatKind.DELETE, (key,), stamp, now)]
+    def _after(self, key: str, stamp: int, now: float) -> NoopDecision | None:
+        found = [self._noops.after(NoopKind.DELETE, (key,), stamp, now)]
         # Who may delete all keys may still not change traffic rules.
         if self._prefixes and not key.startswith(TRAFFIC_KEYS):
             found += [
-                self._repeats.after(RepeatKind.DELETE_ALL, (key[:end],), stamp, now)
+                self._noops.after(NoopKind.DELETE_ALL, (key[:end],), stamp, now)
                 for end in range(len(key) + 1)
                 if (key[:end],) in self._prefixes
             ]

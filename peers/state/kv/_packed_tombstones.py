@@ -62,7 +62,7 @@ def read_packed(record: str, data: bytes) -> Iterator[tuple[str, Write]]:
                 raise RecordRefused("a group of deletions is damaged")
 
 
-class PackedDeletions:
+class PackedTombstones:
     """The keys with packed deletions, and the records that contain them."""
 
     def __init__(self) -> None:

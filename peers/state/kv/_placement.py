@@ -23,10 +23,10 @@ from hashlib import blake2b
 from math import inf
 
 from gossamer.gossip import Capacity, RecordTooLarge, Status
-from gossamer.peers.state.records import KEY_VALUES, Deadlines, Remembered, family_of
+from gossamer.peers.state.records import KEY_VALUES, Deadlines, MemberFromDisk, family_of
 
-from ._chunks import piece_key
-from ._disk_notices import KeyDoubts
+from ._chunks import chunk_key
+from ._disk_notices import DegradedKeyReasons
 from ._eviction import Core, Eviction, RecordAges
 from ._keyspace import Keyspace
 from ._packed_tombstones import PACKED
@@ -67,7 +67,7 @@ class Placement:
         self._born_ms = mesh.clock.time(now)
         self._keyspace = keyspace
         self._most_bytes = most_bytes
-        self.doubts = KeyDoubts(mesh)
+        self.doubts = DegradedKeyReasons(mesh)
         self.eviction = Eviction(mesh, keyspace)
         self._history_records = self.eviction.history_records
         # By record key: the peers that have it in their parts. Equal sets are one object.
@@ -101,7 +101,11 @@ class Placement:
         for name in self._holders.get(record, ()):
             # The part may have changed since it was read, or be the one from this peer's disk.
             part, member = self._mesh.parts.get(name), self._mesh.members.get(name)
-            if part is not None and record in part.records and not isinstance(member, Remembered):
+            if (
+                part is not None
+                and record in part.records
+                and not isinstance(member, MemberFromDisk)
+            ):
                 return False
         return True
 
@@ -140,8 +144,8 @@ class Placement:
         if owner == self._mesh.name:
             if record not in self._history_records.part.records:
                 self._history_records.discard(record)
-            for piece in self._pieces_of(record):
-                self.check_soon(piece, now)
+            for chunk in self._chunks_of(record):
+                self.check_soon(chunk, now)
 
     def check_soon(self, record: str, now: float) -> None:
         """Check a record in the next turn: its holders, and whether it is still needed."""
@@ -153,10 +157,10 @@ class Placement:
         if record not in self._history_records.part.records:
             self._adopt(record, data, now, spare=0)
 
-    def offer(self, piece: str, data: bytes, now: float) -> None:
+    def offer(self, chunk: str, data: bytes, now: float) -> None:
         """Publish a piece for a limited time, since writes at other peers may need it."""
-        self.claim(piece, data, now)
-        self._later.set(piece, now + _OFFERED_FOR)
+        self.claim(chunk, data, now)
+        self._later.set(chunk, now + _OFFERED_FOR)
 
     def review(self, member: str, now: float) -> None:
         """Check all records in a member's part, since it has come or gone."""
@@ -243,15 +247,15 @@ class Placement:
 
     def _claim_of(self, name: str, record: str) -> tuple[bool, bytes]:
         """Return whether a peer has a write that needs a piece, and its weight in the order."""
-        users = self._keyspace.pieces.users(record.partition("\n")[2])
+        users = self._keyspace.chunks.users(record.partition("\n")[2])
         return any(self.has_holder(each, name) for each in users), _weight(_bucket(record), name)
 
-    def _pieces_of(self, record: str) -> list[str]:
+    def _chunks_of(self, record: str) -> list[str]:
         """Return the record keys of the pieces that a write needs, if it is one that is kept."""
         if family_of(record) != FAMILY:
             return []
         write = self._keyspace.find(*split_record_key(record))
-        return [] if write is None else list(map(piece_key, write.needs))
+        return [] if write is None else list(map(chunk_key, write.needs))
 
     def _adopt(self, record: str, data: bytes, now: float, *, spare: int) -> None:
         """Copy a record into this peer's part, if there is room.
@@ -260,10 +264,10 @@ class Placement:
         must stay free.
         """
         part, records = self._history_records.part, {record: data}
-        for piece in self._pieces_of(record):
-            needed = self._keyspace.wanted(piece)
-            if piece not in part.records and needed is not None:
-                records[piece] = needed
+        for chunk in self._chunks_of(record):
+            needed = self._keyspace.wanted(chunk)
+            if chunk not in part.records and needed is not None:
+                records[chunk] = needed
         if self._is_earlier(record) and not self._has_spare(records, spare):
             if not self.has_holder(record):
                 self._forget(record, now)

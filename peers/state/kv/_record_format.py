@@ -56,7 +56,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.state.records import FORM, RecordRefused, RecordUnknown, written_at
 
-from ._chunks import DIGEST_BYTES, PIECES_MOST, digests, piece_key
+from ._chunks import CHUNKS_MOST, DIGEST_BYTES, chunk_key, digests
 
 # The causal context of a write: the earlier writes of the key that its writer had seen.
 #
@@ -171,7 +171,7 @@ class Write:
     """The value of its record."""
     size: int = field(compare=False)
     """The bytes of the record, and of the pieces of a large value."""
-    pieces: tuple[str, ...] = field(compare=False, default=())
+    chunks: tuple[str, ...] = field(compare=False, default=())
     """The digests of the pieces of a large value, in order."""
     needs: tuple[str, ...] = field(compare=False, default=())
     """The digests of all pieces that must arrive before it counts, the commit marker included."""
@@ -291,7 +291,7 @@ def read_write(id: str, data: bytes) -> Write:
         raise RecordRefused("the id of a write does not match its content")
     items = _items(data)
     value = items.value
-    size, pieces = value if isinstance(value, tuple) else (0, ())
+    size, chunks = value if isinstance(value, tuple) else (0, ())
     return Write(
         id,
         items.base.hex(),
@@ -299,8 +299,8 @@ def read_write(id: str, data: bytes) -> Write:
         value is None,
         data,
         len(data) + size,
-        pieces,
-        (*pieces, items.commit.hex()) if items.commit else pieces,
+        chunks,
+        (*chunks, items.commit.hex()) if items.commit else chunks,
         context=items.context,
         kept_conflicts=tuple(_split(items.kept_conflicts.hex(), 2 * _ID_BYTES)),
         instance=items.instance,
@@ -313,7 +313,7 @@ def records_tied_to_namespace(record: str, data: bytes) -> list[str]:
     Versions before 0.1.0 refuse such a write. Raises the errors of `read_write`.
     """
     write = read_write(split_record_key(record)[1], data)
-    return [record, *map(piece_key, write.needs)] if write.instance.count("/") == 2 else []
+    return [record, *map(chunk_key, write.needs)] if write.instance.count("/") == 2 else []
 
 
 # Cached, since most deletions by one peer have equal bytes.
@@ -415,7 +415,7 @@ def _tail(items: list[object]) -> tuple[bytes, bytes, bytes, str]:
 def _large(value: object) -> _Large:
     match value:
         case [int(size), bytes(joined)] if (
-            0 < size <= KV_VALUE_BYTES and 0 < len(joined) <= DIGEST_BYTES * PIECES_MOST
+            0 < size <= KV_VALUE_BYTES and 0 < len(joined) <= DIGEST_BYTES * CHUNKS_MOST
         ):
             digits = 2 * DIGEST_BYTES
             if len(joined) % DIGEST_BYTES == 0:

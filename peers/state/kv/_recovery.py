@@ -24,8 +24,8 @@ from gossamer.gossip import PreviousLife
 from gossamer.peers.model import DEFAULT_TYPE, Unavailable, release_of
 from gossamer.peers.state.records import KEY_VALUES, RecordRefused, RecordUnknown, family_of
 
-from ._chunks import PIECES, check_piece, piece_key
-from ._disk_notices import Notices
+from ._chunks import CHUNKS, check_chunk, chunk_key
+from ._disk_notices import DiskNotices
 from ._eviction import Core
 from ._keyspace import Keyspace
 from ._merge import END_REMEMBERED_MS
@@ -85,7 +85,7 @@ class _Absence(NamedTuple):
     groups: list[_Group]
 
 
-class FormerWrites:
+class WriteRecovery:
     """Publishes the writes of this peer's earlier life again, if they are still needed."""
 
     def __init__(
@@ -94,7 +94,7 @@ class FormerWrites:
         keyspace: Keyspace,
         placement: Placement,
         writer: Writer,
-        notices: Notices,
+        notices: DiskNotices,
         take: Take,
         now: float,
     ) -> None:
@@ -110,7 +110,7 @@ class FormerWrites:
         self._rest = deque[_Group]()
         self._absences = deque[_Absence]()
         # By record key. The store gets a piece only together with a write that needs it.
-        self._pieces: dict[str, bytes] = {}
+        self._chunks: dict[str, bytes] = {}
         # Keys of the copies that the mesh may lack.
         self._unshared: list[str] = []
         self._is_waiting = False
@@ -127,7 +127,7 @@ class FormerWrites:
         own = {key: data for key, data in life.records.items() if family_of(key) in KEY_VALUES}
         copies = {key: data for key, data in (life.copies or {}).items() if key not in own}
         for records in (own, copies):
-            self._pieces.update(each for each in records.items() if family_of(each[0]) == PIECES)
+            self._chunks.update(each for each in records.items() if family_of(each[0]) == CHUNKS)
         age_ms = life.age * 1000
         if age_ms <= _HOUR_MS or (age_ms == inf and not copies):
             # Deletions come first, or readers would get deleted keys for a moment.
@@ -145,7 +145,7 @@ class FormerWrites:
 
     def forget(self) -> None:
         """Drop the records that are not published yet."""
-        for each in (self._first, self._rest, self._absences, self._pieces):
+        for each in (self._first, self._rest, self._absences, self._chunks):
             each.clear()
         self._set_waiting(False)
         self._due = inf
@@ -218,7 +218,7 @@ class FormerWrites:
             *((key, write) for key, found in writes.items() for write in found),
             *(each for deletions in packed.values() for each in deletions.items()),
         ):
-            is_complete = all(piece_key(each) in records for each in write.needs)
+            is_complete = all(chunk_key(each) in records for each in write.needs)
             if is_complete and (key not in latest or latest[key].id < write.id):
                 latest[key] = write
         for record, deletions in packed.items():
@@ -245,8 +245,8 @@ class FormerWrites:
                 waiting.append(group)
             else:
                 self._first.append(group)
-        pieces = [[_Stored(*each, True)] for each in own.items() if family_of(each[0]) == PIECES]
-        self._first.extend(pieces)
+        chunks = [[_Stored(*each, True)] for each in own.items() if family_of(each[0]) == CHUNKS]
+        self._first.extend(chunks)
         if waiting or _days(age_ms):
             self._absences.append(_Absence(age_ms, now + _WAIT, waiting))
         if waiting:
@@ -345,9 +345,9 @@ class FormerWrites:
                 self._restore_record(*stored, now)
 
     def _restore_record(self, record: str, data: bytes, is_own: bool, now: float) -> None:
-        if family_of(record) == PIECES:
+        if family_of(record) == CHUNKS:
             if is_own:  # a write from another peer's disk may need it
-                self._keyspace.pieces.add(check_piece(record, data), data)
+                self._keyspace.chunks.add(check_chunk(record, data), data)
                 self._placement.offer(record, data, now)
             return
         if not is_own:
@@ -360,10 +360,10 @@ class FormerWrites:
         else:
             key, write_id = split_record_key(record)
             write = read_write(write_id, data)
-            for piece in map(piece_key, write.needs):
-                if piece in self._pieces:
-                    content = self._pieces[piece]
-                    self._keyspace.pieces.add(check_piece(piece, content), content)
+            for chunk in map(chunk_key, write.needs):
+                if chunk in self._chunks:
+                    content = self._chunks[chunk]
+                    self._keyspace.chunks.add(check_chunk(chunk, content), content)
             self._take(key, write, now)
         # Also an incomplete write: other peers may have its pieces, and only this one the write.
         if self._keyspace.wanted(record) is None:

@@ -39,13 +39,13 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.state.records import KEY_NOTICE, KEY_VALUES, KINDS, Deadlines, family_of
 
-from ._chunks import PIECES, check_piece
-from ._disk_notices import Notices
+from ._chunks import CHUNKS, check_chunk
+from ._disk_notices import DiskNotices
 from ._ephemeral import EphemeralKeys, InstanceRegistry
-from ._eviction import Core, RoomWarnings
+from ._eviction import Core, QuotaWarnings
 from ._keyspace import Keyspace, KeySubscription
 from ._merge import shown
-from ._noop_deletions import RepeatedDeletions
+from ._noop_deletions import NoopDeletions
 from ._packed_tombstones import PACKED
 from ._placement import Placement
 from ._record_format import (
@@ -57,7 +57,7 @@ from ._record_format import (
     split_record_key,
     with_content,
 )
-from ._recovery import FormerWrites
+from ._recovery import WriteRecovery
 from ._writer import Writer
 
 FAMILIES = (*KEY_VALUES, KEY_NOTICE)
@@ -145,14 +145,14 @@ class KeyValueStore:
         self._writer = Writer(
             mesh, self._keyspace, self._placement, self._ephemeral, self._config, self.apply
         )
-        self._notices = Notices(mesh, self._placement.doubts, now)
-        self._former = FormerWrites(
+        self._notices = DiskNotices(mesh, self._placement.doubts, now)
+        self._recovery = WriteRecovery(
             mesh, self._keyspace, self._placement, self._writer, self._notices, self._take, now
         )
-        self._warnings = RoomWarnings(mesh, self._keyspace, self._config, warn)
+        self._warnings = QuotaWarnings(mesh, self._keyspace, self._config, warn)
         # Keys that were unknown here, and returned from the disk of another peer.
         self._returned: Deadlines[str] = Deadlines()
-        self._repeated: RepeatedDeletions | None = None
+        self._repeated: NoopDeletions | None = None
         self._reported = 0
         self._reports_at = now
 
@@ -350,11 +350,11 @@ class KeyValueStore:
             self._placement.remove_holder(owner, key, now)
             if not self._placement.has_holder(key):
                 self._keyspace.discard_incomplete(key)
-                self._forget_piece(key)
+                self._forget_chunk(key)
             return
         is_new = False
-        if family_of(key) == PIECES:
-            self._keyspace.pieces.add(check_piece(key, value), value)
+        if family_of(key) == CHUNKS:
+            self._keyspace.chunks.add(check_chunk(key, value), value)
             self._complete(now)
         elif family_of(key) == PACKED:
             for record in self._keyspace.add_packed(key, value, self._mesh.clock.time(now)):
@@ -378,7 +378,7 @@ class KeyValueStore:
         # One millisecond later, since the mesh's time is rounded.
         ends = inf if due is None else (due + 1 - self._mesh.clock.time(0.0)) / 1000
         return min(
-            self._former.deadline,
+            self._recovery.deadline,
             self._placement.deadline,
             self._ephemeral.deadline,
             self._returned.next,
@@ -390,7 +390,7 @@ class KeyValueStore:
         for event in events:
             match event:
                 case PreviousLife():
-                    self._former.remember(event, now)
+                    self._recovery.remember(event, now)
                 case MeshLeft():
                     self._forget(now)
                 case MemberFailed(member) | MemberLeft(member) | MemberReturned(member):
@@ -405,24 +405,22 @@ class KeyValueStore:
     def follow(self, registry: InstanceRegistry) -> None:
         """Set the registry whose instances keys may depend on; it must handle events first."""
         self._ephemeral.follow(registry)
-        registry.readiness.is_restoring = self._former.is_restoring
-        self._repeated = RepeatedDeletions(
-            self._mesh, self._keyspace, self._placement, registry.repeats
-        )
+        registry.readiness.is_restoring = self._recovery.is_restoring
+        self._repeated = NoopDeletions(self._mesh, self._keyspace, self._placement, registry.noops)
 
     def begin(self, now: float) -> None:
         """Restore the records from this peer's disk, before the first request.
 
         Otherwise keys would be missing for a moment.
         """
-        self._former.begin(now)
+        self._recovery.begin(now)
 
     def tick(self, now: float) -> None:
         """Handle everything that is due; an early or a late call does no harm."""
         for record in self._keyspace.expire(self._mesh.clock.time(now)):
             self._drop(record, now)
         self._end_returned(now)
-        self._former.tick(now)
+        self._recovery.tick(now)
         self._placement.tick(now)
         self._settle(now)
 
@@ -457,13 +455,13 @@ class KeyValueStore:
 
     def _take(self, key: str, write: Write, now: float) -> None:
         self._writer.stamps.observe(write.stamp, now)
-        pieces, record = self._keyspace.pieces, record_key(key, write.id)
-        if not all(each in pieces for each in write.needs):
+        chunks, record = self._keyspace.chunks, record_key(key, write.id)
+        if not all(each in chunks for each in write.needs):
             self._keyspace.set_incomplete(record, write)
             return
         self._keyspace.discard_incomplete(record)
-        if write.pieces:
-            write = with_content(write, (pieces[each] for each in write.pieces))
+        if write.chunks:
+            write = with_content(write, (chunks[each] for each in write.chunks))
         if self._repeated is not None:
             self._repeated.check(key, write, now)
         for gone in self._keyspace.add(key, write, self._mesh.clock.time(now)):
@@ -471,7 +469,7 @@ class KeyValueStore:
 
     def _forget(self, now: float) -> None:
         """Drop the writes of the mesh that this peer has left, including those from its disk."""
-        self._former.forget()
+        self._recovery.forget()
         time_ms = self._mesh.clock.time(now)
         for record in list(self._keyspace.forget_before(self._writer.first_stamp, time_ms)):
             if self._keyspace.wanted(record) is None:
@@ -489,11 +487,11 @@ class KeyValueStore:
     def _drop(self, record: str, now: float) -> None:
         self._placement.check_soon(record, now)
         if not self._placement.has_holder(record):
-            self._forget_piece(record)
+            self._forget_chunk(record)
 
-    def _forget_piece(self, record: str) -> None:
-        if family_of(record) == PIECES:
-            self._keyspace.pieces.discard(record.partition("\n")[2])
+    def _forget_chunk(self, record: str) -> None:
+        if family_of(record) == CHUNKS:
+            self._keyspace.chunks.discard(record.partition("\n")[2])
 
     def _settle(self, now: float) -> None:
         """Show or hide keys whose instances changed, and end the keys of ended instances."""

@@ -13,9 +13,9 @@ from gossamer.peers.model import (
     Unavailable,
     check_by,
 )
-from gossamer.peers.state.records import Stamps, check_growth, raising_unavailable, room_limit
+from gossamer.peers.state.records import Stamps, check_growth, quota_limit, raising_unavailable
 
-from ._chunks import PIECE_BYTES, cut, piece_key
+from ._chunks import CHUNK_BYTES, chunk_key, split_into_chunks
 from ._ephemeral import EphemeralKeys
 from ._eviction import Core, spread
 from ._keyspace import Keyspace
@@ -72,7 +72,7 @@ class Writer:
         with raising_unavailable():
             check_growth(part, "values", growth)
         # If a peer leaves, the others have to take over its records.
-        room, peers = room_limit(part, "values"), spread(self._mesh)
+        room, peers = quota_limit(part, "values"), spread(self._mesh)
         for limit, wanted, allowed in (
             ("records", keyspace.living_records + growth.records, room.records * peers),
             ("bytes", keyspace.living_size + growth.size, room.size * peers),
@@ -91,7 +91,7 @@ class Writer:
         for each in drafts:
             before = self._keyspace.shown_size(each.key)
             if each.value is not None:
-                records += 0 if before else 1 + len(each.value) // PIECE_BYTES
+                records += 0 if before else 1 + len(each.value) // CHUNK_BYTES
                 size += len(each.value)
             size -= before
         # Several writes together also need a commit marker.
@@ -102,7 +102,7 @@ class Writer:
         me = self._mesh.name
         by = me if by is None else check_by(by)
         commit = f"{me}\n{self.stamps.next(0, now)}".encode() if len(drafts) > 1 else b""
-        [digest] = cut(commit) or [""]
+        [digest] = split_into_chunks(commit) or [""]
         records: dict[str, bytes] = {}
         written: dict[str, str] = {}
         replaced = [
@@ -113,13 +113,13 @@ class Writer:
         for each in drafts:
             write = self._make(each, by, digest, now)
             self.first_stamp = min(self.first_stamp, write.stamp)
-            if write.pieces:
-                pieces = cut(each.value or b"")
-                records.update((piece_key(name), data) for name, data in pieces.items())
+            if write.chunks:
+                chunks = split_into_chunks(each.value or b"")
+                records.update((chunk_key(name), data) for name, data in chunks.items())
             records[record_key(each.key, write.id)] = write.data
             written[each.key] = write.id
         if commit:
-            records[piece_key(digest)] = commit
+            records[chunk_key(digest)] = commit
         grows = any(each.value is not None for each in drafts)
         self._publish_all(records, now, replaced, grows=grows)
         found = [(key, self._keyspace.find(key, write_id)) for key, write_id in written.items()]

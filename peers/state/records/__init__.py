@@ -24,12 +24,12 @@ from ._families import (
     ACCEPTANCES as ACCEPTANCES,
     FORM as FORM,
     INSTANCES as INSTANCES,
-    INTERVENTIONS as INTERVENTIONS,
     KEY_NOTICE as KEY_NOTICE,
     KEY_VALUES as KEY_VALUES,
     KEYS_RECORD as KEYS_RECORD,
     MAINTENANCE as MAINTENANCE,
-    REPEATS as REPEATS,
+    NOOPS as NOOPS,
+    REMOTE_OPS as REMOTE_OPS,
     REPORTS as REPORTS,
     VALUES as VALUES,
     Family as Family,
@@ -41,39 +41,43 @@ from ._families import (
     read_list as read_list,
     read_whole as read_whole,
 )
-from ._noop_decisions import Repeat as Repeat, RepeatKind as RepeatKind, Repeats as Repeats
+from ._noop_decisions import (
+    NoopDecision as NoopDecision,
+    NoopDecisions as NoopDecisions,
+    NoopKind as NoopKind,
+)
 from ._quota import (
     KINDS as KINDS,
     check_growth as check_growth,
+    quota_limit as quota_limit,
     raising_unavailable as raising_unavailable,
-    reserved_room as reserved_room,
-    room_limit as room_limit,
-    used_room as used_room,
+    reserved_quota as reserved_quota,
+    used_quota as used_quota,
 )
 from ._record_format import (
     ANY_PEER as ANY_PEER,
     NO_PEER as NO_PEER,
+    InstanceKey as InstanceKey,
     Place as Place,
     Record as Record,
     StatusReport as StatusReport,
-    Subject as Subject,
     decode_record as decode_record,
     encode_record as encode_record,
     flatten_override as flatten_override,
     held_from as held_from,
-    instance_key as instance_key,
-    intervention_key as intervention_key,
+    instance_record_key as instance_record_key,
     located as located,
     may_be_permanent as may_be_permanent,
     parse_key as parse_key,
     read_override_items as read_override_items,
+    remote_op_record_key as remote_op_record_key,
     renewed as renewed,
     report_key as report_key,
 )
 from ._replication import (
-    Remembered as Remembered,
-    RememberedPart as RememberedPart,
+    MemberFromDisk as MemberFromDisk,
     Replication as Replication,
+    StateFromDisk as StateFromDisk,
 )
 from ._stamps import (
     SharedClock as SharedClock,

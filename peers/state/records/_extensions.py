@@ -57,7 +57,7 @@ class TailTooLarge(RecordTooLarge):
     """The items of later versions in a record leave no room for a change."""
 
 
-class RecordTail(NamedTuple):
+class RecordExtensions(NamedTuple):
     """The known items of a record's tail."""
 
     source: str = "process"
@@ -75,19 +75,19 @@ class RecordTail(NamedTuple):
     portable_checks: str = ""
 
 
-_DEFAULT = RecordTail()
+_DEFAULT = RecordExtensions()
 # The same values as `decode` returns them, and with their types, since False equals 0.
 _DEFAULT_ITEMS = [list(each) if type(each) is tuple else each for each in _DEFAULT]
 _TYPED_DEFAULTS = [(type(each), each) for each in _DEFAULT_ITEMS]
 
 
-def read_tail(tail: bytes) -> RecordTail:
+def read_tail(tail: bytes) -> RecordExtensions:
     """Return the known items of a tail."""
     return _read(tail) if tail else _DEFAULT
 
 
 @lru_cache(maxsize=1024)
-def _read(tail: bytes) -> RecordTail:
+def _read(tail: bytes) -> RecordExtensions:
     items = _items(tail)
     known = _DEFAULT
     if len(items) > 0:

@@ -22,12 +22,12 @@ from gossamer.peers.model import OVERRIDE_BYTES, RECORD_BYTES, TAIL_BYTES
 INSTANCES = "i"
 KEYS_RECORD = "k"
 """The key of the only record of its family; `peers/runtime/encryption` reads it."""
-INTERVENTIONS = "o"
+REMOTE_OPS = "o"
 REPORTS = "r"
 ACCEPTANCES = "l"
 MAINTENANCE = "m"
-REPEATS = "a"
-KEY_VALUES = VALUES, PIECES, PACKED = "v", "w", "d"
+NOOPS = "a"
+KEY_VALUES = VALUES, CHUNKS, PACKED = "v", "w", "d"
 """The families of the key-value store."""
 KEY_NOTICE = "u"
 """The only record of its family: its owner's disk has keys that the mesh may lack."""
@@ -35,7 +35,7 @@ KEY_NOTICE = "u"
 
 # Instances outside the default namespace have families of their own, and the full name of their
 # service in their keys. Peers up to f97a7a7 replicate these records without showing them.
-NAMESPACED = {INSTANCES: "ni", INTERVENTIONS: "no", REPORTS: "nr"}
+NAMESPACED = {INSTANCES: "ni", REMOTE_OPS: "no", REPORTS: "nr"}
 PLAIN_FAMILIES = {namespaced: plain for plain, namespaced in NAMESPACED.items()}
 
 

@@ -3,7 +3,7 @@
 Another peer may have made an earlier change that has not arrived here, and the repeat must win.
 But services repeat such calls all the time, so a peer publishes nothing while the mesh is whole.
 It remembers the repeat with its time. If an earlier change that contradicts it arrives, the repeat
-becomes an ordinary change with that time: see `Reminders`, and the key-value store.
+becomes an ordinary change with that time: see `OwnerReminders`, and the key-value store.
 
 When a member is lost without evidence, the mesh may be cut. Then a peer shares its recent repeats
 as records, so that they outlive it, and no peer on its side shows the earlier change for a moment.
@@ -39,7 +39,7 @@ from gossamer.peers.model import RegistryConfig
 
 from ._families import (
     FORM,
-    REPEATS,
+    NOOPS,
     RecordRefused,
     RecordUnknown,
     family_of,
@@ -65,7 +65,7 @@ _CLOCK_ERROR_MS = 100
 _PROMPT_MS = 1000
 
 
-class RepeatKind(StrEnum):
+class NoopKind(StrEnum):
     """What was decided."""
 
     CLEAR = "clear"
@@ -83,7 +83,7 @@ class RepeatKind(StrEnum):
 Names = tuple[str, ...]
 
 
-class Repeat(NamedTuple):
+class NoopDecision(NamedTuple):
     """A decision, and the peer at which it was made."""
 
     stamp: int
@@ -92,49 +92,49 @@ class Repeat(NamedTuple):
     is_of_this_life: bool = False
 
 
-class Repeats:
+class NoopDecisions:
     """The latest repeat of each kind for each instance or key, and the family of shared ones."""
 
     def __init__(self, mesh: Replication, config: RegistryConfig) -> None:
         self._mesh = mesh
         self._kept_ms = config.override_kept_for * 1000
-        self.known = {kind: BoundedMap[Names, Repeat](config.instances) for kind in RepeatKind}
+        self.known = {kind: BoundedMap[Names, NoopDecision](config.instances) for kind in NoopKind}
         """The repeats of all peers; read only."""
-        self.arrived: dict[RepeatKind, Callable[[Names, Repeat, float], object]] = {}
+        self.arrived: dict[NoopKind, Callable[[Names, NoopDecision, float], object]] = {}
         """By kind, the function that handles a repeat of another peer or an earlier life."""
         # Own repeats that are not shared yet, each with the time until which it is recent.
-        self._unshared = BoundedMap[tuple[RepeatKind, Names], float](_SHARED_MOST)
+        self._unshared = BoundedMap[tuple[NoopKind, Names], float](_SHARED_MOST)
         self._shared = BoundedMap[str, None](_SHARED_MOST)
         self._save: Callable[[bool], object] | None = None
-        self._unsaved: dict[tuple[RepeatKind, Names], None] = {}
-        self._is_cut: bool | None = None
+        self._unsaved: dict[tuple[NoopKind, Names], None] = {}
+        self._is_partitioned: bool | None = None
         self._whole_since = inf
         self._forgotten = 0
         self.deadline = inf
         """The time at which `tick` must be called next."""
 
-    def note(self, kind: RepeatKind, names: Names, now: float, data: bytes = b"") -> None:
+    def note(self, kind: NoopKind, names: Names, now: float, data: bytes = b"") -> None:
         """Remember a decision that was made at this peer just now."""
         # Not a stamp of the hybrid clock: that may be seconds ahead, and would end later changes.
         stamp = self._mesh.clock.time(now) << 16
-        last = self.known[kind].get(names) if kind is RepeatKind.REPORT else None
+        last = self.known[kind].get(names) if kind is NoopKind.REPORT else None
         is_frequent = last is not None and written_at(stamp - last.stamp) < _REPORTS_EVERY * 1000
-        self._keep(kind, names, Repeat(stamp, self._mesh.name, data, is_of_this_life=True))
+        self._keep(kind, names, NoopDecision(stamp, self._mesh.name, data, is_of_this_life=True))
         self._changed(kind, names, is_urgent=not is_frequent)
         self._unshared.keep((kind, names), now + _RECENT)
-        if not self._may_be_cut():
+        if not self._may_be_partitioned():
             return
-        if kind is RepeatKind.REPORT and _key(kind, names) in self._shared:
+        if kind is NoopKind.REPORT and _key(kind, names) in self._shared:
             self.deadline = min(self.deadline, now + _REPORTS_EVERY)
         else:
             self._share(kind, names, now)
 
-    def after(self, kind: RepeatKind, names: Names, stamp: int, now: float) -> Repeat | None:
+    def after(self, kind: NoopKind, names: Names, stamp: int, now: float) -> NoopDecision | None:
         """Return the repeat that wins over a change with this stamp, if there is one."""
-        repeat = self.known[kind].get(names)
-        if repeat is None or repeat.stamp <= stamp:
+        noop = self.known[kind].get(names)
+        if noop is None or noop.stamp <= stamp:
             return None
-        made_ms = written_at(repeat.stamp)
+        made_ms = written_at(noop.stamp)
         age_ms = self._mesh.clock.time(now) - made_ms
         is_close = age_ms < _PROMPT_MS and made_ms - written_at(stamp) < _CLOCK_ERROR_MS
         # A repeat from the future was made before the mesh's time was set back.
@@ -142,7 +142,7 @@ class Repeats:
             del self.known[kind][names]
             self._changed(kind, names)
             return None
-        return repeat
+        return noop
 
     def save_with(self, save: Callable[[bool], object]) -> None:
         """Call `save` after each change for the disk, with whether to write it soon."""
@@ -152,7 +152,7 @@ class Repeats:
         """Return the records for the disk that have changed since the last call."""
         unsaved, self._unsaved = self._unsaved, {}
         found = ((_key(kind, names), self.known[kind].get(names)) for kind, names in unsaved)
-        return [(key, None if repeat is None else _value(repeat)) for key, repeat in found]
+        return [(key, None if noop is None else _value(noop)) for key, noop in found]
 
     def restore(self, records: Mapping[str, bytes], now: float) -> dict[str, bytes]:
         """Remember the repeats from this peer's disk; return the records that still count."""
@@ -185,7 +185,7 @@ class Repeats:
                     self._withdraw_all(now)
                 return
             case PreviousLife(records):
-                for key in [each for each in records if family_of(each) == REPEATS]:
+                for key in [each for each in records if family_of(each) == NOOPS]:
                     with suppress(RecordRefused, RecordUnknown):
                         read = self._read(self._mesh.name, key, records[key], now)
                         self._unshared.keep(read, now + _RECENT)
@@ -199,7 +199,7 @@ class Repeats:
                 self._correct(round(seconds * 1000))
             case _:
                 pass
-        self._is_cut = None
+        self._is_partitioned = None
         if self._unshared or self._shared:
             self.deadline = now
 
@@ -207,15 +207,15 @@ class Repeats:
         """Share the recent repeats if the mesh may be cut, and withdraw them when it is whole."""
         if now < self.deadline:
             return
-        self.deadline, is_cut = inf, self._may_be_cut()
+        self.deadline, is_partitioned = inf, self._may_be_partitioned()
         for (kind, names), until in list(self._unshared.items()):
             if until < now:
                 del self._unshared[kind, names]
-            elif is_cut:
+            elif is_partitioned:
                 self._share(kind, names, now)
             else:
                 break
-        self._whole_since = inf if is_cut else min(self._whole_since, now)
+        self._whole_since = inf if is_partitioned else min(self._whole_since, now)
         if self._whole_since + _SETTLE <= now:
             self._withdraw_all(now)
         elif self._shared:
@@ -224,40 +224,40 @@ class Repeats:
     def counts(self) -> dict[str, int]:
         return {"repeats_forgotten": self._forgotten}
 
-    def _keep(self, kind: RepeatKind, names: Names, repeat: Repeat) -> None:
-        if (oldest := self.known[kind].keep(names, repeat)) is not None:
+    def _keep(self, kind: NoopKind, names: Names, noop: NoopDecision) -> None:
+        if (oldest := self.known[kind].keep(names, noop)) is not None:
             self._forgotten += 1
             self._changed(kind, oldest[0], is_urgent=False)
 
-    def _changed(self, kind: RepeatKind, names: Names, *, is_urgent: bool = True) -> None:
+    def _changed(self, kind: NoopKind, names: Names, *, is_urgent: bool = True) -> None:
         if self._save is not None:
             self._unsaved[kind, names] = None
             self._save(is_urgent)
 
-    def _read(self, peer: str, key: str, value: bytes, now: float) -> tuple[RepeatKind, Names]:
+    def _read(self, peer: str, key: str, value: bytes, now: float) -> tuple[NoopKind, Names]:
         stamp, data = _stamp_and_data(value)
         word, *rest = key.partition("\n")[2].split("\n")
         try:
-            kind, names = RepeatKind(word), tuple(rest)
+            kind, names = NoopKind(word), tuple(rest)
         except ValueError:
             raise RecordUnknown(f"a repeat of the kind {word}") from None
         if len(names) != (1 if kind.startswith("delete") else 2):
             raise RecordRefused("a repeat has another shape")
-        repeat = Repeat(stamp, peer, data)
+        noop = NoopDecision(stamp, peer, data)
         known = self.known[kind].get(names)
-        if known is None or known.stamp < repeat.stamp:
-            self._keep(kind, names, repeat)
+        if known is None or known.stamp < noop.stamp:
+            self._keep(kind, names, noop)
             if kind in self.arrived:
-                self.arrived[kind](names, repeat, now)
+                self.arrived[kind](names, noop, now)
         return kind, names
 
-    def _share(self, kind: RepeatKind, names: Names, now: float) -> None:
+    def _share(self, kind: NoopKind, names: Names, now: float) -> None:
         del self._unshared[kind, names]
-        key, repeat = _key(kind, names), self.known[kind].get(names)
-        if repeat is None or self._is_crowded():
+        key, noop = _key(kind, names), self.known[kind].get(names)
+        if noop is None or self._is_crowded():
             return  # it still counts at this peer
         with suppress(RecordTooLarge):
-            self._mesh.publish(key, _value(repeat), now)
+            self._mesh.publish(key, _value(noop), now)
             self._whole_since = inf
             if (oldest := self._shared.keep(key, None)) is not None:
                 self._mesh.withdraw(oldest[0], now)
@@ -274,27 +274,27 @@ class Repeats:
                     known[names] = each._replace(stamp=corrected_stamp(each.stamp, ms))
                     self._changed(kind, names)
 
-    def _may_be_cut(self) -> bool:
-        if self._is_cut is None:
-            self._is_cut = any(
+    def _may_be_partitioned(self) -> bool:
+        if self._is_partitioned is None:
+            self._is_partitioned = any(
                 each.code in {"isolated", "loss"} for each in self._mesh.reasons
             ) or any(
                 each.status is Status.DEAD and not each.definite
                 for each in self._mesh.members.values()
             )
-        return self._is_cut
+        return self._is_partitioned
 
     def _is_crowded(self) -> bool:
         part = self._mesh.parts[self._mesh.name]
         return max(len(part.records) / part.limit.records, part.size / part.limit.size) > _CROWDED
 
 
-def _key(kind: RepeatKind, names: Names) -> str:
-    return "\n".join((REPEATS, kind, *names))
+def _key(kind: NoopKind, names: Names) -> str:
+    return "\n".join((NOOPS, kind, *names))
 
 
-def _value(repeat: Repeat) -> bytes:
-    return encode([FORM, repeat.stamp, repeat.data])
+def _value(noop: NoopDecision) -> bytes:
+    return encode([FORM, noop.stamp, noop.data])
 
 
 def _stamp_and_data(value: bytes) -> tuple[int, bytes]:

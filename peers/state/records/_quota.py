@@ -9,7 +9,7 @@ from gossamer.gossip import Capacity, OwnerState, RecordTooLarge
 from gossamer.peers.model import TooLarge, Unavailable
 
 from ._extensions import TailTooLarge
-from ._families import INSTANCES, NAMESPACED, PACKED, PIECES, VALUES
+from ._families import CHUNKS, INSTANCES, NAMESPACED, PACKED, VALUES
 
 # Peers of all versions accept 20,000 records and 32 MiB of one owner.
 # Each kind of record has reserved room, and all kinds share the rest:
@@ -28,7 +28,7 @@ from ._families import INSTANCES, NAMESPACED, PACKED, PIECES, VALUES
 # Records that a peer of an earlier version wrote beyond these limits stay.
 
 
-class _RoomShare(NamedTuple):
+class _QuotaShare(NamedTuple):
     """The reserved room of a kind: 1/`records` and 1/`size` of the part's limits."""
 
     records: int
@@ -36,17 +36,17 @@ class _RoomShare(NamedTuple):
 
 
 _SHARES = {
-    "instances": _RoomShare(10, 8),
-    "interventions": _RoomShare(40, 32),
-    "values": _RoomShare(10, 8),
-    "earlier values": _RoomShare(80, 32),
-    "deletions": _RoomShare(80, 16),
+    "instances": _QuotaShare(10, 8),
+    "interventions": _QuotaShare(40, 32),
+    "values": _QuotaShare(10, 8),
+    "earlier values": _QuotaShare(80, 32),
+    "deletions": _QuotaShare(80, 16),
 }
 KINDS = tuple(_SHARES)
 _LIVING = KINDS[:3]
 
 
-def reserved_room(part: OwnerState) -> Mapping[str, Capacity]:
+def reserved_quota(part: OwnerState) -> Mapping[str, Capacity]:
     """Return the reserved room of each kind."""
     return _share(part.limit)
 
@@ -59,11 +59,11 @@ def _share(whole: Capacity) -> Mapping[str, Capacity]:
     }
 
 
-def used_room(part: OwnerState) -> Mapping[str, Capacity]:
+def used_quota(part: OwnerState) -> Mapping[str, Capacity]:
     """Return the room that each kind uses in this peer's part."""
     instances = _sum(part.taken(INSTANCES), part.taken(NAMESPACED[INSTANCES]))
     earlier, deletions = part.earlier, part.deletions
-    keys = _sum(part.taken(VALUES), part.taken(PIECES))
+    keys = _sum(part.taken(VALUES), part.taken(CHUNKS))
     packed = part.taken(PACKED)
     others = _minus(Capacity(len(part.records), part.size), instances, keys, packed)
     return {
@@ -75,16 +75,16 @@ def used_room(part: OwnerState) -> Mapping[str, Capacity]:
     }
 
 
-def room_limit(part: OwnerState, kind: str) -> Capacity:
+def quota_limit(part: OwnerState, kind: str) -> Capacity:
     """Return the most room that a kind can use at present.
 
     Live data can evict history, and deletions can evict earlier values.
     """
-    return _room_limit(part, kind, used_room(part))
+    return _quota_limit(part, kind, used_quota(part))
 
 
-def _room_limit(part: OwnerState, kind: str, used: Mapping[str, Capacity]) -> Capacity:
-    own = reserved_room(part)
+def _quota_limit(part: OwnerState, kind: str, used: Mapping[str, Capacity]) -> Capacity:
+    own = reserved_quota(part)
     if kind not in _LIVING:
         other = "deletions" if kind == "earlier values" else "earlier values"
         beside = used[other] if other == "deletions" else own[other]
@@ -100,11 +100,11 @@ def _room_limit(part: OwnerState, kind: str, used: Mapping[str, Capacity]) -> Ca
 
 def check_growth(part: OwnerState, kind: str, growth: Capacity) -> None:
     """Raise `RecordTooLarge` if a kind of live data would grow beyond its room."""
-    used, own = used_room(part), reserved_room(part)[kind]
+    used, own = used_quota(part), reserved_quota(part)[kind]
     grown = _sum(used[kind], growth)
     if grown.records <= own.records and grown.size <= own.size:
         return  # the usual case
-    allowed = _room_limit(part, kind, used)
+    allowed = _quota_limit(part, kind, used)
     remedy = "delete keys, or use another peer" if kind == "values" else "use another peer"
     if growth.records > 0 and grown.records > allowed.records:
         raise RecordTooLarge(

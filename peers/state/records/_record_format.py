@@ -6,7 +6,7 @@ and `override_stamp` to the last decision on its override.
 They are separate for two reasons: a late status must not revive an instance that was deregistered
 meanwhile, and a repeated registration must not undo a status that it did not see.
 
-A peer that is not the owner writes its decision as an `Intervention` (_remote_op_format.py) into
+A peer that is not the owner writes its decision as an `RemoteOp` (_remote_op_format.py) into
 its own part: `remove` ends registrations with a lower stamp, `status` and `clear` replace overrides
 with a lower stamp, and `report` replaces reports with a lower stamp.
 
@@ -54,9 +54,9 @@ from ._extensions import TailTooLarge, read_tail, write_tail
 from ._families import (
     FORM,
     INSTANCES,
-    INTERVENTIONS,
     NAMESPACED,
     PLAIN_FAMILIES,
+    REMOTE_OPS,
     REPORTS,
     RecordRefused,
     read_items,
@@ -105,7 +105,7 @@ _OVERRIDE_ITEMS = 4
 _RECORD_ITEMS = 14
 
 # Service and id.
-Subject = tuple[str, str]
+InstanceKey = tuple[str, str]
 # Address and port. Two records of one subject with the same place are the same service.
 Place = tuple[str, int]
 
@@ -143,7 +143,7 @@ class Record:
         """The address and port; another place under the same subject is another service."""
         return self.address, self.port
 
-    def repeats(self, other: "Record") -> bool:
+    def has_same_values(self, other: "Record") -> bool:
         """Whether it has the same registered values as another record, apart from the status."""
         return (
             self.place == other.place
@@ -277,17 +277,17 @@ def held_from(record: Record, time_ms: int) -> Record:
         return record  # the names of the owners decide between equal copies
 
 
-def instance_key(subject: Subject) -> str:
+def instance_record_key(subject: InstanceKey) -> str:
     """Return the key of an instance in its owner's part."""
     return _key(INSTANCES, subject)
 
 
-def intervention_key(subject: Subject) -> str:
+def remote_op_record_key(subject: InstanceKey) -> str:
     """Return the key of an intervention in its writer's part."""
-    return _key(INTERVENTIONS, subject)
+    return _key(REMOTE_OPS, subject)
 
 
-def report_key(subject: Subject) -> str:
+def report_key(subject: InstanceKey) -> str:
     """Return the key of a report in the part of a writer that does not own the instance.
 
     It differs from the key of an intervention, so that an operator's decision and a service's
@@ -296,7 +296,7 @@ def report_key(subject: Subject) -> str:
     return _key(REPORTS, subject)
 
 
-def _key(family: str, subject: Subject) -> str:
+def _key(family: str, subject: InstanceKey) -> str:
     service, name = subject
     return f"{NAMESPACED[family] if '/' in service else family}\n{service}\n{name}"
 
@@ -308,7 +308,7 @@ _first_of_equal = lru_cache(maxsize=4096)(str)
 
 # Cached, since a key is parsed again with each change of its record.
 @lru_cache(maxsize=1024)
-def parse_key(key: str) -> Subject:
+def parse_key(key: str) -> InstanceKey:
     """Return the names in the key of an instance or an intervention; raises `RecordRefused`."""
     family, _, names = key.partition("\n")
     service, separator, name = names.partition("\n")

@@ -8,7 +8,7 @@ from gossamer.gossip import Address, Member, OwnerState, Reason
 from ._stamps import SharedClock
 
 
-class Remembered(Member):
+class MemberFromDisk(Member):
     """A member that is known only from this peer's disk, with no update in this life.
 
     Lookups show its instances as unverified.
@@ -17,7 +17,7 @@ class Remembered(Member):
     __slots__ = ()
 
 
-class RememberedPart(OwnerState):
+class StateFromDisk(OwnerState):
     """Another owner's part as this peer's disk has it, which may be a minute behind."""
 
     __slots__ = ()

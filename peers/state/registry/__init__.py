@@ -34,7 +34,7 @@ When other things change:
 
 from ._change_notifier import InstanceChange as InstanceChange, Subscription as Subscription
 from ._lookup_index import DegradedAnswers as DegradedAnswers, bare as bare
-from ._permanent import Permanents as Permanents
+from ._permanent import PermanentInstances as PermanentInstances
 from ._reconcile import (
     Contested as Contested,
     Lapsed as Lapsed,

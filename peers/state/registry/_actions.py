@@ -21,12 +21,12 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.state.records import (
     ANY_PEER,
+    InstanceKey,
+    NoopKind,
     Record,
-    RepeatKind,
     Replication,
     Stamps,
     StatusReport,
-    Subject,
     TailTooLarge,
     held_from,
     located,
@@ -34,14 +34,14 @@ from gossamer.peers.state.records import (
     write_tail,
 )
 
-from ._conflict_resolution import View
+from ._conflict_resolution import RegistryView
 from ._entry import NO_DECISION, Decision, Entry
 from ._leases import ForwardedHeartbeats
 from ._own_records import OwnRecords
 from ._registration import with_portable_checks
-from ._remote_op_format import InterventionKind, removal_tail, report_tail
-from ._remote_op_queue import Interventions
-from ._tombstones import Memory
+from ._remote_op_format import RemoteOpKind, removal_tail, report_tail
+from ._remote_op_queue import RemoteOpQueue
+from ._tombstones import InstanceTombstones
 
 
 class InstanceActions:
@@ -50,14 +50,14 @@ class InstanceActions:
     def __init__(
         self,
         mesh: Replication,
-        view: View,
+        view: RegistryView,
         stamps: Stamps,
         own: OwnRecords,
         *,
-        interventions: Interventions,
-        reports: Interventions,
+        remote_ops: RemoteOpQueue,
+        reports: RemoteOpQueue,
         heartbeats: ForwardedHeartbeats,
-        memory: Memory,
+        tombstones: InstanceTombstones,
         limit: int,
     ) -> None:
         """`limit` is the highest number of instances that this peer may own."""
@@ -66,14 +66,14 @@ class InstanceActions:
         self._view = view
         self._stamps = stamps
         self._own = own
-        self._interventions = interventions
+        self._remote_ops = remote_ops
         self._reports = reports
         self._heartbeats = heartbeats
-        self._memory = memory
+        self._tombstones = tombstones
         self._limit = limit
         self.taken_over = 0
 
-    def register(self, subject: Subject, record: Record, now: float) -> None:
+    def register(self, subject: InstanceKey, record: Record, now: float) -> None:
         """Publish a new registration.
 
         An override outlives the registration that it was set on, unless that was deregistered.
@@ -86,7 +86,7 @@ class InstanceActions:
         if inherited is not None and inherited.stamp > decision.stamp:
             decision = inherited
         # An intervention with an earlier override may still be there, or on its way.
-        if (void := self._memory.void_until(subject)) > decision.stamp:
+        if (void := self._tombstones.void_until(subject)) > decision.stamp:
             decision = Decision(void, None)
         replaced = None if entry is None else _replaced_permanent(entry, record, self._me)
         stamp = self._stamp(subject, now)
@@ -102,11 +102,11 @@ class InstanceActions:
         if replaced is not None:
             # Without it, copies at other peers show again when the new instance ends.
             with suppress(RecordTooLarge):
-                kind = InterventionKind.REMOVE
-                self._interventions.write(subject, kind, stamp, None, ANY_PEER, now, replaced)
+                kind = RemoteOpKind.REMOVE
+                self._remote_ops.write(subject, kind, stamp, None, ANY_PEER, now, replaced)
 
     def complete(
-        self, subject: Subject, record: Record, wanted: Registration, shown: Instance
+        self, subject: InstanceKey, record: Record, wanted: Registration, shown: Instance
     ) -> Record:
         """Return a registration with the values that it keeps from the instance it replaces."""
         entry = self._view.entry(subject)
@@ -150,7 +150,7 @@ class InstanceActions:
         is_kept = (
             shown.owner == self._me
             or bool(record.portable_checks)
-            or (theirs.repeats(record) and shown.own_status == record.status)
+            or (theirs.has_same_values(record) and shown.own_status == record.status)
         )
         return replace(
             record, tail=write_tail(record.tail, checks=theirs.checks if is_kept else ())
@@ -167,14 +167,18 @@ class InstanceActions:
                 found += record.checks
         return found
 
-    def repeat(self, subject: Subject, record: Record, shown: Instance, now: float) -> bool:
+    def repeat(self, subject: InstanceKey, record: Record, shown: Instance, now: float) -> bool:
         """Handle a registration that repeats the shown values; return False if it differs.
 
         It renews the lease, at this peer or at the owner, and publishes no change.
         """
         entry = self._view.entry(subject)
         theirs = None if entry is None else entry.records.get(shown.owner)
-        if theirs is None or not theirs.repeats(record) or shown.own_status != record.status:
+        if (
+            theirs is None
+            or not theirs.has_same_values(record)
+            or shown.own_status != record.status
+        ):
             return False
         if [each[:2] for each in theirs.checks] != [each[:2] for each in record.checks]:
             return False
@@ -187,7 +191,7 @@ class InstanceActions:
         if not self._view.is_here(shown.owner):
             return False
         if record.lives_with:
-            self._memory.note_report(subject, record.place, record.status, shown.output, now)
+            self._tombstones.note_report(subject, record.place, record.status, shown.output, now)
             return True
         if shown.ttl is not None:
             self._heartbeats.forward(subject, shown.owner, shown.ttl, now)
@@ -197,21 +201,21 @@ class InstanceActions:
             return shown.ttl is not None
         # The copy may be published under the stamp of this call, so it needs the shown status.
         assert entry is not None
-        report = self._memory.later_report(subject, entry, theirs, now)
+        report = self._tombstones.later_report(subject, entry, theirs, now)
         report = report or entry.report(theirs.place, theirs) or theirs.report
         if theirs.permanent:
             if mine is None or mine.stamp != theirs.stamp:
                 copy = theirs if report == theirs.report else reported(theirs, report)
                 copy = held_from(copy, max(self._clock.time(now), theirs.held_since + 1))
                 self._own.publish(subject, adopted(copy, shown.owner, self._me), now)
-        elif mine is None or not mine.repeats(record):
+        elif mine is None or not mine.has_same_values(record):
             reserve = replace(reported(theirs, report), stamp=max(theirs.stamp - 1, 1))
             reserve = adopted(reserve, shown.owner, self._me)
             self._own.publish(subject, reserve, now)
         self._own.repeat(subject, stamp, now)
         return True
 
-    def remove(self, subject: Subject, now: float, *, seen: bool = False) -> None:
+    def remove(self, subject: InstanceKey, now: float, *, seen: bool = False) -> None:
         """End an instance of any owner.
 
         With `seen`, a later registration that has not arrived here yet goes on.
@@ -222,24 +226,24 @@ class InstanceActions:
         if seen:
             # Just above what this peer knows, and what others may have taken over from that.
             known = max(entry.highest, self._own.repeated.get(subject, 0))
-            stamp = min(stamp, max(known, self._memory.highest(subject)) + 2)
+            stamp = min(stamp, max(known, self._tombstones.highest(subject)) + 2)
         others = [name for name in entry.records if name != self._me]
         # Without an intervention, another owner's record would replace this one. And a heartbeat
         # that arrives before this change would make another peer take the instance over.
-        if others or entry.interventions or (mine is not None and (mine.leased or mine.permanent)):
+        if others or entry.remote_ops or (mine is not None and (mine.leased or mine.permanent)):
             owner = self._last_to_adopt(entry, others)
-            self._interventions.write(subject, InterventionKind.REMOVE, stamp, None, owner, now)
+            self._remote_ops.write(subject, RemoteOpKind.REMOVE, stamp, None, owner, now)
         else:
             # No other peer receives this stamp, so it need not be above theirs. A stamp from the
             # future would end later registrations.
             stamp = self._stamps.next(0, now)
             if not seen:  # the service may be registered behind a cut too
-                self._memory.repeats.note(RepeatKind.REMOVE, subject, now)
-        self._memory.note_removal(subject, stamp, None, now)
+                self._tombstones.noops.note(NoopKind.REMOVE, subject, now)
+        self._tombstones.note_removal(subject, stamp, None, now)
         self._own.withdraw(subject, now)
 
     def remove_service(
-        self, subject: Subject, owner: str, now: float, *, seen: bool = False
+        self, subject: InstanceKey, owner: str, now: float, *, seen: bool = False
     ) -> None:
         """End only the service that an owner has registered, not another one with its id.
 
@@ -256,20 +260,20 @@ class InstanceActions:
             return
         if same != [self._me] or entry.records[owner].permanent:
             others = [name for name in same if name != self._me]
-            self._interventions.write(
+            self._remote_ops.write(
                 subject,
-                InterventionKind.REMOVE,
+                RemoteOpKind.REMOVE,
                 stamp,
                 None,
                 self._last_to_adopt(entry, others),
                 now,
                 removal_tail(place),
             )
-        self._memory.note_removal(subject, stamp, place, now)
+        self._tombstones.note_removal(subject, stamp, place, now)
         if self._me in same:
             self._own.withdraw(subject, now)
 
-    def take_over(self, subject: Subject, owner: str, now: float, *, age: float = 0.0) -> None:
+    def take_over(self, subject: InstanceKey, owner: str, now: float, *, age: float = 0.0) -> None:
         """Become the owner of a leased instance, which was renewed `age` seconds ago.
 
         The stamp is just one above that of the copied record. So a decision that was made
@@ -313,23 +317,25 @@ class InstanceActions:
             except RecordTooLarge:
                 self._own.unpublished += 1
 
-    def override(self, subject: Subject, owner: str, override: Override | None, now: float) -> None:
+    def override(
+        self, subject: InstanceKey, owner: str, override: Override | None, now: float
+    ) -> None:
         """Set or clear an override."""
         entry = self._view.entry(subject)
         if override is None and entry is not None and entry.decision().override is None:
-            self._memory.repeats.note(RepeatKind.CLEAR, subject, now)
+            self._tombstones.noops.note(NoopKind.CLEAR, subject, now)
             return
         stamp = self._stamp(subject, now)
         mine = self._own.get(subject)
         if mine is None or owner != self._me:
-            kind = InterventionKind.CLEAR if override is None else InterventionKind.STATUS
-            self._interventions.write(subject, kind, stamp, override, owner, now)
+            kind = RemoteOpKind.CLEAR if override is None else RemoteOpKind.STATUS
+            self._remote_ops.write(subject, kind, stamp, override, owner, now)
         else:
             self._own.amend(subject, decided(mine, Decision(stamp, override)), now)
 
     def report(
         self,
-        subject: Subject,
+        subject: InstanceKey,
         shown: Instance,
         status: KnownStatus,
         output: str,
@@ -348,7 +354,7 @@ class InstanceActions:
             if is_news and not (checks and shown.checks):
                 stamp, tail = self._stamp(subject, now), report_tail(status, output)
                 self._reports.write(
-                    subject, InterventionKind.REPORT, stamp, None, shown.owner, now, tail
+                    subject, RemoteOpKind.REPORT, stamp, None, shown.owner, now, tail
                 )
             return
         record = mine
@@ -363,17 +369,17 @@ class InstanceActions:
         return {"taken_over": self.taken_over, "heartbeats_passed_on": self._heartbeats.forwarded}
 
     # The stamp is above all known stamps of the instance, and above those of its remembered ends.
-    def _stamp(self, subject: Subject, now: float) -> int:
+    def _stamp(self, subject: InstanceKey, now: float) -> int:
         entry = self._view.entry(subject)
         highest = 0 if entry is None else entry.highest
-        return self._stamps.next(max(highest, self._memory.highest(subject)), now)
+        return self._stamps.next(max(highest, self._tombstones.highest(subject)), now)
 
     # A removal stays until this owner has adopted it: one that is away, if there is any.
     def _last_to_adopt(self, entry: Entry, owners: list[str]) -> str:
         def rank(name: str) -> tuple[bool, int, str]:
             return not self._view.is_here(name), entry.records[name].stamp, name
 
-        is_lasting = any(each.owner == ANY_PEER for each in entry.interventions.values())
+        is_lasting = any(each.owner == ANY_PEER for each in entry.remote_ops.values())
         if is_lasting or entry.has_permanent:
             return ANY_PEER
         return max(owners, key=rank, default=self._me)

@@ -16,12 +16,12 @@ from typing import NamedTuple, Self
 
 from gossamer.gossip import STRICT, Quarantine, Status
 from gossamer.peers.model import ALL_NAMESPACES, Instance, one_name, split_name
-from gossamer.peers.state.records import Replication, Subject
+from gossamer.peers.state.records import InstanceKey, Replication
 
-from ._conflict_resolution import View
-from ._lookup_index import Services
+from ._conflict_resolution import RegistryView
+from ._lookup_index import LookupIndex
 from ._reconcile import Contested, Notify, OwnChange
-from ._remote_op_format import InterventionKind
+from ._remote_op_format import RemoteOpKind
 
 # If more instances of one service and owner come or go in one turn, they are reported together.
 TOLD_APART = 16
@@ -57,10 +57,10 @@ class InstanceChange(NamedTuple):
 ChangesHandler = Callable[[Sequence[InstanceChange | Contested]], object]
 
 
-class Changes:
+class ChangeNotifier:
     """Reports the changes of instances to one follower, after each turn."""
 
-    def __init__(self, mesh: Replication, view: View) -> None:
+    def __init__(self, mesh: Replication, view: RegistryView) -> None:
         self._mesh = mesh
         self._view = view
         self._handler: ChangesHandler | None = None
@@ -100,7 +100,7 @@ class Changes:
         return list(self._ended)
 
     def _explain_all(
-        self, replaced: Mapping[Subject, Instance | None], now: float
+        self, replaced: Mapping[InstanceKey, Instance | None], now: float
     ) -> list[InstanceChange]:
         services = self._view.services
         self.ended(now)  # forgets the older ones
@@ -178,15 +178,15 @@ class Changes:
             return "peer-left", name
         return ("peer-died" if not member.status.living else "peer-restarted"), name
 
-    def _removal(self, subject: Subject, before: Instance) -> tuple[str, str | None] | None:
+    def _removal(self, subject: InstanceKey, before: Instance) -> tuple[str, str | None] | None:
         """Return the reason and the peer of the latest removal of an instance, if there is one."""
         entry = self._view.entry(subject)
         place = before.address, before.port
         registered = int(before.stamp.partition("-")[0] or "0", 16)
         found = [
             (each.stamp, writer, each.lapsed_ms is not None)
-            for writer, each in (entry.interventions if entry is not None else {}).items()
-            if each.kind is InterventionKind.REMOVE
+            for writer, each in (entry.remote_ops if entry is not None else {}).items()
+            if each.kind is RemoteOpKind.REMOVE
             and each.stamp > registered
             and each.place in (None, place)
         ]
@@ -211,7 +211,7 @@ class Subscription:
         self,
         service: str | None,
         changed: Callable[[str], None] | None,
-        services: Services,
+        services: LookupIndex,
         close: Callable[["Subscription"], None],
     ) -> None:
         self.service = service
@@ -245,7 +245,7 @@ class Subscription:
 class Subscriptions:
     """All open subscriptions, by service."""
 
-    def __init__(self, services: Services, poison: Quarantine = STRICT) -> None:
+    def __init__(self, services: LookupIndex, poison: Quarantine = STRICT) -> None:
         self._services = services
         self._poison = poison
         # Dicts serve as ordered sets: subscribers are called in the order of their subscriptions.

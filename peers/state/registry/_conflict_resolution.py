@@ -21,39 +21,39 @@ from gossamer.gossip import STRICT, Quarantine
 from gossamer.peers.model import Instance
 from gossamer.peers.state.records import (
     INSTANCES,
-    INTERVENTIONS,
     MAINTENANCE,
+    REMOTE_OPS,
     REPORTS,
     Deadlines,
     Family,
+    InstanceKey,
     Record,
-    RememberedPart,
     Replication,
-    Subject,
-    instance_key,
-    intervention_key,
+    StateFromDisk,
+    instance_record_key,
+    remote_op_record_key,
     written_at,
 )
 
-from ._entry import Decision, Entry, Owner, Rank, Standing, Variants
-from ._lookup_index import Services
+from ._entry import Decision, Entry, Owner, OwnerStatus, Rank, Variants
+from ._lookup_index import LookupIndex
 from ._overrides import Expiries, Maintenances, show
-from ._quarantine import FaultyRecords
+from ._quarantine import QuarantinedRecords
 from ._record_reader import (
     SHOWN_SLICE,
     SLICE,
     Arrived,
     Backlog,
     InstanceRecords,
-    InterventionRecords,
+    PendingRecords,
     RecordReader,
-    Unread,
+    RemoteOpRecords,
 )
-from ._returning_owners import Returns
-from ._tombstones import Memory
+from ._returning_owners import ReturningOwners
+from ._tombstones import InstanceTombstones
 
 
-class View:
+class RegistryView:
     """The registry as one peer sees it; `services` has the answers to lookups.
 
     `families` has the readers for other kinds of records, such as keys.
@@ -67,7 +67,7 @@ class View:
         observe: Callable[[int, float], object],
         arrived: Arrived,
         is_preserved: Callable[[str, str], bool],
-        memory: Memory,
+        tombstones: InstanceTombstones,
         maintenances: Maintenances,
         owners_limit: int,
         writers_limit: int,
@@ -77,15 +77,15 @@ class View:
         self._mesh = mesh
         self._is_preserved = is_preserved
         self._owners: dict[str, Owner] = {}
-        self._entries: dict[Subject, Entry] = {}
-        self._due: Deadlines[Subject] = Deadlines()
+        self._entries: dict[InstanceKey, Entry] = {}
+        self._due: Deadlines[InstanceKey] = Deadlines()
         self.backlog = Backlog()
-        self.returns = Returns(mesh, self.backlog)
+        self.returns = ReturningOwners(mesh, self.backlog)
         # The results of the slices of a part so far; lookups show them after the last slice.
-        self._found: dict[Subject, Instance | None] = {}
+        self._found: dict[InstanceKey, Instance | None] = {}
         self._is_reading_on = False
         self._expiries = Expiries(mesh.clock)
-        self._memory = memory
+        self._tombstones = tombstones
         self._maintenances = maintenances
         self._poison = poison
         self._instances = InstanceRecords(
@@ -96,10 +96,10 @@ class View:
             observe=observe,
             arrived=arrived,
             touch=self._resolve,
-            memory=memory,
+            tombstones=tombstones,
         )
-        self._interventions = {
-            family: InterventionRecords(
+        self._remote_ops = {
+            family: RemoteOpRecords(
                 self._owners,
                 self._entries,
                 me=mesh.name,
@@ -107,28 +107,28 @@ class View:
                 reports=family == REPORTS,
                 observe=observe,
                 touch=self._resolve,
-                memory=memory,
+                tombstones=tombstones,
             )
-            for family in (INTERVENTIONS, REPORTS)
+            for family in (REMOTE_OPS, REPORTS)
         }
         # The index starts at the time, so that an index of an earlier life is never valid.
-        self.services = Services(int(wall() * 1000), poison)
+        self.services = LookupIndex(int(wall() * 1000), poison)
         self.variants = Variants()
-        self.faulty = FaultyRecords(
+        self.quarantined = QuarantinedRecords(
             poison, mesh, self._owners, self._entries, self.services, show=self._show_entry
         )
         self._reading = RecordReader(
             {
                 **families,
                 INSTANCES: self._instances,
-                **self._interventions,
+                **self._remote_ops,
                 MAINTENANCE: maintenances,
             },
             poison,
-            self.faulty,
+            self.quarantined,
         )
-        self.touched: dict[Subject, None] = {}
-        """The changed instances; `Upkeep.settle` handles and removes them."""
+        self.touched: dict[InstanceKey, None] = {}
+        """The changed instances; `OwnRecordReconciler.settle` handles and removes them."""
         self.new_lives: dict[str, None] = {}
         """The owners with a new life since changes were last reported."""
 
@@ -149,7 +149,7 @@ class View:
             "entries": len(entries),
             "competing": sum(len(each.records) for each in entries),
             "waiting": sum(len(each.waiting) for each in entries)
-            + sum(each.waiting for each in self._interventions.values()),
+            + sum(each.waiting for each in self._remote_ops.values()),
             "deadlines": len(self._due) + len(self._expiries),
         }
         return tables | self.services.kept()
@@ -162,21 +162,21 @@ class View:
             "refused_records": self._reading.refused,
             "unknown_records": self._reading.unknown,
             "refused_owners": self._instances.waiting,
-            "refused_writers": sum(each.beyond for each in self._interventions.values()),
+            "refused_writers": sum(each.beyond for each in self._remote_ops.values()),
             "unread_records": len(self.backlog),
         }
 
-    def entry(self, subject: Subject) -> Entry | None:
+    def entry(self, subject: InstanceKey) -> Entry | None:
         """Return the entry of an instance, with the records of all its owners."""
         return self._entries.get(subject)
 
-    def find(self, subject: Subject) -> Instance | None:
+    def find(self, subject: InstanceKey) -> Instance | None:
         """Return an instance of exactly this spelling, of any status, if lookups show it."""
         if subject[0].isascii() and subject[1].isascii():
             return self.services.find(subject)
         return self.variants.find(subject)
 
-    def spelled(self, subject: Subject, owner: str | None = None) -> Subject:
+    def spelled(self, subject: InstanceKey, owner: str | None = None) -> InstanceKey:
         """Return the names in the record keys of an instance, for any normalization of its names.
 
         Of several spellings, return the one that `owner` has registered, or that lookups show.
@@ -186,7 +186,7 @@ class View:
             return found[0]  # the usual case
         return next((each for each in found if owner and self.is_registered(each, owner)), found[0])
 
-    def find_at(self, subject: Subject, name: str) -> Instance | None:
+    def find_at(self, subject: InstanceKey, name: str) -> Instance | None:
         """Return the instance that an owner has registered, even if lookups do not show it."""
         entry = self._entries.get(subject)
         record = None if entry is None else entry.records.get(name)
@@ -196,7 +196,7 @@ class View:
         verified = self._owners[name].is_verified
         return show(subject, name, record, report, decision, verified)
 
-    def absent(self, subject: Subject) -> Instance | None:
+    def absent(self, subject: InstanceKey) -> Instance | None:
         """Return an instance without a lease that lookups do not show, since its owner is away.
 
         The owner may return with it as long as other peers keep its part.
@@ -206,7 +206,7 @@ class View:
         gone = [(each.stamp, name) for name, each in records.items() if not each.leased]
         return self.find_at(subject, max(gone)[1]) if gone else None
 
-    def decision_for(self, subject: Subject, entry: Entry, registered_ms: float) -> Decision:
+    def decision_for(self, subject: InstanceKey, entry: Entry, registered_ms: float) -> Decision:
         """Return the decision for an own record of an instance that began at `registered_ms`.
 
         An earlier override may have ended with an earlier instance, after this peer's disk was
@@ -217,14 +217,14 @@ class View:
             return decision  # the usual case
         if entry.has_permanent:
             return decision  # the disk may have its only copy, and its removal stays
-        sources = [(name, instance_key(subject)) for name in entry.records]
-        sources += [(name, intervention_key(subject)) for name in entry.interventions]
+        sources = [(name, instance_record_key(subject)) for name in entry.records]
+        sources += [(name, remote_op_record_key(subject)) for name in entry.remote_ops]
         return entry.decision({name for name, key in sources if not self._is_current(name, key)})
 
     def _is_current(self, name: str, key: str) -> bool:
         """Whether the value that was read under a key is the one that the mesh has."""
         part = self._mesh.parts.get(name)
-        if part is None or isinstance(part, RememberedPart):
+        if part is None or isinstance(part, StateFromDisk):
             return False
         return part.records.get(key) == self._owners[name].values.get(key)
 
@@ -233,11 +233,11 @@ class View:
         return self._owners.get(name)
 
     def is_here(self, name: str) -> bool:
-        """Whether an owner vouches for its part; see `Standing`."""
+        """Whether an owner vouches for its part; see `OwnerStatus`."""
         owner = self._owners.get(name)
-        return owner is not None and owner.standing is Standing.HERE
+        return owner is not None and owner.standing is OwnerStatus.HERE
 
-    def instances_of(self, name: str) -> Iterable[Subject]:
+    def instances_of(self, name: str) -> Iterable[InstanceKey]:
         """Return the instances in an owner's part, which must not change during the iteration."""
         owner = self._owners.get(name)
         return () if owner is None else owner.stamps
@@ -293,7 +293,7 @@ class View:
             for subject in found:  # one by one, all but one can be shown
                 self._update(self.variants.spellings(subject), now)
 
-    def _read(self, name: str, unread: Unread, most: int, now: float) -> None:
+    def _read(self, name: str, unread: PendingRecords, most: int, now: float) -> None:
         keys, subjects = unread.take(most)
         self._read_keys(name, keys, now)
         if subjects:
@@ -334,9 +334,9 @@ class View:
         if part is None or owner is None or part.epoch != owner.epoch:
             self.apply(name, (), now)
             return
-        was_lost = owner.standing is Standing.LOST
+        was_lost = owner.standing is OwnerStatus.LOST
         if self._judge(owner, now):
-            if was_lost and owner.standing is Standing.HERE:
+            if was_lost and owner.standing is OwnerStatus.HERE:
                 hidden = {each for each in owner.stamps if self.find(each) is None}
                 self.returns.hide(name, hidden, now)
             self._refresh_all(owner, now)
@@ -347,16 +347,16 @@ class View:
         if owner is not None:
             self._refresh_all(owner, now)
 
-    def update(self, subject: Subject, now: float) -> None:
+    def update(self, subject: InstanceKey, now: float) -> None:
         """Update one instance in lookups."""
         self._update((subject,), now)
 
-    def keep_orphan(self, subject: Subject, record: Record, now: float) -> None:
+    def keep_orphan(self, subject: InstanceKey, record: Record, now: float) -> None:
         """Show a permanent instance that may be in no part, under the owner `NO_PEER`."""
         self._instances.keep_orphan(subject, record)
         self.update(subject, now)
 
-    def drop_orphan(self, subject: Subject, now: float) -> None:
+    def drop_orphan(self, subject: InstanceKey, now: float) -> None:
         """Remove the record that `NO_PEER` has of an instance, if there is one."""
         self._instances.drop_orphan(subject)
         self.update(subject, now)
@@ -368,7 +368,7 @@ class View:
     def _enter(self, name: str, epoch: int, now: float) -> None:
         owner = self._owners.setdefault(name, Owner(name, epoch))
         owner.epoch = epoch
-        owner.standing, owner.gone_at = Standing.HERE, inf
+        owner.standing, owner.gone_at = OwnerStatus.HERE, inf
         self._judge(owner, now)
         self._refresh_all(owner, now)
 
@@ -384,20 +384,20 @@ class View:
         self._update(list(owner.stamps), now)
 
     # Called while a record is read. An error leads to the record, which `RecordReader` takes out.
-    def _resolve(self, subject: Subject, now: float) -> None:
+    def _resolve(self, subject: InstanceKey, now: float) -> None:
         self.touched[subject] = None
         entry = self._entries.get(subject)
         if entry is not None:
             self._show_entry(subject, entry, now)
 
-    def _update(self, subjects: Iterable[Subject], now: float) -> None:
+    def _update(self, subjects: Iterable[InstanceKey], now: float) -> None:
         for subject in subjects:
             self.touched[subject] = None
             entry = self._entries.get(subject)
             if entry is not None:
-                self.faulty.show(subject, entry, now)
+                self.quarantined.show(subject, entry, now)
 
-    def _show_entry(self, subject: Subject, entry: Entry, now: float) -> None:
+    def _show_entry(self, subject: InstanceKey, entry: Entry, now: float) -> None:
         instance, due = self._choose(subject, entry, now)
         if due < inf:
             self._due.set(subject, due)
@@ -414,12 +414,14 @@ class View:
             self._expiries.forget(subject)
 
     # Returns the instance to show, and the time at which that may change.
-    def _choose(self, subject: Subject, entry: Entry, now: float) -> tuple[Instance | None, float]:
+    def _choose(
+        self, subject: InstanceKey, entry: Entry, now: float
+    ) -> tuple[Instance | None, float]:
         alone = entry.alone  # a fast path for nearly every instance
-        if alone is not None and not self._memory.has(subject) and not self.returns.hidden:
+        if alone is not None and not self._tombstones.has(subject) and not self.returns.hidden:
             name, record = alone
             only = self._owners[name]
-            if only.standing is Standing.HERE and not record.override and not record.lives_with:
+            if only.standing is OwnerStatus.HERE and not record.override and not record.lives_with:
                 self._expiries.forget(subject)
                 decision = Decision(record.override_stamp, None)
                 decision = self._maintenances.decide(name, entry, decision, self._owners)
@@ -428,7 +430,7 @@ class View:
         best: Rank | None = None
         records = entry.records
         for name, record in records.items():
-            if entry.has_ended(record) or self._memory.ending(subject, name, record):
+            if entry.has_ended(record) or self._tombstones.ending(subject, name, record):
                 continue
             owner = self._process_of(subject, name, record)
             if owner is None or subject in self.returns.hidden.get(name, ()):
@@ -443,7 +445,7 @@ class View:
         if best is None:
             return None, inf
         name = best[-1]
-        decision = self._memory.last_decision(subject, records[name], entry.decision(), now)
+        decision = self._tombstones.last_decision(subject, records[name], entry.decision(), now)
         expiry = self._expiries.of(subject, decision, now)
         if expiry is not None:
             ends = expiry.at
@@ -457,26 +459,26 @@ class View:
         # A fast path, since nearly every instance has one owner and no reports.
         is_alone = len(records) == 1 and not entry.reports
         own = None if is_alone else entry.report(record.place, record)
-        own = self._memory.later_report(subject, entry, record, now) or own
+        own = self._tombstones.later_report(subject, entry, record, now) or own
         verified = best[0] and self._owners[name].is_verified
         decision = self._maintenances.decide(name, entry, decision, self._owners)
         return show(subject, name, record, own, decision, verified), due
 
-    def _process_of(self, subject: Subject, name: str, record: Record) -> Owner | None:
+    def _process_of(self, subject: InstanceKey, name: str, record: Record) -> Owner | None:
         """Return the owner whose process an instance ends with; None if it has ended there."""
         owner, process = self._owners[name], record.lives_with
         if not process:
             return owner  # the usual case
-        if owner.standing is not Standing.HERE or not self.is_registered(subject, process):
+        if owner.standing is not OwnerStatus.HERE or not self.is_registered(subject, process):
             return None
         return self._owners[process]
 
-    def is_registered(self, subject: Subject, name: str) -> bool:
+    def is_registered(self, subject: InstanceKey, name: str) -> bool:
         """Whether the part of an owner has an instance."""
         owner = self._owners.get(name)
         return owner is not None and subject in owner.stamps
 
-    def is_over(self, subject: Subject, stamp: int, now: float) -> bool:
+    def is_over(self, subject: InstanceKey, stamp: int, now: float) -> bool:
         """Whether the present override of an instance has this stamp, and has expired."""
         entry = self._entries.get(subject)
         if entry is None or (decision := entry.decision()).stamp != stamp:
@@ -487,11 +489,11 @@ class View:
     def _is_awaited(self, entry: Entry, stamp: int) -> bool:
         """Whether another peer that is here will publish the end of the override."""
         me = self._mesh.name
-        if me in entry.records or me in entry.interventions:
+        if me in entry.records or me in entry.remote_ops:
             return False
         writers = [name for name, each in entry.records.items() if each.override_stamp == stamp]
-        writers += [name for name, each in entry.interventions.items() if each.stamp == stamp]
-        return any(self._owners[name].standing is Standing.HERE for name in writers)
+        writers += [name for name, each in entry.remote_ops.items() if each.stamp == stamp]
+        return any(self._owners[name].standing is OwnerStatus.HERE for name in writers)
 
     def _keeps(self, owner: Owner, service: str) -> bool:
-        return owner.standing is Standing.LOST and self._is_preserved(owner.name, service)
+        return owner.standing is OwnerStatus.LOST and self._is_preserved(owner.name, service)

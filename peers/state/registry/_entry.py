@@ -12,9 +12,9 @@ from typing import Protocol, TypeVar
 
 from gossamer.gossip import Member, Status, frozen, slotted
 from gossamer.peers.model import Instance, Override, one_name
-from gossamer.peers.state.records import Place, Record, Remembered, StatusReport, Subject
+from gossamer.peers.state.records import InstanceKey, MemberFromDisk, Place, Record, StatusReport
 
-from ._remote_op_format import Intervention, InterventionKind
+from ._remote_op_format import RemoteOp, RemoteOpKind
 
 # An owner vouches for its part while it is alive or suspect in the life that wrote the part.
 # If a running process takes a higher epoch, it vouches for its old part until the new one is here.
@@ -24,7 +24,7 @@ from ._remote_op_format import Intervention, InterventionKind
 # A permanent instance does not depend on its owner.
 
 
-class Standing(Enum):
+class OwnerStatus(Enum):
     """Whether an owner vouches for its part, and if not, why."""
 
     HERE = "here"
@@ -44,7 +44,7 @@ class Owner:
 
     name: str
     epoch: int
-    standing: Standing = Standing.HERE
+    standing: OwnerStatus = OwnerStatus.HERE
     gone_at: float = inf
     read_epoch: int = -1
     """The epoch of the records in `values` and `stamps`; differs from `epoch` while they change."""
@@ -54,16 +54,16 @@ class Owner:
     """The nonce of the process that writes the part, once the member table has it."""
     values: dict[str, bytes] = field(default_factory=dict)
     """The value that this peer read under each record key."""
-    stamps: dict[Subject, int] = field(default_factory=dict)
+    stamps: dict[InstanceKey, int] = field(default_factory=dict)
     """The instances of the part, with the stamp of each registration."""
 
     def judge(self, member: Member | None, now: float) -> bool:
         """Derive the standing from the member; return whether anything about it changed."""
         before = self.standing, self.gone_at, self.is_remembered
-        self.is_remembered = isinstance(member, Remembered)
+        self.is_remembered = isinstance(member, MemberFromDisk)
         epoch = self._epoch_as(member)
         self.standing = _standing(member, epoch)
-        if self.standing is Standing.HERE:
+        if self.standing is OwnerStatus.HERE:
             self.gone_at = inf
         elif self.gone_at == inf:
             judged = member is not None and not member.status.living and member.epoch == epoch
@@ -73,7 +73,7 @@ class Owner:
     @property
     def is_verified(self) -> bool:
         """Whether the owner vouches for its part, and not only by this peer's disk."""
-        return self.standing is Standing.HERE and not self.is_remembered
+        return self.standing is OwnerStatus.HERE and not self.is_remembered
 
     def _epoch_as(self, member: Member | None) -> int:
         """Return the epoch of the part, or the member's if the same process has raised it."""
@@ -86,7 +86,7 @@ class Owner:
     def rank(self, record: Record) -> Rank:
         """Return the rank of this owner's record; lookups show the highest."""
         if not record.permanent:
-            return self.standing is Standing.HERE, record.stamp, False, 0, self.name
+            return self.standing is OwnerStatus.HERE, record.stamp, False, 0, self.name
         if self.is_verified:
             return True, record.stamp, True, -record.held_since, self.name
         # Of the copies that nobody vouches for, the latest has the latest results of checks.
@@ -94,21 +94,21 @@ class Owner:
 
     def shown_until(self, record: Record) -> float:
         """Return the time until which an instance is shown, if it is not preserved."""
-        if self.standing is Standing.HERE or record.permanent:
+        if self.standing is OwnerStatus.HERE or record.permanent:
             return inf
         return 0.0 if record.ttl_ms is None else self.gone_at + record.ttl_ms / 1000
 
 
 # The death of an older life says nothing about the life that wrote the part, so it does not make
 # the standing LOST.
-def _standing(member: Member | None, epoch: int) -> Standing:
+def _standing(member: Member | None, epoch: int) -> OwnerStatus:
     if member is None or member.epoch > epoch:
-        return Standing.GONE
+        return OwnerStatus.GONE
     if member.status.living:
-        return Standing.HERE
+        return OwnerStatus.HERE
     if member.epoch < epoch or member.status is Status.LEFT:
-        return Standing.GONE
-    return Standing.LOST
+        return OwnerStatus.GONE
+    return OwnerStatus.LOST
 
 
 @frozen
@@ -152,7 +152,7 @@ def make_wait(
 
 # Nearly all entries have neither interventions nor waiting records, and share these empty objects.
 # Replace one by a new object before you add to it.
-_NO_INTERVENTIONS: dict[str, Intervention] = {}
+_NO_REMOTE_OPS: dict[str, RemoteOp] = {}
 _NONE_WAITING: list[tuple[int, str]] = []
 
 
@@ -162,8 +162,8 @@ class Entry:
 
     # Nearly every instance has one owner, and a pair takes much less memory than a dict.
     _held: dict[str, Record] | tuple[str, Record] = field(default_factory=dict)
-    interventions: dict[str, Intervention] = field(default_factory=lambda: _NO_INTERVENTIONS)
-    reports: dict[str, Intervention] = field(default_factory=lambda: _NO_INTERVENTIONS)
+    remote_ops: dict[str, RemoteOp] = field(default_factory=lambda: _NO_REMOTE_OPS)
+    reports: dict[str, RemoteOp] = field(default_factory=lambda: _NO_REMOTE_OPS)
     waiting: list[tuple[int, str]] = field(default_factory=lambda: _NONE_WAITING)
     """The stamps and owners of the records beyond the limit, the highest last."""
 
@@ -177,7 +177,7 @@ class Entry:
     def alone(self) -> tuple[str, Record] | None:
         """The owner and the record of an instance that nothing competes with, as is usual."""
         held = self._held
-        if self.interventions or self.reports or not isinstance(held, tuple):
+        if self.remote_ops or self.reports or not isinstance(held, tuple):
             return None
         return held
 
@@ -226,19 +226,19 @@ class Entry:
     @property
     def empty(self) -> bool:
         """Whether there is no record, no intervention and no report."""
-        return not (self._held or self.interventions or self.reports)
+        return not (self._held or self.remote_ops or self.reports)
 
-    def removal_of(self, record: Record) -> tuple[str, Intervention] | None:
+    def removal_of(self, record: Record) -> tuple[str, RemoteOp] | None:
         """Return the latest removal that ends a record, with its writer; None if none does."""
-        if not self.interventions:
+        if not self.remote_ops:
             return None  # the usual case
         ending = [
-            (each.stamp, writer) for writer, each in self.interventions.items() if each.ends(record)
+            (each.stamp, writer) for writer, each in self.remote_ops.items() if each.ends(record)
         ]
         if not ending:
             return None
         writer = max(ending)[1]
-        return writer, self.interventions[writer]
+        return writer, self.remote_ops[writer]
 
     def has_ended(self, record: Record) -> bool:
         """Whether a removal ends a record."""
@@ -250,9 +250,9 @@ class Entry:
         highest = 0
         for record in self.records.values():
             highest = max(highest, record.stamp, record.override_stamp, record.report_stamp)
-        for group in (self.interventions, self.reports):
-            for intervention in group.values():
-                highest = max(highest, intervention.stamp)
+        for group in (self.remote_ops, self.reports):
+            for remote_op in group.values():
+                highest = max(highest, remote_op.stamp)
         return highest
 
     def decision(self, without: Collection[str] = ()) -> Decision:
@@ -266,7 +266,7 @@ class Entry:
         removal, so that older decisions stay void when the removal has been dropped.
         """
         # A fast path, since nearly every instance has one owner and no interventions.
-        if not self.interventions and isinstance(self._held, tuple) and not without:
+        if not self.remote_ops and isinstance(self._held, tuple) and not without:
             record = self._held[1]
             return Decision(record.override_stamp, record.override)
         removed = self._removed()
@@ -275,13 +275,9 @@ class Entry:
             rank = (record.override_stamp, True, owner)
             if rank > best_rank and not self.has_ended(record) and owner not in without:
                 best, best_rank = Decision(record.override_stamp, record.override), rank
-        for writer, each in self.interventions.items():
+        for writer, each in self.remote_ops.items():
             rank = (each.stamp, False, writer)
-            if (
-                each.kind is not InterventionKind.REMOVE
-                and rank > best_rank
-                and writer not in without
-            ):
+            if each.kind is not RemoteOpKind.REMOVE and rank > best_rank and writer not in without:
                 best, best_rank = Decision(each.stamp, each.override), rank
         return best
 
@@ -311,7 +307,7 @@ class Entry:
                     best, found = rank, each.report
         return found
 
-    def concerns(self, report: Intervention, place: Place) -> bool:
+    def concerns(self, report: RemoteOp, place: Place) -> bool:
         """Whether a report is about the service at a place, and not another one with its id."""
         about = self.records.get(report.owner)
         return about is None or about.place == place
@@ -321,8 +317,8 @@ class Entry:
         return max(
             (
                 each.stamp
-                for each in self.interventions.values()
-                if each.kind is InterventionKind.REMOVE
+                for each in self.remote_ops.values()
+                if each.kind is RemoteOpKind.REMOVE
                 and each.lapsed_ms is None
                 and all(
                     record.stamp >= each.stamp or each.ends(record)
@@ -333,7 +329,7 @@ class Entry:
         )
 
 
-def plain(subject: Subject) -> Subject:
+def plain(subject: InstanceKey) -> InstanceKey:
     """Return the names of an instance as users see them."""
     return one_name(subject[0]), one_name(subject[1])
 
@@ -349,11 +345,11 @@ class Variants:
     def __init__(self) -> None:
         # By the names that users see: the instance of each spelling. ASCII names have one spelling
         # and are not here.
-        self._groups: dict[Subject, dict[Subject, Instance | None]] = {}
+        self._groups: dict[InstanceKey, dict[InstanceKey, Instance | None]] = {}
 
     def show(
-        self, subject: Subject, instance: Instance | None, *, exists: bool
-    ) -> tuple[Subject, Instance | None]:
+        self, subject: InstanceKey, instance: Instance | None, *, exists: bool
+    ) -> tuple[InstanceKey, Instance | None]:
         """Set the instance of one spelling; return the names and the instance that lookups show."""
         if subject[0].isascii() and subject[1].isascii():
             return subject, instance
@@ -368,11 +364,11 @@ class Variants:
                 del self._groups[name]
         return name, shown
 
-    def find(self, subject: Subject) -> Instance | None:
+    def find(self, subject: InstanceKey) -> Instance | None:
         """Return the instance of exactly this spelling, which is not in ASCII."""
         return self._groups.get(plain(subject), {}).get(subject)
 
-    def spellings(self, subject: Subject) -> Sequence[Subject]:
+    def spellings(self, subject: InstanceKey) -> Sequence[InstanceKey]:
         """Return all spellings that have an entry; the first is the one that lookups show."""
         if not self._groups:
             return (subject,)
@@ -380,7 +376,7 @@ class Variants:
         if not group:
             return (subject,)
 
-        def rank(spelling: Subject) -> tuple[bool, bool, float, Subject]:
+        def rank(spelling: InstanceKey) -> tuple[bool, bool, float, InstanceKey]:
             shown = group[spelling]
             if shown is None:
                 return False, False, 0.0, spelling

@@ -22,16 +22,16 @@ from itertools import islice
 from math import inf
 
 from gossamer.gossip import MARK_SIZE, BoundedMap, RenewalsHeard
-from gossamer.peers.state.records import Deadlines, Remembered, Replication, Subject
+from gossamer.peers.state.records import Deadlines, InstanceKey, MemberFromDisk, Replication
 
-from ._conflict_resolution import View
+from ._conflict_resolution import RegistryView
 
 _TICK_EVERY = 1.0
 _STALL = 1.0
 _CATCH_UP = 1.0
 
 
-def mark_of(subject: Subject) -> bytes:
+def mark_of(subject: InstanceKey) -> bytes:
     """Return the short name of a lease, by which peers forward heartbeats."""
     return blake2b("\n".join(subject).encode(), digest_size=MARK_SIZE).digest()
 
@@ -41,9 +41,9 @@ class Leases:
 
     def __init__(self) -> None:
         # These times exclude the stops, so that a stop moves all leases at no cost.
-        self._ends: Deadlines[Subject] = Deadlines()
-        self._renewed: dict[Subject, int] = {}
-        self._marks: dict[bytes, Subject] = {}
+        self._ends: Deadlines[InstanceKey] = Deadlines()
+        self._renewed: dict[InstanceKey, int] = {}
+        self._marks: dict[bytes, InstanceKey] = {}
         self._stopped = 0.0
         self._seen = -inf
         self.stalls = 0
@@ -51,7 +51,7 @@ class Leases:
     def __len__(self) -> int:
         return len(self._ends)
 
-    def __contains__(self, subject: Subject) -> bool:
+    def __contains__(self, subject: InstanceKey) -> bool:
         return subject in self._ends
 
     @property
@@ -68,28 +68,28 @@ class Leases:
             self.stalls += 1
         self._seen = max(self._seen, now)
 
-    def renew(self, subject: Subject, ttl_ms: int, now: float, time_ms: int = 0) -> None:
+    def renew(self, subject: InstanceKey, ttl_ms: int, now: float, time_ms: int = 0) -> None:
         """Begin a lease, or renew it; `time_ms` is the mesh's time of the heartbeat."""
         if subject not in self._renewed:
             self._marks[mark_of(subject)] = subject
         self._ends.set(subject, now - self._stopped + ttl_ms / 1000)
         self._renewed[subject] = time_ms
 
-    def renewed_ms(self, subject: Subject) -> int:
+    def renewed_ms(self, subject: InstanceKey) -> int:
         """Return the mesh's time of the last heartbeat, or 0."""
         return self._renewed.get(subject, 0)
 
-    def marked(self, mark: bytes) -> Subject | None:
+    def marked(self, mark: bytes) -> InstanceKey | None:
         """Return the subject of the lease that other peers name by this mark."""
         return self._marks.get(mark)
 
-    def end(self, subject: Subject) -> None:
+    def end(self, subject: InstanceKey) -> None:
         """Remove the lease of a subject, if it has one."""
         self._ends.discard(subject)
         if self._renewed.pop(subject, None) is not None:
             self._marks.pop(mark_of(subject), None)
 
-    def pop_ended(self, now: float) -> list[Subject]:
+    def pop_ended(self, now: float) -> list[InstanceKey]:
         """Return the subjects of the leases that have ended; `end` forgets each."""
         ended = []
         # This is the same sum as in `deadline`. A comparison with `now - stopped` could round to
@@ -117,16 +117,16 @@ def _gathering(ttl: float) -> float:
 class ForwardedHeartbeats:
     """The heartbeats that this peer has forwarded, until their owners acknowledge them."""
 
-    def __init__(self, mesh: Replication, view: View, limit: int) -> None:
+    def __init__(self, mesh: Replication, view: RegistryView, limit: int) -> None:
         """`limit` is the highest number of heartbeats that wait until this peer has joined."""
         self._mesh = mesh
         self._view = view
-        self._due: Deadlines[Subject] = Deadlines()
+        self._due: Deadlines[InstanceKey] = Deadlines()
         # The owner, and the time of the last heartbeat.
-        self._forwarded: dict[Subject, tuple[str, float]] = {}
-        self._marks: dict[bytes, Subject] = {}
+        self._forwarded: dict[InstanceKey, tuple[str, float]] = {}
+        self._marks: dict[bytes, InstanceKey] = {}
         # The time of the last heartbeat of each instance, before this peer joined.
-        self._early = BoundedMap[Subject, float](limit)
+        self._early = BoundedMap[InstanceKey, float](limit)
         self.forwarded = 0
 
     def __len__(self) -> int:
@@ -138,7 +138,7 @@ class ForwardedHeartbeats:
         """The time at which `unanswered` must be called next."""
         return self._due.next
 
-    def forward(self, subject: Subject, owner: str, ttl: float, now: float) -> bool:
+    def forward(self, subject: InstanceKey, owner: str, ttl: float, now: float) -> bool:
         """Forward a heartbeat to the owner; return False if the owner is not here."""
         if not self._view.is_here(owner):
             return False
@@ -151,14 +151,16 @@ class ForwardedHeartbeats:
             self._marks[mark] = subject
         return True
 
-    def broadcast(self, subject: Subject, now: float) -> None:
+    def broadcast(self, subject: InstanceKey, now: float) -> None:
         """Send a heartbeat to the members that this peer has met, and keep it for `replay`."""
         shown = self._view.find(subject)
         if shown is None or shown.ttl is None:
             return
         self._early.keep(subject, now)
         mark, members = mark_of(subject), self._mesh.members.values()
-        met = (each for each in members if each.status.living and not isinstance(each, Remembered))
+        met = (
+            each for each in members if each.status.living and not isinstance(each, MemberFromDisk)
+        )
         for member in islice(met, _FAN_OUT):
             self._mesh.renew(member.name, mark, _gathering(shown.ttl), now)
 
@@ -179,7 +181,7 @@ class ForwardedHeartbeats:
             if subject is not None and self._forwarded[subject][0] == event.owner:
                 self._forget(subject, mark)
 
-    def unanswered(self, now: float) -> list[tuple[Subject, str, float]]:
+    def unanswered(self, now: float) -> list[tuple[InstanceKey, str, float]]:
         """Return the instances whose owners do not answer, each with owner and last heartbeat."""
         # A process that was stopped has not read the acknowledgements yet, nor any ended leases.
         is_late = now - self._due.next > _LATE
@@ -188,6 +190,6 @@ class ForwardedHeartbeats:
             self._forget(subject, mark_of(subject))
         return [] if is_late else due
 
-    def _forget(self, subject: Subject, mark: bytes) -> None:
+    def _forget(self, subject: InstanceKey, mark: bytes) -> None:
         self._due.discard(subject)
         del self._forwarded[subject], self._marks[mark]

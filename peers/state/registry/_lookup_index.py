@@ -14,7 +14,7 @@ from gossamer.peers.model import (
     left_out,
     one_name,
 )
-from gossamer.peers.state.records import Subject
+from gossamer.peers.state.records import InstanceKey
 
 # The services whose degraded answers are cached; a program calls fewer.
 _KEPT = 4096
@@ -247,7 +247,7 @@ class _ServiceInstances:
         self._list_up()
 
 
-class Services:
+class LookupIndex:
     """The instances that lookups show, by service, with an index for each service.
 
     Any thread may read `snapshots`: each is replaced as a whole.
@@ -271,15 +271,15 @@ class Services:
         self._snapshots: dict[str, Snapshot] = {}
         self.snapshots: Mapping[str, Snapshot] = self._snapshots
         self.spellings = Spellings()
-        self.replaced: dict[Subject, Instance | None] | None = None
+        self.replaced: dict[InstanceKey, Instance | None] | None = None
         """The instances before the unreported changes; None if there is no follower."""
 
-    def find(self, subject: Subject) -> Instance | None:
+    def find(self, subject: InstanceKey) -> Instance | None:
         """Return an instance as lookups show it."""
         service = self._services.get(subject[0])
         return None if service is None else service.shown.get(subject[1])
 
-    def show(self, subject: Subject, instance: Instance | None) -> None:
+    def show(self, subject: InstanceKey, instance: Instance | None) -> None:
         """Show an instance in lookups, or hide it if it is None."""
         name, key = subject
         service = self._services.get(name)
@@ -302,7 +302,7 @@ class Services:
             self.instances += len(service.shown) - instances
             self.unverified += service.unverified - unverified
 
-    def show_all(self, found: Mapping[Subject, Instance | None]) -> None:
+    def show_all(self, found: Mapping[InstanceKey, Instance | None]) -> None:
         """Do the same as `show` for many instances."""
         by_service: dict[str, dict[str, Instance | None]] = {}
         for (name, key), instance in found.items():

@@ -1,6 +1,6 @@
 """After a mass loss: whether this peer may be cut off, and which losses an operator has accepted.
 
-`_self_preservation.py` decides which lost owners keep their instances in lookups; `Losses` lists
+`_self_preservation.py` decides which lost owners keep their instances in lookups; `PreservedInstances` lists
 these instances.
 """
 
@@ -21,17 +21,17 @@ from gossamer.peers.model import SERVICE_LENGTH, BadInput, Preserved, check_name
 from gossamer.peers.state.records import (
     ACCEPTANCES,
     FORM,
+    InstanceKey,
     RecordRefused,
     Replication,
     SharedClock,
-    Subject,
     read_items,
     read_list,
     read_whole,
 )
 
-from ._conflict_resolution import View
-from ._self_preservation import Preservation
+from ._conflict_resolution import RegistryView
+from ._self_preservation import SelfPreservation
 
 # When many members are lost at about the same time, either their hosts are gone, or a partition
 # separates this peer from them. It cannot distinguish the two. Self-preservation shows the
@@ -65,7 +65,7 @@ _REASON = Reason(
 )
 
 
-class SuspectedCut:
+class SuspectedPartition:
     """Which members were lost together, and whether this peer may be cut off from them."""
 
     def __init__(self, living: Iterable[str] = ()) -> None:
@@ -200,13 +200,15 @@ _ITEMS = 3
 AcceptedServices = tuple[str, ...] | None
 
 
-class Acceptances:
+class AcceptedLosses:
     """The family of accepted losses; it informs self-preservation and the suspicion of a cut."""
 
-    def __init__(self, mesh: Replication, preservation: Preservation, cut: SuspectedCut) -> None:
+    def __init__(
+        self, mesh: Replication, preservation: SelfPreservation, partition: SuspectedPartition
+    ) -> None:
         self._mesh = mesh
         self._preservation = preservation
-        self._cut = cut
+        self._partition = partition
         # By lost owner and by writer: the epoch of the lost life, and the services.
         self._known: dict[str, dict[str, tuple[int, AcceptedServices]]] = {}
 
@@ -221,7 +223,7 @@ class Acceptances:
         """
         for owner in owners:
             yield self._accept_one(owner, service, now)
-        if service is None and self._cut.reason is not None:
+        if service is None and self._partition.reason is not None:
             yield self._publish("", self._mesh.clock.time(now), None, now)
 
     def _accept_one(self, owner: str, service: str | None, now: float) -> str:
@@ -246,7 +248,7 @@ class Acceptances:
         lost = key.partition("\n")[2]
         if not lost:
             if value is not None:
-                self._cut.accept(_read(value)[0])
+                self._partition.accept(_read(value)[0])
             return
         writers = self._known.pop(lost, {})
         writers.pop(owner, None)
@@ -295,7 +297,7 @@ class Acceptances:
             for service in (None,) if services is None else services:
                 self._preservation.accept(name, service, now)
             if services is None:
-                self._cut.ended(name)
+                self._partition.ended(name)
 
 
 def _read(value: bytes) -> tuple[int, AcceptedServices]:
@@ -311,21 +313,23 @@ def _read(value: bytes) -> tuple[int, AcceptedServices]:
     return read_whole(epoch, EPOCH_LIMIT), named
 
 
-class Losses:
+class PreservedInstances:
     """The instances that lookups show only because of self-preservation."""
 
-    def __init__(self, view: View, preservation: Preservation, clock: SharedClock) -> None:
+    def __init__(
+        self, view: RegistryView, preservation: SelfPreservation, clock: SharedClock
+    ) -> None:
         self._view = view
         self._preservation = preservation
         self._clock = clock
         # A cache, since there can be many instances and each `info` needs them twice.
-        self._found: list[tuple[str, Subject]] | None = None
+        self._found: list[tuple[str, InstanceKey]] | None = None
 
     def changed(self) -> None:
         """Invalidate the cache, since lookups or the set of preserved peers may have changed."""
         self._found = None
 
-    def instances(self) -> list[tuple[str, Subject]]:
+    def instances(self) -> list[tuple[str, InstanceKey]]:
         """Return the preserved instances, each behind its lost owner."""
         if self._found is None:
             self._found = [

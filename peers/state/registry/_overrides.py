@@ -21,24 +21,24 @@ from gossamer.peers.model import (
 from gossamer.peers.state.records import (
     FORM,
     MAINTENANCE,
+    InstanceKey,
     Record,
     RecordRefused,
     RecordUnknown,
     Replication,
     SharedClock,
     StatusReport,
-    Subject,
     corrected_moment,
     read_items,
     read_tail,
     read_whole,
 )
 
-from ._entry import Decision, Entry, Owner, Standing
+from ._entry import Decision, Entry, Owner, OwnerStatus
 
 
 def show(
-    subject: Subject,
+    subject: InstanceKey,
     owner: str,
     record: Record,
     report: StatusReport | None,
@@ -188,7 +188,7 @@ class Maintenances:
         if record.permanent:
             return decision
         for other, each in entry.records.items():
-            is_here = owners[other].standing is Standing.HERE
+            is_here = owners[other].standing is OwnerStatus.HERE
             if is_here and each.place == record.place and other not in self._of:
                 return decision
         return found[1]
@@ -236,12 +236,12 @@ class Expiries:
 
     def __init__(self, clock: SharedClock) -> None:
         self._clock = clock
-        self._known: dict[Subject, Expiry] = {}
+        self._known: dict[InstanceKey, Expiry] = {}
 
     def __len__(self) -> int:
         return len(self._known)
 
-    def of(self, subject: Subject, decision: Decision, now: float) -> Expiry | None:
+    def of(self, subject: InstanceKey, decision: Decision, now: float) -> Expiry | None:
         """Return the end of an instance's override; None if it has none.
 
         The first call for a decision counts as its arrival.
@@ -258,7 +258,7 @@ class Expiries:
             self._known[subject] = known
         return known
 
-    def forget(self, subject: Subject) -> None:
+    def forget(self, subject: InstanceKey) -> None:
         """Remove the end of an instance's override."""
         self._known.pop(subject, None)
 

@@ -13,23 +13,23 @@ from gossamer.peers.model import (
     split_name,
 )
 from gossamer.peers.state.records import (
+    InstanceKey,
     Record,
     Replication,
-    Subject,
     check_growth,
     corrected_moment,
     corrected_stamp,
     encode_record,
-    instance_key,
+    instance_record_key,
     located,
     raising_unavailable,
     read_tail,
     renewed,
-    reserved_room,
+    reserved_quota,
     write_tail,
 )
 
-from ._conflict_resolution import View
+from ._conflict_resolution import RegistryView
 from ._entry import Decision
 from ._leases import Leases
 from ._overrides import corrected_override
@@ -44,8 +44,8 @@ class HostNames:
 
     def __init__(self, me: str) -> None:
         self._me = me
-        self._subjects: dict[str, dict[Subject, None]] = {}
-        self._names: dict[Subject, str] = {}
+        self._subjects: dict[str, dict[InstanceKey, None]] = {}
+        self._names: dict[InstanceKey, str] = {}
         self._news: dict[str, None] = {}
         self.found: dict[str, str | None] = {}
         """The published IP address of each name; None if the lookup found none."""
@@ -58,7 +58,7 @@ class HostNames:
     def __contains__(self, name: str) -> bool:
         return name in self._subjects
 
-    def subjects(self, name: str) -> list[Subject]:
+    def subjects(self, name: str) -> list[InstanceKey]:
         """Return the instances whose address is this name."""
         return list(self._subjects.get(name, ()))
 
@@ -72,7 +72,7 @@ class HostNames:
         self._news = dict.fromkeys(self._subjects)
         self.notify()
 
-    def note(self, subject: Subject, record: Record | None) -> None:
+    def note(self, subject: InstanceKey, record: Record | None) -> None:
         """Handle a changed instance; None if it has ended."""
         name = None if record is None or numeric(record.address) else record.address
         if record is not None and name is not None and record.given_ip:
@@ -100,7 +100,7 @@ class OwnRecords:
     """Publishes the records of this peer's own instances; lookups show each change immediately."""
 
     def __init__(
-        self, mesh: Replication, view: View, config: RegistryConfig, readiness: Readiness
+        self, mesh: Replication, view: RegistryView, config: RegistryConfig, readiness: Readiness
     ) -> None:
         self._readiness = readiness
         self._mesh = mesh
@@ -108,18 +108,18 @@ class OwnRecords:
         self._limit = config.instances
         self.leases = Leases()
         self.host_names = HostNames(mesh.name)
-        self.inherited = BoundedMap[Subject, Decision](config.instances)
+        self.inherited = BoundedMap[InstanceKey, Decision](config.instances)
         """Overrides for instances that are not registered here at present, but may return."""
-        self.lapsed = BoundedMap[Subject, Decision](config.instances)
+        self.lapsed = BoundedMap[InstanceKey, Decision](config.instances)
         """The last decisions on the instances whose leases ended while this peer was down."""
-        self.taken_from: dict[Subject, str] = {}
+        self.taken_from: dict[InstanceKey, str] = {}
         """The former owners of the leased instances that this peer took over."""
-        self.repeated: dict[Subject, int] = {}
+        self.repeated: dict[InstanceKey, int] = {}
         """The stamps of registrations that changed nothing, and so were not published."""
-        self.resumed: dict[Subject, int] = {}
+        self.resumed: dict[InstanceKey, int] = {}
         """The stamps of the records that this peer read from its disk and published again."""
         # The stamps of the records that this peer took over from an incomplete view.
-        self._copied: dict[Subject, int] = {}
+        self._copied: dict[InstanceKey, int] = {}
         self.unpublished = 0
         """Changes that found no room."""
 
@@ -128,17 +128,17 @@ class OwnRecords:
         owner = self._view.owner(self._mesh.name)
         return 0 if owner is None else len(owner.stamps)
 
-    def __iter__(self) -> Iterator[Subject]:
+    def __iter__(self) -> Iterator[InstanceKey]:
         """Return the names of the instances that are registered here."""
         owner = self._view.owner(self._mesh.name)
         return iter([] if owner is None else list(owner.stamps))
 
-    def get(self, subject: Subject) -> Record | None:
+    def get(self, subject: InstanceKey) -> Record | None:
         """Return this peer's record of an instance."""
         entry = self._view.entry(subject)
         return None if entry is None else entry.records.get(self._mesh.name)
 
-    def check_room(self, subject: Subject) -> None:
+    def check_room(self, subject: InstanceKey) -> None:
         """Raise `Unavailable` if this peer has no room for a further instance."""
         if subject not in self and len(self) >= self._limit:
             raise Unavailable(
@@ -148,16 +148,18 @@ class OwnRecords:
             )
         part = self._mesh.parts[self._mesh.name]
         # Instances may always use their reserved room.
-        if len(self) >= reserved_room(part)["instances"].records and subject not in self:
+        if len(self) >= reserved_quota(part)["instances"].records and subject not in self:
             with raising_unavailable():
                 check_growth(part, "instances", Capacity(1, 0))
 
-    def publish(self, subject: Subject, record: Record, now: float, *, age: float = 0.0) -> None:
+    def publish(
+        self, subject: InstanceKey, record: Record, now: float, *, age: float = 0.0
+    ) -> None:
         """Publish a registration whose last heartbeat was `age` seconds ago.
 
         Raises `RecordTooLarge`, with nothing changed.
         """
-        key = instance_key(subject)
+        key = instance_record_key(subject)
         self._mesh.publish(key, encode_record(record), now)
         self._forget(subject)
         if record.ttl_ms is not None:
@@ -165,7 +167,7 @@ class OwnRecords:
             self.leases.renew(subject, record.ttl_ms, now - age, time_ms)
         self._read(subject, key, now)
 
-    def restore(self, values: Mapping[Subject, bytes], now: float) -> None:
+    def restore(self, values: Mapping[InstanceKey, bytes], now: float) -> None:
         """Publish again records of instances without leases, exactly as they were on the disk."""
         self._write_all(values, now)
         for subject in values:
@@ -174,7 +176,7 @@ class OwnRecords:
             if mine is not None:
                 self.resumed[subject] = mine.stamp
 
-    def renew(self, subject: Subject, now: float) -> bool:
+    def renew(self, subject: InstanceKey, now: float) -> bool:
         """Renew the lease of an own instance; return False if this peer has no such lease."""
         mine = self.get(subject)
         if mine is None or mine.ttl_ms is None:
@@ -186,21 +188,21 @@ class OwnRecords:
                 self._write(subject, renewed(mine, 0), now)
         return True
 
-    def is_renewed(self, subject: Subject) -> bool:
+    def is_renewed(self, subject: InstanceKey) -> bool:
         """Whether the service has sent a registration or a heartbeat in this life of the peer."""
         mine = self.get(subject)
         return subject in self.repeated or (
             mine is not None and mine.leased and not mine.renewed_ms
         )
 
-    def note_take_over(self, subject: Subject, owner: str, stamp: int) -> None:
+    def note_take_over(self, subject: InstanceKey, owner: str, stamp: int) -> None:
         """Remember where an own record is from."""
         self.taken_from[subject] = owner
         known = self._view.owner(owner)
         if not self._readiness.joined or (known is not None and known.is_remembered):
             self._copied[subject] = stamp
 
-    def may_be_outdated(self, subject: Subject, mine: Record) -> bool:
+    def may_be_outdated(self, subject: InstanceKey, mine: Record) -> bool:
         """Whether a record has the values from the disk, or was copied from an incomplete view."""
         return mine.stamp in (self.resumed.get(subject), self._copied.get(subject))
 
@@ -211,24 +213,24 @@ class OwnRecords:
             if subject is not None:
                 self.renew(subject, now)
 
-    def repeat(self, subject: Subject, stamp: int, now: float) -> None:
+    def repeat(self, subject: InstanceKey, stamp: int, now: float) -> None:
         """Handle a registration that changes nothing."""
         self.renew(subject, now)
         if subject in self:
             self.repeated[subject] = max(stamp, self.repeated.get(subject, 0))
 
-    def __contains__(self, subject: Subject) -> bool:
+    def __contains__(self, subject: InstanceKey) -> bool:
         """Whether an instance is registered here."""
         return self.get(subject) is not None
 
-    def amend(self, subject: Subject, record: Record, now: float) -> None:
+    def amend(self, subject: InstanceKey, record: Record, now: float) -> None:
         """Publish a changed record without renewing its lease.
 
         Raises `RecordTooLarge`, with nothing changed.
         """
         self._write(subject, replace(record, updated_ms=self._mesh.clock.time(now)), now)
 
-    def relocate(self, subjects: Iterable[Subject], address: str, now: float) -> None:
+    def relocate(self, subjects: Iterable[InstanceKey], address: str, now: float) -> None:
         """Publish a new address of instances; one without room for it keeps the old address."""
         time, moved = self._mesh.clock.time(now), {}
         for subject in subjects:
@@ -249,9 +251,9 @@ class OwnRecords:
                 changed[subject] = encode_record(record)
         self._write_all(changed, now)
 
-    def withdraw(self, subject: Subject, now: float) -> None:
+    def withdraw(self, subject: InstanceKey, now: float) -> None:
         """End an instance here."""
-        key = instance_key(subject)
+        key = instance_record_key(subject)
         self._forget(subject)
         self._mesh.withdraw(key, now)
         self._read(subject, key, now)
@@ -276,7 +278,7 @@ class OwnRecords:
             "unpublished": self.unpublished,
         }
 
-    def _forget(self, subject: Subject) -> None:
+    def _forget(self, subject: InstanceKey) -> None:
         self.leases.end(subject)
         self.inherited.pop(subject, None)
         self.lapsed.pop(subject, None)
@@ -285,14 +287,14 @@ class OwnRecords:
         self.resumed.pop(subject, None)
         self._copied.pop(subject, None)
 
-    def _write(self, subject: Subject, record: Record, now: float) -> None:
-        key = instance_key(subject)
+    def _write(self, subject: InstanceKey, record: Record, now: float) -> None:
+        key = instance_record_key(subject)
         self._mesh.publish(key, encode_record(record), now)
         self._read(subject, key, now)
 
     # Written together, the records cause one event and not one each.
-    def _write_all(self, values: Mapping[Subject, bytes], now: float) -> None:
-        records = {instance_key(subject): value for subject, value in values.items()}
+    def _write_all(self, values: Mapping[InstanceKey, bytes], now: float) -> None:
+        records = {instance_record_key(subject): value for subject, value in values.items()}
         try:
             self._mesh.publish_all(records, now)
         except RecordTooLarge:
@@ -305,7 +307,7 @@ class OwnRecords:
         for subject in values:
             self.host_names.note(subject, self.get(subject))
 
-    def _read(self, subject: Subject, key: str, now: float) -> None:
+    def _read(self, subject: InstanceKey, key: str, now: float) -> None:
         self._view.read_own((key,), now)
         self.host_names.note(subject, self.get(subject))
 
@@ -341,14 +343,14 @@ class DefaultAddress:
     def __init__(self, address: str | None, own: OwnRecords) -> None:
         self.address = address
         self._own = own
-        self._residents: dict[Subject, None] = {}
+        self._residents: dict[InstanceKey, None] = {}
         # Ids that were made with an earlier address, by service and port.
         self._named: dict[tuple[str, int], str] = {}
 
     def __len__(self) -> int:
         return len(self._residents)
 
-    def name(self, subject: Subject, record: Record, wanted: Registration) -> Subject:
+    def name(self, subject: InstanceKey, record: Record, wanted: Registration) -> InstanceKey:
         """Return the names of a new registration.
 
         If neither id nor address is given, an instance keeps the id that was made with an earlier
@@ -359,7 +361,7 @@ class DefaultAddress:
         named = subject[0], self._named.get((subject[0], record.port), subject[1])
         return named if self._own.get(named) is not None else subject
 
-    def take_in(self, subject: Subject, wanted: Registration, *, stays: bool = False) -> None:
+    def take_in(self, subject: InstanceKey, wanted: Registration, *, stays: bool = False) -> None:
         """Remember whether a registered instance uses this peer's address.
 
         One that `stays` keeps its address when this peer moves.

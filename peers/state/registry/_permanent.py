@@ -27,15 +27,15 @@ from gossamer.peers.model import Instance, RegistryConfig, Unavailable
 from gossamer.peers.state.records import (
     ANY_PEER,
     INSTANCES,
-    INTERVENTIONS,
     NO_PEER,
+    REMOTE_OPS,
     Deadlines,
+    InstanceKey,
+    MemberFromDisk,
     Record,
     RecordRefused,
     RecordUnknown,
-    Remembered,
     Replication,
-    Subject,
     decode_record,
     family_of,
     held_from,
@@ -45,12 +45,12 @@ from gossamer.peers.state.records import (
 )
 
 from ._actions import adopted, decided, reported
-from ._conflict_resolution import View
+from ._conflict_resolution import RegistryView
 from ._entry import Entry
 from ._own_records import OwnRecords
 from ._reconcile import Notify, Outdated
-from ._remote_op_format import decode_intervention
-from ._tombstones import Memory
+from ._remote_op_format import decode_remote_op
+from ._tombstones import InstanceTombstones
 
 # In seconds. The first peer waits for `_FIRST`; the second, the next two, the next four and so on
 # each wait one `_STEP` longer.
@@ -73,15 +73,15 @@ _ORDERS = 32
 _SLICE = 32
 
 
-class Permanents:
+class PermanentInstances:
     """Takes permanent instances over, and withdraws this peer's spare copies."""
 
     def __init__(
         self,
         mesh: Replication,
-        view: View,
+        view: RegistryView,
         own: OwnRecords,
-        memory: Memory,
+        tombstones: InstanceTombstones,
         config: RegistryConfig,
         *,
         notify: Notify,
@@ -90,15 +90,15 @@ class Permanents:
         self._me = mesh.name
         self._view = view
         self._own = own
-        self._memory = memory
+        self._tombstones = tombstones
         self._remembered_for = config.override_kept_for
         self._notify = notify
-        self._vacant: Deadlines[Subject] = Deadlines()
-        self._spare: Deadlines[Subject] = Deadlines()
+        self._vacant: Deadlines[InstanceKey] = Deadlines()
+        self._spare: Deadlines[InstanceKey] = Deadlines()
         # The stamps of the instances that this peer is the keeper of.
-        self._kept: dict[Subject, int] = {}
+        self._kept: dict[InstanceKey, int] = {}
         # The stamps of the copies from a disk that is older than any removal.
-        self._old: dict[Subject, int] = {}
+        self._old: dict[InstanceKey, int] = {}
         self._old_due = inf
         self._began: float | None = None
         # Each change of the registry passes here, and most meshes have no permanent instance.
@@ -106,7 +106,7 @@ class Permanents:
         # This peer's position in each order, and until when they are valid.
         self._places: dict[int, int] = {}
         self._places_until = -inf
-        self._news: dict[Subject, None] = {}
+        self._news: dict[InstanceKey, None] = {}
         self._changed: Callable[[], object] | None = None
         self.taken_over = 0
 
@@ -132,7 +132,7 @@ class Permanents:
         self._changed = changed
         self._news.update(dict.fromkeys(self._kept))
 
-    def take_news(self) -> tuple[Subject, Instance | None, str] | None:
+    def take_news(self) -> tuple[InstanceKey, Instance | None, str] | None:
         """Return an instance whose checks begin or end here, with their definitions.
 
         The instance is None if this peer has no checks to run for it any more.
@@ -157,14 +157,16 @@ class Permanents:
                 with suppress(RecordRefused, RecordUnknown):
                     if may_be_permanent(value) and family_of(key) == INSTANCES:
                         self._recover(owner, parse_key(key), decode_record(value), age, now)
-                    elif _ANY_PEER in value and family_of(key) == INTERVENTIONS:
-                        removal = decode_intervention(value)
+                    elif _ANY_PEER in value and family_of(key) == REMOTE_OPS:
+                        removal = decode_remote_op(value)
                         if removal.owner == ANY_PEER:
                             subject = parse_key(key)
-                            self._memory.note_removal(subject, removal.stamp, removal.place, now)
+                            self._tombstones.note_removal(
+                                subject, removal.stamp, removal.place, now
+                            )
 
     def _recover(
-        self, owner: str, subject: Subject, record: Record, age: float, now: float
+        self, owner: str, subject: InstanceKey, record: Record, age: float, now: float
     ) -> None:
         if not record.permanent:
             return
@@ -179,7 +181,7 @@ class Permanents:
         for subject in list(self._view.instances_of(NO_PEER)):
             self._view.drop_orphan(subject, now)
 
-    def settle(self, subject: Subject, entry: Entry | None, now: float) -> None:
+    def settle(self, subject: InstanceKey, entry: Entry | None, now: float) -> None:
         """Handle an instance that changed in the view."""
         if entry is None or not entry.has_permanent:
             if self._has_seen_one:
@@ -210,13 +212,13 @@ class Permanents:
 
     # Decisions
 
-    def _best(self, subject: Subject, entry: Entry) -> tuple[str, Record] | None:
+    def _best(self, subject: InstanceKey, entry: Entry) -> tuple[str, Record] | None:
         """Return the first in rank of the permanent records that have not ended, with its owner."""
         ranks = [
             owner.rank(record)
             for name, record in entry.records.items()
             if record.permanent
-            and not (entry.has_ended(record) or self._memory.ending(subject, name, record))
+            and not (entry.has_ended(record) or self._tombstones.ending(subject, name, record))
             and (owner := self._view.owner(name)) is not None
         ]
         return (name := max(ranks)[-1], entry.records[name]) if ranks else None
@@ -225,7 +227,7 @@ class Permanents:
         owner = self._view.owner(name)
         return owner is not None and owner.is_verified
 
-    def _is_spare(self, subject: Subject, best: tuple[str, Record]) -> bool:
+    def _is_spare(self, subject: InstanceKey, best: tuple[str, Record]) -> bool:
         """Whether this peer has a copy that another keeper makes unnecessary."""
         mine = self._own.get(subject)
         if mine is None or not mine.permanent or best[0] == self._me:
@@ -233,7 +235,7 @@ class Permanents:
         is_promised = mine.stamp == best[1].stamp and subject in self._own.repeated
         return self._is_keeper(best[0]) and not is_promised
 
-    def _plan(self, subject: Subject, best: tuple[str, Record] | None, now: float) -> None:
+    def _plan(self, subject: InstanceKey, best: tuple[str, Record] | None, now: float) -> None:
         if best is None or self._is_keeper(best[0]):
             self._vacant.discard(subject)
         elif subject not in self._vacant:
@@ -251,7 +253,7 @@ class Permanents:
             self._changed()
 
     def _take_over(
-        self, subject: Subject, entry: Entry, best: tuple[str, Record], now: float
+        self, subject: InstanceKey, entry: Entry, best: tuple[str, Record], now: float
     ) -> None:
         (owner, theirs), mine = best, self._own.get(subject)
         if self._is_keeper(owner):
@@ -278,7 +280,7 @@ class Permanents:
             self._own.resumed[subject] = record.stamp  # only the disk says that it exists
 
     def _withdraw(
-        self, subject: Subject, entry: Entry, best: tuple[str, Record], now: float
+        self, subject: InstanceKey, entry: Entry, best: tuple[str, Record], now: float
     ) -> None:
         if not self._is_spare(subject, best):
             return
@@ -289,7 +291,7 @@ class Permanents:
 
     # Lookups show this copy as soon as the keeper is gone, and earlier versions may do so now.
     def _take_results(
-        self, subject: Subject, entry: Entry, mine: Record, theirs: Record, now: float
+        self, subject: InstanceKey, entry: Entry, mine: Record, theirs: Record, now: float
     ) -> None:
         if not (mine.permanent and mine.stamp == theirs.stamp and theirs.checks):
             return
@@ -306,7 +308,9 @@ class Permanents:
         assert self._began is not None
         self._old_due = now + _SOON
         ran_since = self._mesh.clock.time(now) - _TOGETHER_MS
-        members = (each for each in self._mesh.members.values() if not isinstance(each, Remembered))
+        members = (
+            each for each in self._mesh.members.values() if not isinstance(each, MemberFromDisk)
+        )
         has_mesh = any(each.status.living and each.born < ran_since for each in members)
         if has_mesh and self._has_read_all(now):
             for subject, stamp in self._old.items():
@@ -315,7 +319,7 @@ class Permanents:
             return
         self._old, self._old_due = {}, inf
 
-    def _drop_old(self, subject: Subject, stamp: int, now: float) -> None:
+    def _drop_old(self, subject: InstanceKey, stamp: int, now: float) -> None:
         entry = self._view.entry(subject)
         records = {} if entry is None else entry.records
         if any(
@@ -332,7 +336,7 @@ class Permanents:
         is_alone = self._began is not None and now >= self._began + _ALONE_FOR
         return (self._mesh.joined or is_alone) and not self._view.backlog
 
-    def _place(self, subject: Subject, now: float) -> int:
+    def _place(self, subject: InstanceKey, now: float) -> int:
         """Return this peer's position among the living ones for an instance, from 0."""
         if now >= self._places_until:
             self._places, self._places_until = {}, now + _FIRST

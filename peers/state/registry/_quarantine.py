@@ -12,24 +12,24 @@ from gossamer.gossip import Quarantine
 from gossamer.peers.model import Filter, Instance, Lookup, MemberInfo
 from gossamer.peers.state.records import (
     INSTANCES,
-    INTERVENTIONS,
+    REMOTE_OPS,
     REPORTS,
+    InstanceKey,
     Replication,
-    Subject,
     family_of,
-    instance_key,
+    instance_record_key,
 )
 
 from ._entry import Entry, Owner
-from ._lookup_index import Services
+from ._lookup_index import LookupIndex
 
 _BY = "registry"
 
-OF_INSTANCES = {INSTANCES, INTERVENTIONS, REPORTS}
+OF_INSTANCES = {INSTANCES, REMOTE_OPS, REPORTS}
 """The families whose keys name a service and an id."""
 
 
-class FaultyRecords:
+class QuarantinedRecords:
     """Takes failing records out of the entries of instances, and degrades their services.
 
     `show` updates an instance in lookups from its entry.
@@ -40,10 +40,10 @@ class FaultyRecords:
         poison: Quarantine,
         mesh: Replication,
         owners: Mapping[str, Owner],
-        entries: Mapping[Subject, Entry],
-        services: Services,
+        entries: Mapping[InstanceKey, Entry],
+        services: LookupIndex,
         *,
-        show: Callable[[Subject, Entry, float], object],
+        show: Callable[[InstanceKey, Entry, float], object],
     ) -> None:
         self._poison = poison
         self._mesh = mesh
@@ -72,22 +72,22 @@ class FaultyRecords:
             entry.remove(owner)
             entry.waiting = [each for each in entry.waiting if each[1] != owner]
         else:
-            (entry.reports if family == REPORTS else entry.interventions).pop(owner, None)
+            (entry.reports if family == REPORTS else entry.remote_ops).pop(owner, None)
         self.show(subject, entry, now)
 
-    def show(self, subject: Subject, entry: Entry, now: float) -> None:
+    def show(self, subject: InstanceKey, entry: Entry, now: float) -> None:
         """Update an instance in lookups; if that fails, remove all its records."""
         try:
             self._show(subject, entry, now)
         except Exception as error:  # noqa: BLE001 - one record must not stop all peers
             self._hide(error, subject, entry, now)
 
-    def _hide(self, error: Exception, subject: Subject, entry: Entry, now: float) -> None:
+    def _hide(self, error: Exception, subject: InstanceKey, entry: Entry, now: float) -> None:
         if not entry.records:
-            self._poison.take(error, _BY, key=instance_key(subject))
+            self._poison.take(error, _BY, key=instance_record_key(subject))
             return
         for owner in (*entry.records, *(name for _, name in entry.waiting)):
-            self._set_aside(error, owner, instance_key(subject))
+            self._set_aside(error, owner, instance_record_key(subject))
             self._owners[owner].stamps.pop(subject, None)
             entry.remove(owner)
         entry.waiting = []
@@ -134,7 +134,7 @@ class FaultyRecords:
     def report(self, subject: Instance | MemberInfo, error: Exception, *, by: str) -> None:
         """Report an instance or a member that an answer omits because of an error."""
         if isinstance(subject, Instance):
-            key = instance_key((subject.service, subject.id))
+            key = instance_record_key((subject.service, subject.id))
             self._poison.take(error, by, subject.owner, key, self._version(subject.owner))
         else:
             self._poison.take(error, by, subject.name)

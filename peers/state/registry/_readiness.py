@@ -21,10 +21,10 @@ from math import inf
 from gossamer.gossip import Member, Reason
 from gossamer.peers.state.records import Replication
 
-from ._conflict_resolution import View
+from ._conflict_resolution import RegistryView
 
 # In seconds: how long after a cut its records may still arrive, and how long any backlog may last.
-_AFTER_CUT = 10.0
+_AFTER_PARTITION = 10.0
 _LATE = 1.0
 # The codes of the reasons at whose end many records may arrive.
 _APART = frozenset({"alone", "isolated", "loss", "missing-part", "from-disk"})
@@ -40,7 +40,9 @@ _CATCHING_UP = Reason(
 class Readiness:
     """Follows the core and the view's backlog; `changed` is called when the result differs."""
 
-    def __init__(self, mesh: Replication, view: View, changed: Callable[[], object]) -> None:
+    def __init__(
+        self, mesh: Replication, view: RegistryView, changed: Callable[[], object]
+    ) -> None:
         self._mesh = mesh
         self._view = view
         self._backlog = view.backlog
@@ -74,7 +76,7 @@ class Readiness:
 
     def reconnected(self, now: float) -> None:
         """Note that a cut has ended."""
-        self._apart_until = now + _AFTER_CUT
+        self._apart_until = now + _AFTER_PARTITION
 
     def returned(self, member: Member, now: float) -> None:
         """Note that a member answers again; a restart is no cut."""

@@ -23,12 +23,12 @@ from typing import NamedTuple
 from gossamer.gossip import Quarantine, RecordTooLarge, frozen
 from gossamer.peers.model import OWN_SOURCES, format_address
 from gossamer.peers.state.records import (
+    InstanceKey,
     Record,
     Replication,
     StatusReport,
-    Subject,
     TailTooLarge,
-    instance_key,
+    instance_record_key,
     located,
     read_tail,
     renewed,
@@ -37,12 +37,12 @@ from gossamer.peers.state.records import (
 )
 
 from ._actions import decided, reported
-from ._conflict_resolution import View
+from ._conflict_resolution import RegistryView
 from ._entry import Decision, Entry
 from ._own_records import OwnRecords
-from ._remote_op_format import Intervention, InterventionKind, removal_tail
-from ._remote_op_queue import Interventions, Reminders
-from ._tombstones import Memory
+from ._remote_op_format import RemoteOp, RemoteOpKind, removal_tail
+from ._remote_op_queue import OwnerReminders, RemoteOpQueue
+from ._tombstones import InstanceTombstones
 
 
 @frozen
@@ -115,22 +115,22 @@ _RECHECK_SHARE = 0.05
 # Otherwise two services use one id, and the peers of both report that once.
 
 
-class Rival(NamedTuple):
+class CompetingOwner(NamedTuple):
     """Another owner that is here, and its record of an instance that this peer owns too."""
 
     owner: str
     record: Record
 
 
-class Rivals:
+class CompetingOwners:
     """Finds the rivals of this peer's records, and reports each new one."""
 
-    def __init__(self, me: str, view: View, notify: Notify) -> None:
+    def __init__(self, me: str, view: RegistryView, notify: Notify) -> None:
         self._me = me
         self._view = view
         self._notify = notify
         # The reported rival of each instance, and whether lookups show it.
-        self._known: dict[Subject, tuple[str, bool]] = {}
+        self._known: dict[InstanceKey, tuple[str, bool]] = {}
         self.given_up = 0
         """How often another owner's record replaced one of this peer in lookups."""
 
@@ -138,7 +138,7 @@ class Rivals:
         """Return the number of own instances that have rivals."""
         return len(self._known)
 
-    def above(self, subject: Subject) -> Rival | None:
+    def above(self, subject: InstanceKey) -> CompetingOwner | None:
         """Return the record that lookups show in place of this peer's, if there is one."""
         entry = self._view.entry(subject)
         mine = None if entry is None else entry.records.get(self._me)
@@ -148,9 +148,9 @@ class Rivals:
         for name, record in entry.records.items():
             if self._view.is_here(name) and not entry.has_ended(record):
                 best = max(best, (record.stamp, name))
-        return None if best[1] == self._me else Rival(best[1], entry.records[best[1]])
+        return None if best[1] == self._me else CompetingOwner(best[1], entry.records[best[1]])
 
-    def note(self, subject: Subject, mine: Record, now: float) -> None:
+    def note(self, subject: InstanceKey, mine: Record, now: float) -> None:
         """Report a rival of this peer's record, unless it was reported before."""
         above = self.above(subject)
         rival = above or self._below(subject, mine)
@@ -162,7 +162,7 @@ class Rivals:
             del self._known[subject]
             return
         self._known[subject] = state
-        if above is not None and above.record.repeats(mine):
+        if above is not None and above.record.has_same_values(mine):
             return  # a reserve copy, in case the other owner is lost
         if above is not None:
             self.given_up += 1
@@ -173,17 +173,17 @@ class Rivals:
         elif above is not None:
             self._notify(Withdrawn(*subject, by=rival.owner, replaced=True), now)
 
-    def are_one(self, mine: Record, rival: Rival) -> bool:
+    def are_one(self, mine: Record, rival: CompetingOwner) -> bool:
         """Whether a rival's record and this peer's belong to the same service."""
         is_change = rival.owner == mine.lives_with or rival.record.lives_with == self._me
         is_replaced = mine.permanent and rival.record.permanent
         return is_change or is_replaced or rival.record.place == mine.place
 
-    def forget(self, subject: Subject) -> None:
+    def forget(self, subject: InstanceKey) -> None:
         """Forget the rival of an instance that this peer does not own any more."""
         self._known.pop(subject, None)
 
-    def _below(self, subject: Subject, mine: Record) -> Rival | None:
+    def _below(self, subject: InstanceKey, mine: Record) -> CompetingOwner | None:
         """Return the latest earlier record of another service."""
         entry = self._view.entry(subject)
         if entry is None or len(entry.records) == 1:
@@ -191,27 +191,27 @@ class Rivals:
         found = [
             (record.stamp, name)
             for name, record in entry.records.items()
-            if not self.are_one(mine, Rival(name, record))
+            if not self.are_one(mine, CompetingOwner(name, record))
             and self._view.is_here(name)
             and not entry.has_ended(record)
         ]
-        return Rival(max(found)[1], entry.records[max(found)[1]]) if found else None
+        return CompetingOwner(max(found)[1], entry.records[max(found)[1]]) if found else None
 
 
-class Upkeep:
+class OwnRecordReconciler:
     """Adopts other peers' decisions into this peer's records, and ends leases and overrides."""
 
     def __init__(
         self,
         mesh: Replication,
-        view: View,
+        view: RegistryView,
         own: OwnRecords,
         *,
-        interventions: Interventions,
-        reports: Interventions,
-        memory: Memory,
+        remote_ops: RemoteOpQueue,
+        reports: RemoteOpQueue,
+        tombstones: InstanceTombstones,
         notify: Notify,
-        place: Callable[[Subject, Entry | None, float], object],
+        place: Callable[[InstanceKey, Entry | None, float], object],
         poison: Quarantine,
     ) -> None:
         """`place` handles each changed instance as well, in case it is permanent."""
@@ -222,13 +222,13 @@ class Upkeep:
         self._clock = mesh.clock
         self._view = view
         self._own = own
-        self._interventions = interventions
+        self._remote_ops = remote_ops
         self._reports = reports
-        self._reminders = Reminders(mesh, view, memory, interventions, reports)
+        self._reminders = OwnerReminders(mesh, view, tombstones, remote_ops, reports)
         self._notify = notify
-        self.rivals = Rivals(mesh.name, view, notify)
-        # Own instances with an override that the mesh has not confirmed; see `View.decision_for`.
-        self._unconfirmed: dict[Subject, None] = {}
+        self.rivals = CompetingOwners(mesh.name, view, notify)
+        # Own instances with an override that the mesh has not confirmed; see `RegistryView.decision_for`.
+        self._unconfirmed: dict[InstanceKey, None] = {}
         self.expired = 0
         self.adopted = 0
 
@@ -237,7 +237,7 @@ class Upkeep:
         """The time at which `expire` must be called next."""
         return min(
             self._own.leases.deadline,
-            self._interventions.deadline,
+            self._remote_ops.deadline,
             self._reports.deadline,
             self._reminders.deadline,
         )
@@ -245,12 +245,12 @@ class Upkeep:
     def correct(self, ms: int, now: float) -> None:
         """Move the times of all own records by `ms`, after a correction of the clock."""
         self._own.correct(ms, now)
-        self._interventions.correct(ms, now)
+        self._remote_ops.correct(ms, now)
         self._reports.correct(ms, now)
 
     def review(self, owner: str, now: float) -> None:
         """Check the pending interventions and reports for an owner whose state changed."""
-        self._interventions.review(owner, now)
+        self._remote_ops.review(owner, now)
         self._reports.review(owner, now)
         # A record that equals the disk's is not read again, so nothing else marks these.
         self._view.touched.update(self._unconfirmed)
@@ -261,7 +261,7 @@ class Upkeep:
         for subject in self._own.leases.pop_ended(now):
             if not self._poison.attempt("registry", self._end_lease, subject, now):
                 self._poison.attempt("registry", self._own.withdraw, subject, now)
-        self._interventions.expire(now)
+        self._remote_ops.expire(now)
         self._reports.expire(now)
         self._own.unpublished += self._reminders.expire(now)
 
@@ -275,10 +275,15 @@ class Upkeep:
                 self._settle(subject, now)
             except Exception as error:  # noqa: BLE001 - one instance must not end all peers
                 # Lookups do not depend on it.
-                self._poison.take(error, "registry", key=instance_key(subject))
+                self._poison.take(error, "registry", key=instance_record_key(subject))
 
     def adopt(
-        self, subject: Subject, mine: Record, decision: Decision, report: StatusReport, now: float
+        self,
+        subject: InstanceKey,
+        mine: Record,
+        decision: Decision,
+        report: StatusReport,
+        now: float,
     ) -> None:
         """Adopt a decision and a report with higher stamps into an own record.
 
@@ -301,8 +306,8 @@ class Upkeep:
     def counts(self) -> dict[str, int]:
         return {
             "leases_expired": self.expired,
-            "overrides_waiting": len(self._interventions),
-            "overrides_dropped": self._interventions.dropped,
+            "overrides_waiting": len(self._remote_ops),
+            "overrides_dropped": self._remote_ops.dropped,
             "overrides_adopted": self.adopted,
             "reports_waiting": len(self._reports),
             "reports_dropped": self._reports.dropped,
@@ -310,7 +315,7 @@ class Upkeep:
             "given_up": self.rivals.given_up,
         }
 
-    def _settle(self, subject: Subject, now: float) -> None:
+    def _settle(self, subject: InstanceKey, now: float) -> None:
         entry = self._view.entry(subject)
         alone = None if entry is None else entry.alone
         mine = None if entry is None else entry.records.get(self._me)
@@ -318,7 +323,7 @@ class Upkeep:
             self.rivals.forget(subject)
         elif entry is not None:
             self._settle_record(subject, entry, mine, now)
-        if entry is not None and entry.interventions and not entry.records:
+        if entry is not None and entry.remote_ops and not entry.records:
             self._keep_override(subject, entry)
         elif entry is not None and subject in self._own.inherited:
             # If the instance was registered anew at another peer, that record has the decision.
@@ -328,11 +333,11 @@ class Upkeep:
         if entry is not None and subject in self._own.lapsed:
             self._send_last_decision(subject, entry, now)
         self._place(subject, entry, now)
-        self._interventions.settle(subject, now)
+        self._remote_ops.settle(subject, now)
         self._reports.settle(subject, now)
         self._reminders.settle(subject, now)
 
-    def _settle_record(self, subject: Subject, entry: Entry, mine: Record, now: float) -> None:
+    def _settle_record(self, subject: InstanceKey, entry: Entry, mine: Record, now: float) -> None:
         repeated = self._own.repeated.get(subject, 0)
         ending = entry.removal_of(mine)
         if ending is not None:
@@ -351,7 +356,7 @@ class Upkeep:
         above = self.rivals.above(subject)
         report = entry.report(mine.place, mine) or mine.report
         later = [report.stamp] if report.stamp > mine.report_stamp else []
-        if above is not None and not above.record.repeats(mine):
+        if above is not None and not above.record.has_same_values(mine):
             later.append(above.record.stamp)
         if any(stamp < repeated for stamp in later):
             self._republish(subject, mine, repeated, now)
@@ -363,7 +368,7 @@ class Upkeep:
             self._unconfirmed[subject] = None
         self.adopt(subject, mine, decision, report, now)
 
-    def _follow(self, subject: Subject, entry: Entry, mine: Record, now: float) -> Record:
+    def _follow(self, subject: InstanceKey, entry: Entry, mine: Record, now: float) -> Record:
         """Give an own record the values of its service's latest registration, and return it.
 
         The other owner may be gone already. The stamp stays below that of its record.
@@ -381,7 +386,7 @@ class Upkeep:
             return mine  # it is withdrawn as a spare copy, or outlives that lease as it is
         try:
             record = _following(mine, entry.records[name], self._me)
-            if record.repeats(mine):
+            if record.has_same_values(mine):
                 return mine
             if record.ttl_ms == mine.ttl_ms:
                 self._own.amend(subject, record, now)
@@ -392,7 +397,7 @@ class Upkeep:
         return self._own.get(subject) or mine
 
     # Whether the service sent heartbeats here after those at the peer where its lease ended.
-    def _was_renewed_after(self, subject: Subject, mine: Record, removal: Intervention) -> bool:
+    def _was_renewed_after(self, subject: InstanceKey, mine: Record, removal: RemoteOp) -> bool:
         lapsed = removal.lapsed_ms
         if lapsed is None:
             return False
@@ -401,22 +406,22 @@ class Upkeep:
         return not mine.leased or lapsed < self._own.leases.renewed_ms(subject)
 
     # The service has registered here again, with the same values, after the other peer's stamp.
-    def _republish(self, subject: Subject, mine: Record, stamp: int, now: float) -> None:
+    def _republish(self, subject: InstanceKey, mine: Record, stamp: int, now: float) -> None:
         tail = mine.tail
         if read_tail(tail).report_stamp:
             tail = write_tail(tail, report_stamp=0)
         self._amend(subject, replace(mine, stamp=stamp, tail=tail), now)
 
     # An override that was set while this peer was away applies when the instance registers again.
-    def _keep_override(self, subject: Subject, entry: Entry) -> None:
-        for each in entry.interventions.values():
-            if each.owner == self._me and each.kind is not InterventionKind.REMOVE:
+    def _keep_override(self, subject: InstanceKey, entry: Entry) -> None:
+        for each in entry.remote_ops.values():
+            if each.owner == self._me and each.kind is not RemoteOpKind.REMOVE:
                 decision = self._view.decision_for(subject, entry, inf)
                 if decision.stamp:
                     self._own.inherited.keep(subject, decision)
                 return
 
-    def _send_last_decision(self, subject: Subject, entry: Entry, now: float) -> None:
+    def _send_last_decision(self, subject: InstanceKey, entry: Entry, now: float) -> None:
         """Correct the override of an owner that has restarted since, and continues the instance."""
         last, known = self._own.lapsed[subject], entry.decision()
         if last.stamp <= known.stamp or last.override == known.override:
@@ -427,14 +432,14 @@ class Upkeep:
                 continue
             if record.registered_ms <= written_at(last.stamp) < member.born:
                 del self._own.lapsed[subject]
-                kind = InterventionKind.STATUS if last.override else InterventionKind.CLEAR
+                kind = RemoteOpKind.STATUS if last.override else RemoteOpKind.CLEAR
                 try:
-                    self._interventions.write(subject, kind, last.stamp, last.override, name, now)
+                    self._remote_ops.write(subject, kind, last.stamp, last.override, name, now)
                 except RecordTooLarge:
                     self._own.unpublished += 1
                 return
 
-    def _end_lease(self, subject: Subject, now: float) -> None:
+    def _end_lease(self, subject: InstanceKey, now: float) -> None:
         """Withdraw an instance, and write a removal for a former owner that may still have it."""
         mine = self._own.get(subject)
         if mine is not None and self._extend_for_reserve(subject, mine, now):
@@ -444,8 +449,8 @@ class Upkeep:
         if mine is not None and before is not None:
             tail = removal_tail(mine.place, lapsed_ms=self._own.leases.renewed_ms(subject))
             try:
-                self._interventions.write(
-                    subject, InterventionKind.REMOVE, mine.stamp, None, before, now, tail
+                self._remote_ops.write(
+                    subject, RemoteOpKind.REMOVE, mine.stamp, None, before, now, tail
                 )
             except RecordTooLarge:
                 self._own.unpublished += 1
@@ -456,7 +461,7 @@ class Upkeep:
 
     # A record may come to be shown just before its lease ends, while the heartbeats went to the
     # former owner. That peer forwards the next one; or its lease ends too, and it withdraws.
-    def _extend_for_reserve(self, subject: Subject, mine: Record, now: float) -> bool:
+    def _extend_for_reserve(self, subject: InstanceKey, mine: Record, now: float) -> bool:
         """Extend an ended lease a little, by one more in all, if a peer has it in reserve."""
         entry, renewed_ms = self._view.entry(subject), self._own.leases.renewed_ms(subject)
         if entry is None or mine.ttl_ms is None or self.rivals.above(subject) is not None:
@@ -464,7 +469,7 @@ class Upkeep:
         if self._clock.time(now) - renewed_ms >= 2 * mine.ttl_ms or not any(
             name != self._me
             and self._view.is_here(name)
-            and each.repeats(mine)
+            and each.has_same_values(mine)
             and not entry.has_ended(each)
             for name, each in entry.records.items()
         ):
@@ -472,7 +477,7 @@ class Upkeep:
         self._own.leases.renew(subject, ceil(mine.ttl_ms * _RECHECK_SHARE), now, renewed_ms)
         return True
 
-    def _owner_before(self, subject: Subject, mine: Record) -> str | None:
+    def _owner_before(self, subject: InstanceKey, mine: Record) -> str | None:
         entry = self._view.entry(subject)
         records = {} if entry is None else entry.records
         earlier = [
@@ -485,7 +490,7 @@ class Upkeep:
         name = self._own.taken_from.get(subject)
         return None if name is None or self._view.is_here(name) else name
 
-    def _amend(self, subject: Subject, record: Record, now: float) -> bool:
+    def _amend(self, subject: InstanceKey, record: Record, now: float) -> bool:
         try:
             self._own.amend(subject, record, now)
         except RecordTooLarge:

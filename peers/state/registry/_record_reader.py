@@ -15,32 +15,32 @@ from gossamer.gossip import Histogram, Metric, Quarantine, slotted
 from gossamer.peers.state.records import (
     ACCEPTANCES,
     INSTANCES,
-    INTERVENTIONS,
     MAINTENANCE,
     NO_PEER,
-    REPEATS,
+    NOOPS,
+    REMOTE_OPS,
     REPORTS,
     Family,
+    InstanceKey,
     Record,
     RecordRefused,
     RecordUnknown,
     SharedClock,
-    Subject,
     decode_record,
     encode_record,
     family_of,
-    instance_key,
-    intervention_key,
+    instance_record_key,
     parse_key,
+    remote_op_record_key,
     report_key,
     written_at,
 )
 
-from ._entry import Entry, Owner, Standing, make_wait
-from ._quarantine import FaultyRecords
-from ._remote_op_format import Intervention, InterventionKind, decode_intervention
+from ._entry import Entry, Owner, OwnerStatus, make_wait
+from ._quarantine import QuarantinedRecords
+from ._remote_op_format import RemoteOp, RemoteOpKind, decode_remote_op
 from ._statistics import DELAY, DELAY_BOUNDS
-from ._tombstones import Memory
+from ._tombstones import InstanceTombstones
 
 # The backlog: unread records of parts with many changes.
 #
@@ -60,16 +60,16 @@ T = TypeVar("T")
 SLICE = 64
 # Showing that many instances, and reporting their changes, takes 20 ms.
 SHOWN_SLICE = 512
-_OF_INSTANCES = frozenset({INSTANCES, INTERVENTIONS, REPORTS, MAINTENANCE, ACCEPTANCES, REPEATS})
+_OF_INSTANCES = frozenset({INSTANCES, REMOTE_OPS, REPORTS, MAINTENANCE, ACCEPTANCES, NOOPS})
 
 
 @slotted
-class Unread:
+class PendingRecords:
     """The pending work for one part: changed records, and instances whose owner's state changed."""
 
     since: float
     keys: dict[str, None] = field(default_factory=dict)
-    subjects: dict[Subject, None] = field(default_factory=dict)
+    subjects: dict[InstanceKey, None] = field(default_factory=dict)
     others: dict[str, None] = field(default_factory=dict)
     """Keys of records that do not affect instances."""
     is_atomic: bool = False
@@ -88,7 +88,7 @@ class Unread:
         for key in keys:
             (self.keys if family_of(key) in _OF_INSTANCES else self.others)[key] = None
 
-    def take(self, most: int) -> tuple[list[str], list[Subject]]:
+    def take(self, most: int) -> tuple[list[str], list[InstanceKey]]:
         """Remove and return the first keys and instances; keys that affect instances come first."""
         keys = _take(self.keys, most)
         subjects = _take(self.subjects, most - len(keys))
@@ -106,7 +106,7 @@ class Backlog:
     """The pending work for each part, in the order in which the parts changed."""
 
     def __init__(self) -> None:
-        self._parts: dict[str, Unread] = {}
+        self._parts: dict[str, PendingRecords] = {}
         self.since = inf
         """Since when work is pending without a pause; infinite if none is."""
 
@@ -122,16 +122,21 @@ class Backlog:
         return min((each.since for each in self._parts.values()), default=inf)
 
     def add(
-        self, owner: str, now: float, *, keys: Iterable[str] = (), subjects: Iterable[Subject] = ()
-    ) -> Unread:
+        self,
+        owner: str,
+        now: float,
+        *,
+        keys: Iterable[str] = (),
+        subjects: Iterable[InstanceKey] = (),
+    ) -> PendingRecords:
         """Add pending work for a part; return all its pending work."""
-        unread = self._parts.setdefault(owner, Unread(now))
+        unread = self._parts.setdefault(owner, PendingRecords(now))
         unread.add(keys)
         unread.subjects.update(dict.fromkeys(subjects))
         self.since = min(self.since, now)
         return unread
 
-    def first(self) -> tuple[str, Unread] | None:
+    def first(self) -> tuple[str, PendingRecords] | None:
         """Return the part that is read next, with its pending work."""
         return next(iter(self._parts.items()), None)
 
@@ -150,7 +155,7 @@ Arrived = Callable[[Owner, int, float], object]
 """Called for a new registration of another peer with its owner, its stamp, and the time."""
 
 
-class Arrivals:
+class PropagationDelays:
     """Measures the time that registrations take from their owners to this peer.
 
     The stamp of a registration has the mesh's time, so its age is known on arrival.
@@ -176,7 +181,7 @@ class Arrivals:
         return Metric(DELAY, self._delays.distribution)
 
 
-Touch = Callable[[Subject, float], None]
+Touch = Callable[[InstanceKey, float], None]
 
 
 class RecordReader:
@@ -186,11 +191,11 @@ class RecordReader:
         self,
         families: Mapping[str, Family],
         poison: Quarantine,
-        faulty: FaultyRecords,
+        quarantined: QuarantinedRecords,
     ) -> None:
         self._families = families
         self._poison = poison
-        self._faulty = faulty
+        self._quarantined = quarantined
         self.refused = 0
         """Damaged records."""
         self.unknown = 0
@@ -200,7 +205,7 @@ class RecordReader:
         """Read the present value of a key in an owner's part, unless it was read before."""
         before = owner.values.get(key)
         if self._poison.count and (value is None or value != before):
-            self._faulty.clear(owner.name, key)
+            self._quarantined.clear(owner.name, key)
         if value == before:
             return
         if value is None:
@@ -219,7 +224,7 @@ class RecordReader:
         except RecordUnknown:
             self.unknown += value is not None
         except Exception as error:  # noqa: BLE001 - one record must not end all peers
-            self._faulty.take_out(error, owner.name, key, now)
+            self._quarantined.take_out(error, owner.name, key, now)
 
 
 class InstanceRecords:
@@ -228,14 +233,14 @@ class InstanceRecords:
     def __init__(
         self,
         owners: dict[str, Owner],
-        entries: dict[Subject, Entry],
+        entries: dict[InstanceKey, Entry],
         *,
         me: str,
         limit: int,
         observe: Callable[[int, float], object],
         arrived: Arrived,
         touch: Touch,
-        memory: Memory,
+        tombstones: InstanceTombstones,
     ) -> None:
         self._owners = owners
         self._entries = entries
@@ -244,7 +249,7 @@ class InstanceRecords:
         self._observe = observe
         self._arrived = arrived
         self._touch = touch
-        self._memory = memory
+        self._tombstones = tombstones
         self.waiting = 0
         """Records that do not compete, because too many owners have registered the instance."""
 
@@ -269,10 +274,10 @@ class InstanceRecords:
             self._observe(max(record.stamp, record.override_stamp, record.report_stamp), now)
         self._touch(subject, now)
 
-    def keep_orphan(self, subject: Subject, record: Record) -> None:
+    def keep_orphan(self, subject: InstanceKey, record: Record) -> None:
         """Give a permanent record to `NO_PEER`, unless that has a later one."""
-        owner = self._owners.setdefault(NO_PEER, Owner(NO_PEER, 0, Standing.GONE))
-        key = instance_key(subject)
+        owner = self._owners.setdefault(NO_PEER, Owner(NO_PEER, 0, OwnerStatus.GONE))
+        key = instance_record_key(subject)
         if subject in owner.stamps:
             if owner.rank(decode_record(owner.values[key])) >= owner.rank(record):
                 return
@@ -280,12 +285,12 @@ class InstanceRecords:
         owner.values[key], owner.stamps[subject] = encode_record(record), record.stamp
         self._admit(self._entries.setdefault(subject, Entry()), NO_PEER, record)
 
-    def drop_orphan(self, subject: Subject) -> None:
+    def drop_orphan(self, subject: InstanceKey) -> None:
         """Remove the record that `NO_PEER` has of an instance, if there is one."""
         owner = self._owners.get(NO_PEER)
         if owner is not None and subject in owner.stamps:
             self._forget(NO_PEER, subject)
-            del owner.values[instance_key(subject)]
+            del owner.values[instance_record_key(subject)]
             if not owner.stamps:
                 del self._owners[NO_PEER]
 
@@ -294,30 +299,30 @@ class InstanceRecords:
             self.waiting += 1
 
     # A record that is missing in the owner's next life was not withdrawn.
-    def _remember(self, name: str, subject: Subject, is_withdrawn: bool, now: float) -> None:
+    def _remember(self, name: str, subject: InstanceKey, is_withdrawn: bool, now: float) -> None:
         entry, owner = self._entries.get(subject), self._owners[name]
         if entry is None or name not in entry.records:
             return
         if owner.read_epoch != owner.epoch:
-            self._memory.note_life(subject, name, entry.records[name], now)
+            self._tombstones.note_life(subject, name, entry.records[name], now)
             # Those from the disk are kept since the start, unless this peer has left their mesh.
             if entry.records[name].permanent and name != self._me and not owner.is_remembered:
                 self.keep_orphan(subject, entry.records[name])
         elif is_withdrawn:
-            self._memory.note_end(subject, entry.records[name], now)
+            self._tombstones.note_end(subject, entry.records[name], now)
 
-    def _forget(self, owner: str, subject: Subject) -> int:
+    def _forget(self, owner: str, subject: InstanceKey) -> int:
         """Remove an owner's last record; return its stamp."""
         stamp = self._owners[owner].stamps.pop(subject)
         entry = self._entries[subject]
         next_one = entry.discard(owner, stamp, self._me)
         if next_one is not None:
-            value = self._owners[next_one].values[instance_key(subject)]
+            value = self._owners[next_one].values[instance_record_key(subject)]
             self._admit(entry, next_one, decode_record(value))
         return stamp
 
 
-class InterventionRecords:
+class RemoteOpRecords:
     """A family of interventions: either reports, or all other kinds.
 
     A limit applies to the interventions on one instance: the latest ones count, and the others wait
@@ -328,27 +333,27 @@ class InterventionRecords:
     def __init__(
         self,
         owners: Mapping[str, Owner],
-        entries: dict[Subject, Entry],
+        entries: dict[InstanceKey, Entry],
         *,
         me: str,
         limit: int,
         reports: bool,
         observe: Callable[[int, float], object],
         touch: Touch,
-        memory: Memory,
+        tombstones: InstanceTombstones,
     ) -> None:
         self._owners = owners
         self._entries = entries
         self._me = me
         self._limit = limit
         self._reports = reports
-        self._key_of = report_key if reports else intervention_key
+        self._key_of = report_key if reports else remote_op_record_key
         # Stamps and writers, the highest last, by instance and whether they are removals.
-        self._queues: dict[tuple[Subject, bool], list[tuple[int, str]]] = {}
-        self._queued: dict[tuple[Subject, str], tuple[int, bool]] = {}
+        self._queues: dict[tuple[InstanceKey, bool], list[tuple[int, str]]] = {}
+        self._queued: dict[tuple[InstanceKey, str], tuple[int, bool]] = {}
         self.beyond = 0
         """Interventions that had to wait, because too many peers wrote one on the instance."""
-        self._memory = memory
+        self._tombstones = tombstones
         self._observe = observe
         self._touch = touch
 
@@ -357,21 +362,18 @@ class InterventionRecords:
         subject = parse_key(key)
         was_there = self._forget(owner, subject)
         try:
-            intervention = None if value is None else decode_intervention(value)
-            if (
-                intervention is not None
-                and (intervention.kind is InterventionKind.REPORT) != self._reports
-            ):
+            remote_op = None if value is None else decode_remote_op(value)
+            if remote_op is not None and (remote_op.kind is RemoteOpKind.REPORT) != self._reports:
                 raise RecordRefused("an intervention is in the wrong family")
         except (RecordRefused, RecordUnknown):
             if was_there:
                 self._touch(subject, now)
             raise
-        if intervention is not None:
-            self._admit(subject, owner, intervention)
-            self._observe(intervention.stamp, now)
-            if intervention.kind is InterventionKind.REMOVE and intervention.lapsed_ms is None:
-                self._memory.note_removal(subject, intervention.stamp, intervention.place, now)
+        if remote_op is not None:
+            self._admit(subject, owner, remote_op)
+            self._observe(remote_op.stamp, now)
+            if remote_op.kind is RemoteOpKind.REMOVE and remote_op.lapsed_ms is None:
+                self._tombstones.note_removal(subject, remote_op.stamp, remote_op.place, now)
         self._touch(subject, now)
 
     @property
@@ -379,16 +381,16 @@ class InterventionRecords:
         """The number of waiting interventions."""
         return len(self._queued)
 
-    def _admit(self, subject: Subject, writer: str, intervention: Intervention) -> None:
+    def _admit(self, subject: InstanceKey, writer: str, remote_op: RemoteOp) -> None:
         competing = self._of(self._entries.setdefault(subject, Entry()))
-        competing[writer] = intervention
+        competing[writer] = remote_op
         if len(competing) <= self._limit:
             return  # the usual case
-        is_removal = intervention.kind is InterventionKind.REMOVE
+        is_removal = remote_op.kind is RemoteOpKind.REMOVE
         rivals = [
             name
             for name, each in competing.items()
-            if name != self._me and (each.kind is InterventionKind.REMOVE) == is_removal
+            if name != self._me and (each.kind is RemoteOpKind.REMOVE) == is_removal
         ]
         queue = self._queues.setdefault((subject, is_removal), [])
         least = make_wait(competing, rivals, queue, self._limit)
@@ -398,7 +400,7 @@ class InterventionRecords:
         elif not queue:
             del self._queues[subject, is_removal]
 
-    def _forget(self, writer: str, subject: Subject) -> bool:
+    def _forget(self, writer: str, subject: InstanceKey) -> bool:
         if (subject, writer) in self._queued:
             self._unqueue(subject, writer)
             return True
@@ -406,25 +408,25 @@ class InterventionRecords:
         gone = None if entry is None else self._of(entry).pop(writer, None)
         if gone is None:
             return False
-        queue = self._queues.get((subject, gone.kind is InterventionKind.REMOVE))
+        queue = self._queues.get((subject, gone.kind is RemoteOpKind.REMOVE))
         if queue and writer != self._me:
             _, following = queue[-1]
             self._unqueue(subject, following)
             value = self._owners[following].values[self._key_of(subject)]
-            self._admit(subject, following, decode_intervention(value))
+            self._admit(subject, following, decode_remote_op(value))
         return True
 
-    def _unqueue(self, subject: Subject, writer: str) -> None:
+    def _unqueue(self, subject: InstanceKey, writer: str) -> None:
         stamp, is_removal = self._queued.pop((subject, writer))
         queue = self._queues[subject, is_removal]
         del queue[bisect_left(queue, (stamp, writer))]
         if not queue:
             del self._queues[subject, is_removal]
 
-    def _of(self, entry: Entry) -> dict[str, Intervention]:
+    def _of(self, entry: Entry) -> dict[str, RemoteOp]:
         """Return the interventions of this family in an entry, for changes."""
         if self._reports:
             entry.reports = entry.reports or {}
             return entry.reports
-        entry.interventions = entry.interventions or {}
-        return entry.interventions
+        entry.remote_ops = entry.remote_ops or {}
+        return entry.remote_ops

@@ -18,18 +18,18 @@ from gossamer.gossip import Quarantine, RecordTooLarge
 from gossamer.peers.model import OWN_SOURCES, RegistryConfig
 from gossamer.peers.state.records import (
     INSTANCES,
-    INTERVENTIONS,
+    REMOTE_OPS,
     REPORTS,
+    InstanceKey,
     Record,
     RecordRefused,
     RecordUnknown,
     SharedClock,
-    Subject,
     decode_record,
     encode_record,
     family_of,
     held_from,
-    instance_key,
+    instance_record_key,
     parse_key,
     renewed,
     written_at,
@@ -37,47 +37,47 @@ from gossamer.peers.state.records import (
 
 from ._entry import Decision
 from ._own_records import OwnRecords
-from ._reconcile import Notify, NotRestored, Outdated, Upkeep
-from ._remote_op_queue import Interventions
-from ._tombstones import Memory
+from ._reconcile import Notify, NotRestored, Outdated, OwnRecordReconciler
+from ._remote_op_queue import RemoteOpQueue
+from ._tombstones import InstanceTombstones
 
 # Records that are published together. The view reads them again, and the cache of `decode_record`
 # has room for that many.
 _AT_ONCE = 500
 
 
-class FormerLife:
+class InstanceRecovery:
     """Publishes the records of this peer's earlier life again, as far as they are valid."""
 
     def __init__(
         self,
         own: OwnRecords,
-        upkeep: Upkeep,
+        reconciler: OwnRecordReconciler,
         clock: SharedClock,
-        memory: Memory,
+        tombstones: InstanceTombstones,
         config: RegistryConfig,
         *,
-        interventions: Interventions,
-        reports: Interventions,
+        remote_ops: RemoteOpQueue,
+        reports: RemoteOpQueue,
         poison: Quarantine,
         notify: Notify,
     ) -> None:
         self._notify = notify
         self._poison = poison
         self._own = own
-        self._upkeep = upkeep
+        self._reconciler = reconciler
         self._clock = clock
-        self._memory = memory
+        self._tombstones = tombstones
         self._config = config
         self._age = 0.0
         self._is_kept = self._is_from_disk = False
         # Records that return unchanged. They are published together, since a peer may have 20,000
         # of them, and answers no request before that.
-        self._returning: dict[Subject, bytes] = {}
-        self._decisions = interventions, reports
-        self._families: Mapping[str, Callable[[Subject, bytes, float], None]] = {
+        self._returning: dict[InstanceKey, bytes] = {}
+        self._decisions = remote_ops, reports
+        self._families: Mapping[str, Callable[[InstanceKey, bytes, float], None]] = {
             INSTANCES: self._resume,
-            INTERVENTIONS: interventions.resume,
+            REMOTE_OPS: remote_ops.resume,
             REPORTS: reports.resume,
         }
         self.refused = 0
@@ -135,20 +135,20 @@ class FormerLife:
         last_seen_ms = inf if self._age == inf else self._clock.time(now) - self._age * 1000
         for subject, stamp in list(self._own.resumed.items()):
             mine = self._own.get(subject)
-            if instance_key(subject) in records or mine is None or mine.stamp != stamp:
+            if instance_record_key(subject) in records or mine is None or mine.stamp != stamp:
                 continue
             if written_at(stamp) <= last_seen_ms:
                 self._own.withdraw(subject, now)
                 self._notify(Outdated(*subject), now)
 
-    def _resume(self, subject: Subject, value: bytes, now: float) -> None:
+    def _resume(self, subject: InstanceKey, value: bytes, now: float) -> None:
         record = decode_record(value)
         mine = self._own.get(subject)
         decided = Decision(record.override_stamp, record.override)
         if mine is not None:
-            self._upkeep.adopt(subject, mine, decided, record.report, now)
+            self._reconciler.adopt(subject, mine, decided, record.report, now)
             return
-        if record.leased and self._memory.covers(subject, record):
+        if record.leased and self._tombstones.covers(subject, record):
             return  # this process itself ended it, before it took a higher epoch
         if record.permanent:
             value = encode_record(held_from(record, self._clock.time(now)))
@@ -186,7 +186,7 @@ class FormerLife:
             return False
         return self._is_kept and record.source != "process" and not record.lives_with
 
-    def _publish(self, subject: Subject, record: Record, now: float, age: float) -> None:
+    def _publish(self, subject: InstanceKey, record: Record, now: float, age: float) -> None:
         if len(self._own) < self._config.instances:
             self._own.publish(subject, record, now, age=age)
             if self._is_kept:

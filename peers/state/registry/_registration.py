@@ -39,7 +39,13 @@ from gossamer.peers.model import (
     numeric,
     split_name,
 )
-from gossamer.peers.state.records import Record, Subject, TailTooLarge, encode_record, write_tail
+from gossamer.peers.state.records import (
+    InstanceKey,
+    Record,
+    TailTooLarge,
+    encode_record,
+    write_tail,
+)
 
 from ._overrides import dated_override
 
@@ -51,7 +57,7 @@ def read_registration(
     zone: str | None,
     time_ms: int,
     portable_checks: str = "",
-) -> tuple[Subject, Record]:
+) -> tuple[InstanceKey, Record]:
     """Return the names and the record of a registration, still without stamps.
 
     `address` and `zone` are the peer's own, and the defaults.
@@ -85,7 +91,7 @@ def read_registration(
 
 def _read(
     wanted: Registration, address: str, home: str | None, zone: str | None, time_ms: int
-) -> tuple[Subject, Record]:
+) -> tuple[InstanceKey, Record]:
     port = check_port(wanted.port)
     address = clean_address(address)
     _, service = _placed(wanted)
@@ -128,7 +134,7 @@ def _check_all(wanted: Registration, address: str) -> None:
     check_each(*(partial(check, value) for check, value in given))
 
 
-def _names(wanted: Registration, id: object) -> Subject:
+def _names(wanted: Registration, id: object) -> InstanceKey:
     namespace, service = _placed(wanted)
     return check_names(service, id, namespace=check_namespace(namespace) if namespace else "")
 
@@ -200,7 +206,7 @@ def _is_permanent(wanted: Registration) -> bool:
     return bool(wanted.permanent)
 
 
-def _check_names_are_visible(subject: Subject, record: Record) -> None:
+def _check_names_are_visible(subject: InstanceKey, record: Record) -> None:
     for field, name in zip(("service", "id"), subject, strict=True):
         check_visible(field, name)
     for tag in record.tags:

@@ -33,8 +33,8 @@ from gossamer.peers.model import (
 from gossamer.peers.state.records import (
     MAINTENANCE,
     Family,
+    InstanceKey,
     Replication,
-    Subject,
     raising_unavailable,
 )
 
@@ -90,7 +90,7 @@ class Registry:
         )
         self._view = inside.view
         # For fronts that fail on an instance that lookups return.
-        self.set_aside = inside.view.faulty.report
+        self.set_aside = inside.view.quarantined.report
         self._services = inside.view.services
         self._services.set_reasons(inside.reasons)
         self._own = inside.own
@@ -102,7 +102,7 @@ class Registry:
         self.permanents = inside.permanents
         self.follow = inside.changes.follow
         self.ended = inside.changes.ended
-        self.repeats = inside.memory.repeats
+        self.noops = inside.tombstones.noops
 
     # Lookups
 
@@ -121,7 +121,7 @@ class Registry:
         if not filters:
             return found
         wanted = Filter.read(**filters)
-        found, chosen = self._view.faulty.select(wanted, found)
+        found, chosen = self._view.quarantined.select(wanted, found)
         return Lookup(
             service,
             chosen,
@@ -291,7 +291,7 @@ class Registry:
         subject = self._view.spelled((service, id), self._mesh.name)
         # This includes an instance in reserve, since its service is alive.
         is_mine = self._own.renew(subject, now)
-        is_reserve = self._inside.upkeep.rivals.above(subject) is not None
+        is_reserve = self._inside.reconciler.rivals.above(subject) is not None
         if is_reserve:
             self.finding.check_id(subject)
         if not self.readiness.joined:
@@ -342,7 +342,9 @@ class Registry:
             self._commit(now)
         else:
             place = shown.address, shown.port
-            self._inside.memory.note_report(self._view.spelled(subject), place, status, output, now)
+            self._inside.tombstones.note_report(
+                self._view.spelled(subject), place, status, output, now
+            )
         return self.finding.shown(subject)
 
     def set_status(
@@ -407,14 +409,14 @@ class Registry:
 
     def maintain_gradually(
         self, wanted: bool, *, reason: str | None = None, by: str | None = None, now: float
-    ) -> list[Subject]:
+    ) -> list[InstanceKey]:
         """As `maintain`, but return the instances; lookups show each after `refresh`."""
         self._set_maintenance(wanted, reason, by, now)
         self.maintenances.skip(self._mesh.name)
         self._commit(now)
         return sorted(self._view.instances_of(self._mesh.name))  # service by service
 
-    def refresh(self, subjects: Iterable[Subject], now: float) -> None:
+    def refresh(self, subjects: Iterable[InstanceKey], now: float) -> None:
         """Update these instances in lookups."""
         self._begin(now)
         for subject in subjects:
@@ -451,12 +453,12 @@ class Registry:
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
         return min(
-            self._inside.upkeep.deadline,
+            self._inside.reconciler.deadline,
             self._view.deadline,
             self.readiness.deadline,
             self._inside.preservation.deadline,
             self._inside.heartbeats.deadline,
-            self.repeats.deadline,
+            self.noops.deadline,
             self.permanents.deadline,
         )
 
@@ -469,7 +471,7 @@ class Registry:
             of_core = of_core or type(event) is not PartChanged
             handle_event(self._inside, event, now)
         if self._inside.poison.count:
-            self._view.faulty.update()
+            self._view.quarantined.update()
         update_reasons(self._inside, now, of_core=of_core)
         self._commit(now)
 
@@ -502,7 +504,7 @@ class Registry:
 
     def _commit(self, now: float) -> None:
         self._inside.poison.attempt("registry", self._preserve, now)
-        self._inside.upkeep.settle(now)
+        self._inside.reconciler.settle(now)
         if self.readiness.begin(now):
             update_reasons(self._inside, now, of_core=False)
         self._inside.notify(self._services.commit(), now)
@@ -529,7 +531,7 @@ class Registry:
             self._view.update(each, now)
         self._commit(now)
 
-    def _decide(self, subject: Subject, override: Override | None, now: float) -> Instance:
+    def _decide(self, subject: InstanceKey, override: Override | None, now: float) -> Instance:
         self._settle(*subject, now)
         with raising_unavailable():
             for each in self._view.variants.spellings(subject):

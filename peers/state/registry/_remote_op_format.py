@@ -34,7 +34,7 @@ from gossamer.peers.state.records import (
 _ITEMS = 7
 
 
-class InterventionKind(StrEnum):
+class RemoteOpKind(StrEnum):
     """The change that an intervention asks for."""
 
     REMOVE = "remove"
@@ -44,11 +44,11 @@ class InterventionKind(StrEnum):
 
 
 @frozen
-class Intervention:
+class RemoteOp:
     """A decision on an instance by a peer that is not its owner."""
 
     stamp: int
-    kind: InterventionKind
+    kind: RemoteOpKind
     owner: str
     """The owner that should adopt it."""
     owner_epoch: int
@@ -60,7 +60,7 @@ class Intervention:
     @property
     def report(self) -> StatusReport | None:
         """The service's report, if this is one."""
-        if self.kind is not InterventionKind.REPORT:
+        if self.kind is not RemoteOpKind.REPORT:
             return None
         return StatusReport(self.stamp, *_read_report(self.tail))
 
@@ -70,16 +70,16 @@ class Intervention:
 
         An owner that has received a later heartbeat keeps the instance.
         """
-        return _read_removal(self.tail)[0] if self.kind is InterventionKind.REMOVE else None
+        return _read_removal(self.tail)[0] if self.kind is RemoteOpKind.REMOVE else None
 
     @property
     def place(self) -> Place | None:
         """In a removal: the place of the service that ends; None for all services with the id."""
-        return _read_removal(self.tail)[1] if self.kind is InterventionKind.REMOVE else None
+        return _read_removal(self.tail)[1] if self.kind is RemoteOpKind.REMOVE else None
 
     def ends(self, record: Record) -> bool:
         """Whether it is a removal that ends this registration."""
-        if self.kind is not InterventionKind.REMOVE or record.stamp >= self.stamp:
+        if self.kind is not RemoteOpKind.REMOVE or record.stamp >= self.stamp:
             return False
         return self.place in (None, record.place)
 
@@ -97,27 +97,27 @@ def report_tail(status: str, output: str) -> bytes:
     return encode([status, output])
 
 
-def encode_intervention(intervention: Intervention) -> bytes:
+def encode_remote_op(remote_op: RemoteOp) -> bytes:
     """Return the bytes of an intervention."""
     return join_tail(
         [
             FORM,
-            intervention.stamp,
-            intervention.kind.value,
-            intervention.owner,
-            intervention.owner_epoch,
-            flatten_override(intervention.override),
-            intervention.written_ms,
+            remote_op.stamp,
+            remote_op.kind.value,
+            remote_op.owner,
+            remote_op.owner_epoch,
+            flatten_override(remote_op.override),
+            remote_op.written_ms,
         ],
-        intervention.tail,
+        remote_op.tail,
     )
 
 
-def decode_intervention(data: bytes) -> Intervention:
+def decode_remote_op(data: bytes) -> RemoteOp:
     """Return an intervention, or raise `RecordRefused` or `RecordUnknown`."""
     items, tail = read_items(data, _ITEMS)
     try:
-        intervention = Intervention(
+        remote_op = RemoteOp(
             stamp=read_whole(items[1], STAMP_LIMIT),
             owner=check_text("owner", items[3], 255),
             owner_epoch=read_whole(items[4], EPOCH_LIMIT),
@@ -127,13 +127,13 @@ def decode_intervention(data: bytes) -> Intervention:
             # Last: an unknown kind must not hide damage in the other items.
             kind=_kind(items[2]),
         )
-        if intervention.kind is InterventionKind.REPORT:
+        if remote_op.kind is RemoteOpKind.REPORT:
             _read_report(tail)
     except BadInput as error:
         raise RecordRefused(str(error)) from None
-    if (intervention.kind is InterventionKind.STATUS) != (intervention.override is not None):
+    if (remote_op.kind is RemoteOpKind.STATUS) != (remote_op.override is not None):
         raise RecordRefused("an intervention has an override that does not match its kind")
-    return intervention
+    return remote_op
 
 
 @lru_cache(maxsize=1024)
@@ -157,10 +157,10 @@ def _read_removal(tail: bytes) -> tuple[int | None, Place | None]:
     return lapsed, None
 
 
-def _kind(value: object) -> InterventionKind:
+def _kind(value: object) -> RemoteOpKind:
     if type(value) is not str:
         raise RecordRefused("the kind of an intervention is not text")
     try:
-        return InterventionKind(value)
+        return RemoteOpKind(value)
     except ValueError:
         raise RecordUnknown(f"an intervention of the kind {value}") from None

@@ -23,28 +23,28 @@ from gossamer.gossip import RecordTooLarge, Status
 from gossamer.peers.model import Override, RegistryConfig
 from gossamer.peers.state.records import (
     Deadlines,
+    InstanceKey,
     RecordRefused,
     RecordUnknown,
     Replication,
-    Subject,
     corrected_moment,
     corrected_stamp,
     family_of,
     parse_key,
 )
 
-from ._conflict_resolution import View
+from ._conflict_resolution import RegistryView
 from ._entry import Entry
 from ._overrides import corrected_override
 from ._remote_op_format import (
-    Intervention,
-    InterventionKind,
-    decode_intervention,
-    encode_intervention,
+    RemoteOp,
+    RemoteOpKind,
+    decode_remote_op,
+    encode_remote_op,
     removal_tail,
     report_tail,
 )
-from ._tombstones import Memory
+from ._tombstones import InstanceTombstones
 
 # In seconds. A lost change waits less than this for its repair.
 _SETTLE = 10.0
@@ -53,7 +53,7 @@ _SETTLE = 10.0
 _INHERIT_FROM, _INHERIT_UNTIL = 5.0, 30.0
 
 
-class Interventions:
+class RemoteOpQueue:
     """This peer's own interventions of one family: at most one for each instance, oldest first.
 
     `key_of` returns the record key of an instance's intervention.
@@ -62,8 +62,8 @@ class Interventions:
     def __init__(
         self,
         mesh: Replication,
-        view: View,
-        key_of: Callable[[Subject], str],
+        view: RegistryView,
+        key_of: Callable[[InstanceKey], str],
         *,
         config: RegistryConfig,
     ) -> None:
@@ -71,13 +71,13 @@ class Interventions:
         self._view = view
         self._key_of = key_of
         self._config = config
-        self._written: dict[Subject, Intervention] = {}
-        self._targets: dict[str, dict[Subject, None]] = {}
-        self._settling: dict[Subject, None] = {}
-        self._kept_until: dict[Subject, float] = {}
-        self._ends: Deadlines[Subject] = Deadlines()
+        self._written: dict[InstanceKey, RemoteOp] = {}
+        self._targets: dict[str, dict[InstanceKey, None]] = {}
+        self._settling: dict[InstanceKey, None] = {}
+        self._kept_until: dict[InstanceKey, float] = {}
+        self._ends: Deadlines[InstanceKey] = Deadlines()
         # The stamps of the interventions that were written in an earlier life.
-        self._resumed: dict[Subject, int] = {}
+        self._resumed: dict[InstanceKey, int] = {}
         self._family = family_of(key_of(("", "")))
         self._gone_writers: Deadlines[str] = Deadlines()
         self.dropped = 0
@@ -92,8 +92,8 @@ class Interventions:
 
     def write(
         self,
-        subject: Subject,
-        kind: InterventionKind,
+        subject: InstanceKey,
+        kind: RemoteOpKind,
         stamp: int,
         override: Override | None,
         owner: str,
@@ -107,21 +107,19 @@ class Interventions:
         known = self._view.owner(owner)
         epoch = 0 if known is None else known.epoch
         written_ms = self._mesh.clock.time(now)
-        self._write(
-            subject, Intervention(stamp, kind, owner, epoch, override, written_ms, tail), now
-        )
+        self._write(subject, RemoteOp(stamp, kind, owner, epoch, override, written_ms, tail), now)
 
-    def resume(self, subject: Subject, value: bytes, now: float) -> None:
+    def resume(self, subject: InstanceKey, value: bytes, now: float) -> None:
         """Write an intervention of an earlier life again, unless there is a later one.
 
         Raises `RecordRefused` or `RecordUnknown` if it cannot be read, and `RecordTooLarge`.
         """
-        intervention = decode_intervention(value)
+        remote_op = decode_remote_op(value)
         known = self._written.get(subject)
-        if known is None or known.stamp < intervention.stamp:
-            age = (self._mesh.clock.time(now) - intervention.written_ms) / 1000
-            self._write(subject, intervention, now, age=max(age, 0.0))
-            self._resumed[subject] = intervention.stamp
+        if known is None or known.stamp < remote_op.stamp:
+            age = (self._mesh.clock.time(now) - remote_op.written_ms) / 1000
+            self._write(subject, remote_op, now, age=max(age, 0.0))
+            self._resumed[subject] = remote_op.stamp
 
     def forget_resumed(self, now: float) -> None:
         """Drop the interventions of an earlier life."""
@@ -138,7 +136,7 @@ class Interventions:
             if written.stamp == self._resumed.get(subject):
                 continue
             with suppress(RecordTooLarge):  # it keeps its old times
-                self._replace(subject, corrected_intervention(written, ms), now)
+                self._replace(subject, corrected_remote_op(written, ms), now)
 
     def review(self, owner: str, now: float) -> None:
         """Check the interventions for an owner again, because the owner's state changed."""
@@ -152,18 +150,14 @@ class Interventions:
             wait = _place(self._mesh.name, owner) * (_INHERIT_UNTIL - _INHERIT_FROM)
             self._gone_writers.set(owner, now + _INHERIT_FROM + wait)
 
-    def settle(self, subject: Subject, now: float) -> None:
+    def settle(self, subject: InstanceKey, now: float) -> None:
         """Check the intervention for an instance again, because the instance changed."""
         written = self._written.get(subject)
         if written is None:
             return
-        if written.kind is InterventionKind.STATUS and self._view.is_over(
-            subject, written.stamp, now
-        ):
+        if written.kind is RemoteOpKind.STATUS and self._view.is_over(subject, written.stamp, now):
             # It has expired, so peers that receive it from now on only need to clear the override.
-            self._replace(
-                subject, replace(written, kind=InterventionKind.CLEAR, override=None), now
-            )
+            self._replace(subject, replace(written, kind=RemoteOpKind.CLEAR, override=None), now)
         self._settle(subject, now)
 
     def expire(self, now: float) -> None:
@@ -179,44 +173,42 @@ class Interventions:
         for key, value in [] if gone is None else list(gone.values.items()):
             if family_of(key) == self._family and len(self) < self._config.overrides:
                 with suppress(RecordRefused, RecordUnknown, RecordTooLarge):
-                    if self._is_orphan(parse_key(key), decode_intervention(value), now):
+                    if self._is_orphan(parse_key(key), decode_remote_op(value), now):
                         self.resume(parse_key(key), value, now)
 
-    def _is_orphan(self, subject: Subject, intervention: Intervention, now: float) -> bool:
+    def _is_orphan(self, subject: InstanceKey, remote_op: RemoteOp, now: float) -> bool:
         """Whether an intervention is pending, and no peer that is here has it or a later one."""
         entry = self._view.entry(subject)
-        age = (self._mesh.clock.time(now) - intervention.written_ms) / 1000
+        age = (self._mesh.clock.time(now) - remote_op.written_ms) / 1000
         if entry is None or age >= self._config.override_kept_for:
             return False
-        rivals = entry.reports if intervention.report else entry.interventions
+        rivals = entry.reports if remote_op.report else entry.remote_ops
         if any(
-            each.stamp >= intervention.stamp and self._view.is_here(name)
+            each.stamp >= remote_op.stamp and self._view.is_here(name)
             for name, each in rivals.items()
         ):
             return False
-        is_unknown = self._view.owner(intervention.owner) is None
-        return _is_awaited(entry, intervention) or (
-            is_unknown and not self._could_adopt(intervention)
-        )
+        is_unknown = self._view.owner(remote_op.owner) is None
+        return _is_awaited(entry, remote_op) or (is_unknown and not self._could_adopt(remote_op))
 
     def _write(
-        self, subject: Subject, intervention: Intervention, now: float, *, age: float = 0.0
+        self, subject: InstanceKey, remote_op: RemoteOp, now: float, *, age: float = 0.0
     ) -> None:
         key = self._key_of(subject)
-        self._mesh.publish(key, encode_intervention(intervention), now)
+        self._mesh.publish(key, encode_remote_op(remote_op), now)
         # The old one is removed first, so that the new one comes last in the order of age.
         self._forget(subject)
-        self._written[subject] = intervention
+        self._written[subject] = remote_op
         self._kept_until[subject] = now + self._config.override_kept_for - age
-        self._targets.setdefault(intervention.owner, {})[subject] = None
+        self._targets.setdefault(remote_op.owner, {})[subject] = None
         self._read(key, now)
         if len(self._written) > self._config.overrides:
             self.dropped += 1
             self._drop(next(iter(self._settling or self._written)), now)
 
-    def _settle(self, subject: Subject, now: float) -> None:
-        intervention = self._written[subject]
-        if self._is_done(subject, intervention):
+    def _settle(self, subject: InstanceKey, now: float) -> None:
+        remote_op = self._written[subject]
+        if self._is_done(subject, remote_op):
             if subject not in self._settling:
                 self._settling[subject] = None
                 self._ends.set(subject, now + _SETTLE)
@@ -224,44 +216,44 @@ class Interventions:
             self._settling.pop(subject, None)
             self._ends.set(subject, max(self._kept_until[subject], now + _SETTLE))
 
-    def _end(self, subject: Subject, now: float) -> None:
-        intervention = self._written[subject]
-        done = self._is_done(subject, intervention)
+    def _end(self, subject: InstanceKey, now: float) -> None:
+        remote_op = self._written[subject]
+        done = self._is_done(subject, remote_op)
         if (done and subject in self._settling) or self._kept_until[subject] <= now:
             self._drop(subject, now)
         else:
             self._settling.pop(subject, None)
             self._settle(subject, now)
 
-    def _replace(self, subject: Subject, intervention: Intervention, now: float) -> None:
+    def _replace(self, subject: InstanceKey, remote_op: RemoteOp, now: float) -> None:
         key = self._key_of(subject)
-        self._mesh.publish(key, encode_intervention(intervention), now)
-        self._written[subject] = intervention
+        self._mesh.publish(key, encode_remote_op(remote_op), now)
+        self._written[subject] = remote_op
         self._read(key, now)
 
-    def _drop(self, subject: Subject, now: float) -> None:
+    def _drop(self, subject: InstanceKey, now: float) -> None:
         self._forget(subject)
         self._mesh.withdraw(self._key_of(subject), now)
         self._read(self._key_of(subject), now)
 
-    def _forget(self, subject: Subject) -> None:
-        intervention = self._written.pop(subject, None)
-        if intervention is not None:
-            targets = self._targets[intervention.owner]
+    def _forget(self, subject: InstanceKey) -> None:
+        remote_op = self._written.pop(subject, None)
+        if remote_op is not None:
+            targets = self._targets[remote_op.owner]
             del targets[subject], self._kept_until[subject]
             if not targets:
-                del self._targets[intervention.owner]
+                del self._targets[remote_op.owner]
         self._settling.pop(subject, None)
         self._resumed.pop(subject, None)
         self._ends.discard(subject)
 
-    def _is_done(self, subject: Subject, intervention: Intervention) -> bool:
+    def _is_done(self, subject: InstanceKey, remote_op: RemoteOp) -> bool:
         entry = self._view.entry(subject)
-        waiting = entry is not None and _is_awaited(entry, intervention)
-        return not waiting and self._could_adopt(intervention)
+        waiting = entry is not None and _is_awaited(entry, remote_op)
+        return not waiting and self._could_adopt(remote_op)
 
-    def _could_adopt(self, intervention: Intervention) -> bool:
-        name, epoch = intervention.owner, intervention.owner_epoch
+    def _could_adopt(self, remote_op: RemoteOp) -> bool:
+        name, epoch = remote_op.owner, remote_op.owner_epoch
         member = self._mesh.members.get(name)
         if name == self._mesh.name:
             return True
@@ -282,28 +274,28 @@ def _place(*names: str) -> float:
     return crc32("\n".join(names).encode()) / 2**32
 
 
-def _is_awaited(entry: Entry, intervention: Intervention) -> bool:
+def _is_awaited(entry: Entry, remote_op: RemoteOp) -> bool:
     """Whether there is a record that should adopt an intervention, and has not done so."""
-    stamp, records = intervention.stamp, entry.records.values()
-    match intervention.kind:
-        case InterventionKind.REMOVE:
-            return any(map(intervention.ends, records))
-        case InterventionKind.REPORT:
+    stamp, records = remote_op.stamp, entry.records.values()
+    match remote_op.kind:
+        case RemoteOpKind.REMOVE:
+            return any(map(remote_op.ends, records))
+        case RemoteOpKind.REPORT:
             return any(
-                record.report_stamp < stamp and entry.concerns(intervention, record.place)
+                record.report_stamp < stamp and entry.concerns(remote_op, record.place)
                 for record in records
             )
-        case InterventionKind.STATUS | InterventionKind.CLEAR:
+        case RemoteOpKind.STATUS | RemoteOpKind.CLEAR:
             return any(record.override_stamp < stamp for record in records)
 
 
-def corrected_intervention(intervention: Intervention, ms: int) -> Intervention:
+def corrected_remote_op(remote_op: RemoteOp, ms: int) -> RemoteOp:
     """Return an intervention with its times moved by `ms`, after a correction of the clock."""
     return replace(
-        intervention,
-        stamp=corrected_stamp(intervention.stamp, ms),
-        override=corrected_override(intervention.override, ms),
-        written_ms=corrected_moment(intervention.written_ms, ms),
+        remote_op,
+        stamp=corrected_stamp(remote_op.stamp, ms),
+        override=corrected_override(remote_op.override, ms),
+        written_ms=corrected_moment(remote_op.written_ms, ms),
     )
 
 
@@ -312,39 +304,39 @@ def corrected_intervention(intervention: Intervention, ms: int) -> Intervention:
 _SPREAD = 2.0
 
 # The kind, stamp, override, owner and tail of an intervention.
-_Missing = tuple[InterventionKind, int, Override | None, str, bytes]
+_Missing = tuple[RemoteOpKind, int, Override | None, str, bytes]
 
 
-class Reminders:
-    """Informs owners of the removals, overrides and repeats that they lack; see `Memory`."""
+class OwnerReminders:
+    """Informs owners of the removals, overrides and repeats that they lack; see `InstanceTombstones`."""
 
     def __init__(
         self,
         mesh: Replication,
-        view: View,
-        memory: Memory,
-        interventions: Interventions,
-        reports: Interventions,
+        view: RegistryView,
+        tombstones: InstanceTombstones,
+        remote_ops: RemoteOpQueue,
+        reports: RemoteOpQueue,
     ) -> None:
         self._name = mesh.name
         self._clock = mesh.clock
         self._view = view
-        self._memory = memory
-        self._interventions = interventions
+        self._tombstones = tombstones
+        self._remote_ops = remote_ops
         self._reports = reports
-        self._due: Deadlines[Subject] = Deadlines()
+        self._due: Deadlines[InstanceKey] = Deadlines()
 
     @property
     def deadline(self) -> float:
         """The time at which `expire` must be called next."""
         return self._due.next
 
-    def settle(self, subject: Subject, now: float) -> None:
+    def settle(self, subject: InstanceKey, now: float) -> None:
         """Check whether the owner of an instance lacks a removal, an override or a repeat."""
-        if not self._memory.has(subject) or subject in self._due:
+        if not self._tombstones.has(subject) or subject in self._due:
             return  # the usual case
         if any(self._repeated(subject, now)) and (
-            self._memory.is_repeated_here(subject) or self._view.is_registered(subject, self._name)
+            self._tombstones.is_noop_here(subject) or self._view.is_registered(subject, self._name)
         ):
             self._due.set(subject, now)
         elif self._lacking(subject, now) or any(self._repeated(subject, now)):
@@ -357,14 +349,14 @@ class Reminders:
             lacking = self._lacking(subject, now)
             missing = [lacking] if lacking else list(self._repeated(subject, now))
             for kind, stamp, override, owner, tail in missing:
-                family = self._reports if kind is InterventionKind.REPORT else self._interventions
+                family = self._reports if kind is RemoteOpKind.REPORT else self._remote_ops
                 try:
                     family.write(subject, kind, stamp, override, owner, now, tail)
                 except RecordTooLarge:
                     failed += 1
         return failed
 
-    def _repeated(self, subject: Subject, now: float) -> Iterator[_Missing]:
+    def _repeated(self, subject: InstanceKey, now: float) -> Iterator[_Missing]:
         """Yield the interventions for remembered decisions that the records lack."""
         entry = self._view.entry(subject)
         if entry is None:
@@ -379,28 +371,28 @@ class Reminders:
             return
         owner = max(owners)[2]
         known = entry.decision()
-        last = self._memory.last_decision(subject, entry.records[owner], known, now)
+        last = self._tombstones.last_decision(subject, entry.records[owner], known, now)
         if last is not known:
-            kind = InterventionKind.CLEAR if last.override is None else InterventionKind.STATUS
+            kind = RemoteOpKind.CLEAR if last.override is None else RemoteOpKind.STATUS
             yield kind, last.stamp, last.override, owner, b""
-        if report := self._memory.later_report(subject, entry, entry.records[owner], now):
+        if report := self._tombstones.later_report(subject, entry, entry.records[owner], now):
             tail = report_tail(report.status, report.output)
-            yield InterventionKind.REPORT, report.stamp, None, owner, tail
+            yield RemoteOpKind.REPORT, report.stamp, None, owner, tail
 
-    def _lacking(self, subject: Subject, now: float) -> _Missing | None:
+    def _lacking(self, subject: InstanceKey, now: float) -> _Missing | None:
         """Return the intervention for a removal or an override that an owner has lost."""
         entry = self._view.entry(subject)
         if entry is None:
             return None
         for owner, record in entry.records.items():
-            ending = self._memory.ending(subject, owner, record)
+            ending = self._tombstones.ending(subject, owner, record)
             if ending is not None and not entry.has_ended(record):
                 stamp = ending.stamp if ending.is_decision else record.stamp + 1
                 # As a deregistration, an ended lease would end the override of other records too.
                 lapsed_ms = None if ending.is_decision else self._clock.time(now)
                 tail = removal_tail(record.place, lapsed_ms=lapsed_ms)
-                return InterventionKind.REMOVE, stamp, None, owner, tail
-        known = self._memory.decided(subject)
+                return RemoteOpKind.REMOVE, stamp, None, owner, tail
+        known = self._tombstones.decided(subject)
         if known is None or known.owner not in entry.records:
             return None
         if known.registered_ms not in (None, entry.records[known.owner].registered_ms):
@@ -409,7 +401,7 @@ class Reminders:
         if not self._view.is_here(known.owner) or stamp <= entry.decision().stamp:
             return None
         return (
-            InterventionKind.CLEAR if override is None else InterventionKind.STATUS,
+            RemoteOpKind.CLEAR if override is None else RemoteOpKind.STATUS,
             stamp,
             override,
             known.owner,

@@ -3,31 +3,31 @@
 from collections.abc import Iterator
 
 from gossamer.peers.model import Changed, IdTaken, Instance, format_address, missing, one_name
-from gossamer.peers.state.records import Subject
+from gossamer.peers.state.records import InstanceKey
 
-from ._conflict_resolution import View
-from ._entry import Standing
-from ._reconcile import Rivals
+from ._conflict_resolution import RegistryView
+from ._entry import OwnerStatus
+from ._reconcile import CompetingOwners
 
 
 class InstanceFinder:
     """Finds single instances; methods that return an instance raise `NotFound` if there is none."""
 
-    def __init__(self, me: str, view: View, rivals: Rivals) -> None:
+    def __init__(self, me: str, view: RegistryView, rivals: CompetingOwners) -> None:
         self._me = me
         self._view = view
         self._rivals = rivals
 
-    def shown(self, subject: Subject) -> Instance:
+    def shown(self, subject: InstanceKey) -> Instance:
         """Return an instance that lookups show."""
         return self._found(subject, self._view.find(self._view.spelled(subject)))
 
-    def known(self, subject: Subject) -> Instance:
+    def known(self, subject: InstanceKey) -> Instance:
         """Return an instance that lookups show, or that may return with its owner."""
         spelled = self._view.spelled(subject)
         return self._found(subject, self._view.find(spelled) or self._view.absent(spelled))
 
-    def at(self, subject: Subject, owner: str) -> Instance:
+    def at(self, subject: InstanceKey, owner: str) -> Instance:
         """Return the instance that one owner has registered, even if lookups show another one."""
         found = self._view.find_at(self._view.spelled(subject, owner), owner)
         if found is None:
@@ -35,7 +35,7 @@ class InstanceFinder:
             raise missing(*subject, owner=owner, registered_at=known.owner)
         return found
 
-    def has_kept(self, subject: Subject, by_ms: int) -> bool:
+    def has_kept(self, subject: InstanceKey, by_ms: int) -> bool:
         """Whether any part has the instance, registered until `by_ms`, even if lookups hide it."""
         entries = map(self._view.entry, self._view.variants.spellings(subject))
         return any(
@@ -64,12 +64,12 @@ class InstanceFinder:
         owner = self._view.owner(name)
         if owner is None:
             return 0
-        if owner.standing is not Standing.GONE:
+        if owner.standing is not OwnerStatus.GONE:
             return len(owner.stamps)
         shown = map(self._view.find, owner.stamps)
         return sum(each is not None and each.owner == name for each in shown)
 
-    def goes_on(self, subject: Subject) -> bool:
+    def goes_on(self, subject: InstanceKey) -> bool:
         """Whether another living peer has registered the same instance at the same place."""
         entry = self._view.entry(self._view.spelled(subject, self._me))
         records = {} if entry is None else entry.records
@@ -79,7 +79,7 @@ class InstanceFinder:
             for name, record in records.items()
         )
 
-    def to_end(self, subject: Subject, owner: str | None) -> tuple[Instance, bool]:
+    def to_end(self, subject: InstanceKey, owner: str | None) -> tuple[Instance, bool]:
         """Return the instance that a deregistration ends, and whether it ends only this owner's.
 
         If another service has taken the id of this peer's own service, it ends the own one.
@@ -88,13 +88,13 @@ class InstanceFinder:
             owner = self._me
         return (self.known(subject), False) if owner is None else (self.at(subject, owner), True)
 
-    def check_id(self, subject: Subject) -> None:
+    def check_id(self, subject: InstanceKey) -> None:
         """Raise `IdTaken` if another service has the id of an instance of this peer."""
         conflict = self._conflict(subject)
         if conflict is not None:
             raise conflict
 
-    def _conflict(self, subject: Subject) -> IdTaken | None:
+    def _conflict(self, subject: InstanceKey) -> IdTaken | None:
         subject = self._view.spelled(subject, self._me)
         above, entry = self._rivals.above(subject), self._view.entry(subject)
         if above is None or entry is None or self._rivals.are_one(entry.records[self._me], above):
@@ -107,7 +107,7 @@ class InstanceFinder:
             address=address,
         )
 
-    def _found(self, subject: Subject, instance: Instance | None) -> Instance:
+    def _found(self, subject: InstanceKey, instance: Instance | None) -> Instance:
         if instance is not None:
             return instance
         services = self._view.services

@@ -9,7 +9,7 @@ Without changes in the cut, nothing waits. Peers of earlier versions send no ver
 
 from math import inf
 
-from gossamer.peers.state.records import Replication, Subject
+from gossamer.peers.state.records import InstanceKey, Replication
 
 from ._record_reader import Backlog
 
@@ -17,13 +17,13 @@ from ._record_reader import Backlog
 _PATIENCE = 10.0
 
 
-class Returns:
+class ReturningOwners:
     """The hidden instances of owners that have returned; `unread` has owners with a backlog."""
 
     def __init__(self, mesh: Replication, unread: Backlog) -> None:
         self._mesh = mesh
         self._unread = unread
-        self.hidden: dict[str, set[Subject]] = {}
+        self.hidden: dict[str, set[InstanceKey]] = {}
         """By owner; read only."""
         self.deadline = inf
         """The time at which `release` must be called, even without a change."""
@@ -35,7 +35,7 @@ class Returns:
         if self._is_behind(name):
             self._awaited.setdefault(name, now + _PATIENCE)
 
-    def hide(self, owner: str, subjects: set[Subject], now: float) -> None:
+    def hide(self, owner: str, subjects: set[InstanceKey], now: float) -> None:
         """Keep instances of an owner hidden, at least until the next `release`."""
         if subjects:
             self.hidden[owner] = subjects

@@ -104,7 +104,7 @@ def _lower(counts: Counter[K], key: K) -> None:
         del counts[key]
 
 
-class Preservation:
+class SelfPreservation:
     """Decides which of the dead peers keep their instances in lookups."""
 
     def __init__(self, config: RegistryConfig, living: Iterable[str] = ()) -> None:

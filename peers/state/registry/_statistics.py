@@ -155,7 +155,7 @@ DELAY_BOUNDS = (
 )  # fmt: skip
 
 
-class Counting(Protocol):
+class HasCounters(Protocol):
     """An object with counters."""
 
     def counts(self) -> Mapping[str, int]:
@@ -163,7 +163,7 @@ class Counting(Protocol):
         ...
 
 
-def registry_metrics(parts: Iterable[Counting]) -> Iterator[Metric]:
+def registry_metrics(parts: Iterable[HasCounters]) -> Iterator[Metric]:
     """Return the metrics of one registry; counters that several objects have are added up."""
     values = Counter[str]()
     for part in parts:

@@ -5,7 +5,7 @@ That peer may have been cut off when an instance was deregistered, or when an op
 the instance would come back, and the status would be lost.
 So each peer remembers the stamps of removals, the stamps of leased records that their owners
 withdrew, and the overrides in the records of an owner's earlier life.
-It hides a record that has ended, and sends the owner what it lacks (`Reminders`).
+It hides a record that has ended, and sends the owner what it lacks (`OwnerReminders`).
 
 A resumed record keeps its stamp, which is older than the life that publishes it.
 A record that the service has registered again has a later one.
@@ -13,7 +13,7 @@ A record that the service has registered again has a later one.
 A lease may end on one side of a cut while the service sends its heartbeats to the other side.
 So the override of a withdrawn record still counts for other records of the same registration.
 
-It also applies `Repeats` to instances: they count in lookups at once, and `Reminders` sends them.
+It also applies `NoopDecisions` to instances: they count in lookups at once, and `OwnerReminders` sends them.
 """
 
 from contextlib import suppress
@@ -22,20 +22,20 @@ from typing import NamedTuple, TypeVar
 from gossamer.gossip import BoundedMap, Malformed, decode, encode
 from gossamer.peers.model import BadInput, RegistryConfig, check_output, check_override_status
 from gossamer.peers.state.records import (
+    InstanceKey,
+    NoopDecisions,
+    NoopKind,
     Place,
     Record,
-    RepeatKind,
-    Repeats,
     Replication,
     StatusReport,
-    Subject,
     written_at,
 )
 
 from ._entry import NO_DECISION, Decision, Entry
 
 
-class Ending(NamedTuple):
+class Tombstone(NamedTuple):
     """The end of a registration: all records up to this stamp have ended."""
 
     stamp: int
@@ -50,10 +50,10 @@ class Ending(NamedTuple):
         return record.stamp <= latest and self.place in (None, record.place)
 
 
-class Endings(NamedTuple):
+class Tombstones(NamedTuple):
     """The remembered ends of one instance."""
 
-    known: tuple[Ending, ...]
+    known: tuple[Tombstone, ...]
     kept_until: float
     decision: Decision = NO_DECISION
     """The last decision on the override of a withdrawn record."""
@@ -61,7 +61,7 @@ class Endings(NamedTuple):
     """When the instance of that record was first registered."""
 
 
-class Decided(NamedTuple):
+class RememberedOverride(NamedTuple):
     """The override in the record of an owner's earlier life."""
 
     owner: str
@@ -71,40 +71,42 @@ class Decided(NamedTuple):
     """When an instance with a lease was first registered: its override ends with the lease."""
 
 
-K = TypeVar("K", Endings, Decided)
+K = TypeVar("K", Tombstones, RememberedOverride)
 
 # The remembered ends of one instance; more services seldom share an id.
 _ENDINGS = 4
 
 
-class Memory:
+class InstanceTombstones:
     """Removals, withdrawals and overrides of all owners, by instance."""
 
     def __init__(self, mesh: Replication, config: RegistryConfig) -> None:
         self._mesh = mesh
         self._kept_for = config.override_kept_for
-        self._ended = BoundedMap[Subject, Endings](config.instances)
-        self.repeats = Repeats(mesh, config)
-        self._clears = self.repeats.known[RepeatKind.CLEAR]
-        self._reports = self.repeats.known[RepeatKind.REPORT]
-        self._decided = BoundedMap[Subject, Decided](config.overrides)
+        self._ended = BoundedMap[InstanceKey, Tombstones](config.instances)
+        self.noops = NoopDecisions(mesh, config)
+        self._clears = self.noops.known[NoopKind.CLEAR]
+        self._reports = self.noops.known[NoopKind.REPORT]
+        self._decided = BoundedMap[InstanceKey, RememberedOverride](config.overrides)
 
-    def note_end(self, subject: Subject, record: Record, now: float) -> None:
+    def note_end(self, subject: InstanceKey, record: Record, now: float) -> None:
         """Remember that an owner withdrew a record."""
         self._decided.pop(subject, None)
         if record.leased:
-            ending = Ending(record.stamp, record.place, is_decision=False)
+            ending = Tombstone(record.stamp, record.place, is_decision=False)
             self._note(subject, ending, now, record)
 
-    def note_removal(self, subject: Subject, stamp: int, place: Place | None, now: float) -> None:
+    def note_removal(
+        self, subject: InstanceKey, stamp: int, place: Place | None, now: float
+    ) -> None:
         """Remember that an instance was deregistered, or the service at one place.
 
         An earlier record of it may come from a peer that was cut off.
         """
-        self._note(subject, Ending(stamp, place, is_decision=True), now)
+        self._note(subject, Tombstone(stamp, place, is_decision=True), now)
 
     def _note(
-        self, subject: Subject, ending: Ending, now: float, last: Record | None = None
+        self, subject: InstanceKey, ending: Tombstone, now: float, last: Record | None = None
     ) -> None:
         before = self._ended.get(subject)
         others = []
@@ -118,19 +120,21 @@ class Memory:
             decision = Decision(last.override_stamp, last.override)
             registered_ms = last.registered_ms
         ends = (*others, ending)[-_ENDINGS:]
-        endings = Endings(ends, now + self._kept_for, decision, registered_ms)
+        endings = Tombstones(ends, now + self._kept_for, decision, registered_ms)
         self._ended.keep(subject, endings)
         _forget_old(self._ended, now)
 
-    def note_life(self, subject: Subject, owner: str, record: Record, now: float) -> None:
+    def note_life(self, subject: InstanceKey, owner: str, record: Record, now: float) -> None:
         """Remember the override in a record of its owner's earlier life."""
         if record.override_stamp:
             decision = Decision(record.override_stamp, record.override)
             since = record.registered_ms if record.leased else None
-            self._decided.keep(subject, Decided(owner, decision, now + self._kept_for, since))
+            self._decided.keep(
+                subject, RememberedOverride(owner, decision, now + self._kept_for, since)
+            )
             _forget_old(self._decided, now)
 
-    def has(self, subject: Subject) -> bool:
+    def has(self, subject: InstanceKey) -> bool:
         """Whether anything is remembered of an instance."""
         return (
             subject in self._ended
@@ -139,19 +143,19 @@ class Memory:
             or subject in self._reports
         )
 
-    def is_repeated_here(self, subject: Subject) -> bool:
+    def is_noop_here(self, subject: InstanceKey) -> bool:
         """Whether this peer has made a repeat for an instance."""
         found = self._clears.get(subject), self._reports.get(subject)
         return any(each is not None and each.peer == self._mesh.name for each in found)
 
     def note_report(
-        self, subject: Subject, place: Place, status: str, output: str, now: float
+        self, subject: InstanceKey, place: Place, status: str, output: str, now: float
     ) -> None:
         """Remember a report that changed nothing."""
-        self.repeats.note(RepeatKind.REPORT, subject, now, encode([status, output, *place]))
+        self.noops.note(NoopKind.REPORT, subject, now, encode([status, output, *place]))
 
     def last_decision(
-        self, subject: Subject, record: Record, decision: Decision, now: float
+        self, subject: InstanceKey, record: Record, decision: Decision, now: float
     ) -> Decision:
         """Return `decision`, or a later one for a record that only this peer may know."""
         endings = self._ended.get(subject)
@@ -161,43 +165,43 @@ class Memory:
                 decision = endings.decision
         if decision.override is None:
             return decision
-        repeat = self.repeats.after(RepeatKind.CLEAR, subject, decision.stamp, now)
-        return decision if repeat is None else Decision(repeat.stamp, None)
+        noop = self.noops.after(NoopKind.CLEAR, subject, decision.stamp, now)
+        return decision if noop is None else Decision(noop.stamp, None)
 
     def later_report(
-        self, subject: Subject, entry: Entry, record: Record, now: float
+        self, subject: InstanceKey, entry: Entry, record: Record, now: float
     ) -> StatusReport | None:
         """Return the repeat that contradicts the last report of a record's service, if any."""
         place = record.place
         last = entry.report(place, record) if subject in self._reports else None
         if last is None:
             return None
-        repeat = self.repeats.after(RepeatKind.REPORT, subject, last.stamp, now)
-        if repeat is None:
+        noop = self.noops.after(NoopKind.REPORT, subject, last.stamp, now)
+        if noop is None:
             return None
         checks = [each.checks for each in entry.records.values() if each.place == place]
         is_failing = any(each.status == "critical" for some in checks for each in some)
         with suppress(Malformed, BadInput):
-            match decode(repeat.data):
+            match decode(noop.data):
                 case ["UP", *_] if is_failing:
                     pass  # as for any report, the checks count
                 case [status, output, address, port, *_] if (address, port) == place:
                     said = check_override_status(status), check_output(output)
                     if said != (last.status, last.output):
-                        return StatusReport(repeat.stamp, *said)
+                        return StatusReport(noop.stamp, *said)
         return None
 
-    def covers(self, subject: Subject, record: Record) -> bool:
+    def covers(self, subject: InstanceKey, record: Record) -> bool:
         """Whether a record, or a later one of its service, has ended."""
         endings = self._ended.get(subject)
         return endings is not None and any(each.covers(record) for each in endings.known)
 
-    def highest(self, subject: Subject) -> int:
+    def highest(self, subject: InstanceKey) -> int:
         """Return the highest stamp under which an instance has ended, or 0."""
         endings = self._ended.get(subject)
         return 0 if endings is None else max(each.stamp for each in endings.known)
 
-    def void_until(self, subject: Subject) -> int:
+    def void_until(self, subject: InstanceKey) -> int:
         """Return the stamp up to which overrides were replaced, or ended with a removal; or 0."""
         endings = self._ended.get(subject)
         if endings is None:
@@ -205,11 +209,11 @@ class Memory:
         removals = [each.stamp for each in endings.known if each.is_decision and not each.place]
         return max(0, endings.decision.stamp - 1, *removals)
 
-    def decided(self, subject: Subject) -> Decided | None:
+    def decided(self, subject: InstanceKey) -> RememberedOverride | None:
         """Return the remembered override of the owner's earlier life, if there is one."""
         return self._decided.get(subject)
 
-    def ending(self, subject: Subject, owner: str, record: Record) -> Ending | None:
+    def ending(self, subject: InstanceKey, owner: str, record: Record) -> Tombstone | None:
         """Return the end of a record that its owner still publishes, or has resumed."""
         endings = self._ended.get(subject)
         if endings is None:
@@ -224,7 +228,7 @@ class Memory:
         return record.leased and member is not None and written_at(record.stamp) < member.born
 
 
-def _forget_old(kept: dict[Subject, K], now: float) -> None:
+def _forget_old(kept: dict[InstanceKey, K], now: float) -> None:
     while kept:
         oldest = next(iter(kept))
         if now < kept[oldest].kept_until:

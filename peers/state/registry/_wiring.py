@@ -29,34 +29,34 @@ from gossamer.gossip import (
 from gossamer.peers.model import RegistryConfig
 from gossamer.peers.state.records import (
     ACCEPTANCES,
-    REPEATS,
+    NOOPS,
     Family,
-    Remembered,
-    Repeat,
-    RepeatKind,
+    MemberFromDisk,
+    NoopDecision,
+    NoopKind,
     Replication,
     Stamps,
-    intervention_key,
+    remote_op_record_key,
     report_key,
 )
 
 from ._actions import InstanceActions
-from ._change_notifier import Changes, Subscriptions
-from ._conflict_resolution import View
+from ._change_notifier import ChangeNotifier, Subscriptions
+from ._conflict_resolution import RegistryView
 from ._leases import ForwardedHeartbeats
-from ._mass_loss import Acceptances, Losses, SuspectedCut
+from ._mass_loss import AcceptedLosses, PreservedInstances, SuspectedPartition
 from ._overrides import Maintenances
 from ._own_records import DefaultAddress, OwnRecords
-from ._permanent import Permanents
+from ._permanent import PermanentInstances
 from ._readiness import Readiness
-from ._reconcile import Notify, Upkeep
-from ._record_reader import Arrivals
-from ._recovery import FormerLife
-from ._remote_op_queue import Interventions
+from ._reconcile import Notify, OwnRecordReconciler
+from ._record_reader import PropagationDelays
+from ._recovery import InstanceRecovery
+from ._remote_op_queue import RemoteOpQueue
 from ._resolve import InstanceFinder
-from ._self_preservation import Preservation
-from ._statistics import Counting
-from ._tombstones import Memory
+from ._self_preservation import SelfPreservation
+from ._statistics import HasCounters
+from ._tombstones import InstanceTombstones
 
 
 class RegistryObjects:
@@ -80,68 +80,70 @@ class RegistryObjects:
         self.zone = zone
         self.reasons = mesh.reasons
         stamps = Stamps(mesh.clock)
-        self.memory = memory = Memory(mesh, config)
+        self.tombstones = tombstones = InstanceTombstones(mesh, config)
         # Members from the disk may be gone, and then no event would ever say so.
-        members = (each for each in mesh.members.values() if not isinstance(each, Remembered))
+        members = (each for each in mesh.members.values() if not isinstance(each, MemberFromDisk))
         living = {member.name: member for member in members if member.status.living}
-        self.preservation = Preservation(config)
+        self.preservation = SelfPreservation(config)
         for member in living.values():
             self.preservation.lived(member.name, member.since, member.zone, member.address)
-        self.cut = SuspectedCut(living)
-        self.acceptances = Acceptances(mesh, self.preservation, self.cut)
+        self.partition = SuspectedPartition(living)
+        self.acceptances = AcceptedLosses(mesh, self.preservation, self.partition)
         self.maintenances = Maintenances(mesh)
-        self.arrivals = Arrivals(mesh.clock, round(wall() * 1000))
-        self.view = view = View(
+        self.arrivals = PropagationDelays(mesh.clock, round(wall() * 1000))
+        self.view = view = RegistryView(
             mesh,
             wall=wall,
             observe=stamps.observe,
             arrived=self.arrivals.note,
             is_preserved=self.preservation.keeps,
-            memory=memory,
+            tombstones=tombstones,
             maintenances=self.maintenances,
             owners_limit=config.owners_per_instance,
             writers_limit=config.writers_per_instance,
-            families={**families, ACCEPTANCES: self.acceptances, REPEATS: memory.repeats},
+            families={**families, ACCEPTANCES: self.acceptances, NOOPS: tombstones.noops},
             poison=poison,
         )
         self.readiness = Readiness(mesh, view, readiness_changed)
-        for kind in (RepeatKind.CLEAR, RepeatKind.REPORT, RepeatKind.REMOVE):
-            memory.repeats.arrived[kind] = partial(self._on_repeat, kind)
-        self.changes = Changes(mesh, view)
-        self.losses = Losses(view, self.preservation, mesh.clock)
+        for kind in (NoopKind.CLEAR, NoopKind.REPORT, NoopKind.REMOVE):
+            tombstones.noops.arrived[kind] = partial(self._on_noop, kind)
+        self.changes = ChangeNotifier(mesh, view)
+        self.losses = PreservedInstances(view, self.preservation, mesh.clock)
         self.own = OwnRecords(mesh, view, config, self.readiness)
-        interventions = Interventions(mesh, view, intervention_key, config=config)
-        reports = Interventions(mesh, view, report_key, config=config)
+        remote_ops = RemoteOpQueue(mesh, view, remote_op_record_key, config=config)
+        reports = RemoteOpQueue(mesh, view, report_key, config=config)
         self.heartbeats = ForwardedHeartbeats(mesh, view, config.instances)
         self.actions = InstanceActions(
             mesh, view, stamps, self.own,
-            interventions=interventions, reports=reports, heartbeats=self.heartbeats, memory=memory,
+            remote_ops=remote_ops, reports=reports, heartbeats=self.heartbeats, tombstones=tombstones,
             limit=config.instances,
         )  # fmt: skip
-        self.permanents = Permanents(mesh, view, self.own, memory, config, notify=notify)
-        self.upkeep = Upkeep(
+        self.permanents = PermanentInstances(
+            mesh, view, self.own, tombstones, config, notify=notify
+        )
+        self.reconciler = OwnRecordReconciler(
             mesh, view, self.own,
-            interventions=interventions, reports=reports, memory=memory, poison=poison,
+            remote_ops=remote_ops, reports=reports, tombstones=tombstones, poison=poison,
             notify=self.changes.wrap(notify), place=self.permanents.settle,
         )  # fmt: skip
-        self.finding = InstanceFinder(mesh.name, view, self.upkeep.rivals)
-        self.former = FormerLife(
-            self.own, self.upkeep, mesh.clock, memory, config,
-            interventions=interventions, reports=reports, poison=poison, notify=notify,
+        self.finding = InstanceFinder(mesh.name, view, self.reconciler.rivals)
+        self.recovery = InstanceRecovery(
+            self.own, self.reconciler, mesh.clock, tombstones, config,
+            remote_ops=remote_ops, reports=reports, poison=poison, notify=notify,
         )  # fmt: skip
         self.home = DefaultAddress(default_address, self.own)
         self.subscriptions = Subscriptions(view.services, poison)
-        self.counting: tuple[Counting, ...] = (
-            self.own, self.actions, self.upkeep, view, self.former, self.losses, self.acceptances,
-            self.maintenances, self.subscriptions, memory.repeats, self.permanents,
+        self.counting: tuple[HasCounters, ...] = (
+            self.own, self.actions, self.reconciler, view, self.recovery, self.losses, self.acceptances,
+            self.maintenances, self.subscriptions, tombstones.noops, self.permanents,
         )  # fmt: skip
 
-    def _on_repeat(
-        self, kind: RepeatKind, names: tuple[str, ...], repeat: Repeat, now: float
+    def _on_noop(
+        self, kind: NoopKind, names: tuple[str, ...], repeat: NoopDecision, now: float
     ) -> None:
         subject = names[0], names[1]
-        if kind is RepeatKind.REMOVE:
-            self.memory.note_removal(subject, repeat.stamp, None, now)
+        if kind is NoopKind.REMOVE:
+            self.tombstones.note_removal(subject, repeat.stamp, None, now)
         self.view.update(subject, now)
 
     def notify(self, services: list[str], now: float) -> None:
@@ -157,32 +159,32 @@ _LOSSES = frozenset({"isolated", "loss"})
 
 def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
     """Handle one event of the core."""
-    inside.memory.repeats.handle(event, now)
+    inside.tombstones.noops.handle(event, now)
     match event:
         case PartChanged(owner, changes):
             inside.view.apply(owner, [key for key, _ in changes], now)
-            inside.upkeep.review(owner, now)
+            inside.reconciler.review(owner, now)
         case PartDropped(owner):
             inside.view.apply(owner, (), now)
         case PreviousLife(records, age, kept, address, copies):
-            inside.former.resume(records, age, now, kept=kept, is_from_disk=copies is not None)
+            inside.recovery.resume(records, age, now, kept=kept, is_from_disk=copies is not None)
             _resume_maintenance(inside, records, now)
             if copies is None:  # from the mesh; keys from the disk are restored before the start
                 inside.readiness.await_store(now)
             if address is not None:
                 inside.home.arrive_from(address, now)
         case MeshLeft():
-            inside.former.forget(now)
+            inside.recovery.forget(now)
             inside.permanents.forget(now)
             _resume_maintenance(inside, {}, now)
         case TimeCorrected(seconds):
-            inside.upkeep.correct(round(seconds * 1000), now)
+            inside.reconciler.correct(round(seconds * 1000), now)
         case LeasesRenewed():
             inside.own.renew_marked(event, now)
         case RenewalsHeard():
             inside.heartbeats.acknowledge(event)
         case SeedReturned():
-            inside.cut.end()
+            inside.partition.end()
             inside.readiness.reconnected(now)
         case Refuted() | MeshesMerged():
             inside.readiness.reconnected(now)
@@ -190,7 +192,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             gone = [each for each in inside.mesh.members.values() if each.status is Status.DEAD]
             gone.sort(key=lambda each: each.since, reverse=True)
             names = [each.name for each in gone]
-            inside.cut.inherit(lost, names, inside.mesh.clock.time(now))
+            inside.partition.inherit(lost, names, inside.mesh.clock.time(now))
         case _:
             if type(event) is MemberReturned:
                 inside.readiness.returned(event.member, now)
@@ -199,34 +201,34 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
                 # Even if this fails, the view must update the member's instances.
                 inside.poison.attempt("registry", _update_losses, inside, event, name, now)
                 inside.view.judge(name, now)
-                inside.upkeep.review(name, now)
+                inside.reconciler.review(name, now)
 
 
 def update_reasons(inside: RegistryObjects, now: float, *, of_core: bool = True) -> None:
     """Update the reasons why answers may be out of date; `of_core` includes those of the core."""
     if of_core:
         inside.reasons = inside.mesh.reasons
-    reasons, cut = inside.reasons, inside.cut.reason
+    reasons, partition = inside.reasons, inside.partition.reason
     is_loss = any(each.code in _LOSSES for each in reasons)
-    if cut is not None and not is_loss:
-        reasons = (*reasons, cut)
+    if partition is not None and not is_loss:
+        reasons = (*reasons, partition)
     if of_core:
         inside.readiness.follow_core(reasons, now)
     if inside.view.services.set_reasons(inside.readiness.reasons + reasons):
         inside.subscriptions.notify_unknown()
     inside.preservation.set_mesh_doubt(is_loss, now)
-    inside.mesh.warn_newcomers(inside.cut.lost, inside.cut.names)
+    inside.mesh.warn_newcomers(inside.partition.lost, inside.partition.names)
 
 
 def run_due(inside: RegistryObjects, now: float) -> None:
     """Handle everything that is due; if one step fails, the others still run."""
     inside.readiness.tick()
     for step in (
-        inside.upkeep.expire,
+        inside.reconciler.expire,
         inside.view.expire,
         partial(_read_on, inside),
         inside.preservation.tick,
-        inside.memory.repeats.tick,
+        inside.tombstones.noops.tick,
         inside.actions.take_over_unanswered,
         inside.permanents.tick,
     ):
@@ -236,7 +238,7 @@ def run_due(inside: RegistryObjects, now: float) -> None:
 def _read_on(inside: RegistryObjects, now: float) -> None:
     owner = inside.view.read_on(now)
     if owner is not None:
-        inside.upkeep.review(owner, now)
+        inside.reconciler.review(owner, now)
 
 
 def _member_of(event: Event) -> str | None:
@@ -260,7 +262,7 @@ def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float)
     if type(event) is MemberFailed:
         inside.preservation.is_at(inside.zone, inside.mesh.address, now)
     _update_preservation(event, inside.preservation, now)
-    _update_cut(event, inside, now)
+    _update_partition(event, inside, now)
     inside.view.read_own(inside.acceptances.handle(event, name, now), now)
 
 
@@ -268,7 +270,7 @@ def _resume_maintenance(inside: RegistryObjects, records: Mapping[str, bytes], n
     inside.view.read_own(inside.maintenances.resume(records, now), now)
 
 
-def _update_preservation(event: Event, preservation: Preservation, now: float) -> None:
+def _update_preservation(event: Event, preservation: SelfPreservation, now: float) -> None:
     """Pass an event of a member to self-preservation."""
     match event:
         # The most frequent events first: a partition causes thousands of them.
@@ -290,15 +292,15 @@ def _update_preservation(event: Event, preservation: Preservation, now: float) -
             preservation.forgotten(name, now)
 
 
-def _update_cut(event: Event, inside: RegistryObjects, now: float) -> None:
+def _update_partition(event: Event, inside: RegistryObjects, now: float) -> None:
     """Pass an event of a member to the suspicion of a cut."""
     match event:
         case MemberFailed(member, _, definite):
-            inside.cut.failed(member.name, definite, now, inside.mesh.clock.time(now))
+            inside.partition.failed(member.name, definite, now, inside.mesh.clock.time(now))
         case MemberLeft(member):
-            inside.cut.ended(member.name)
+            inside.partition.ended(member.name)
         case MemberReturned(member) | MemberJoined(member) | MemberUpdated(member):
             if member.status.living:
-                inside.cut.lives(member.name)
+                inside.partition.lives(member.name)
         case MemberForgotten(name):
-            inside.cut.forgotten(name)
+            inside.partition.forgotten(name)

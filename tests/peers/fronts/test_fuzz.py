@@ -51,12 +51,12 @@ def damaged(rng: Random, data: bytes) -> bytes:
 # JSON, in bodies of HTTP and in messages of Nacos
 
 VALUES = (b"{},", b"[],", b"1,", b"1.5e3,", b'"",', b'"\\"",', b'{"a":1},', b"9" * 4000 + b",")
-PIECES = (*VALUES, b"[", b'{"a":', b"\\\\", b"\\ud800", b'"', b" ", b'"headers":', b"9", b"\xff")
+CHUNKS = (*VALUES, b"[", b'{"a":', b"\\\\", b"\\ud800", b'"', b" ", b'"headers":', b"9", b"\xff")
 
 
 def json_text(rng: Random, most: int) -> bytes:
     frame = rng.choice((b'{"a":[%b0]}', b'{"a":"%b"}', b'{"headers":{"accessToken":[%b0]}}', b"%b"))
-    return damaged(rng, frame % repeated(rng, rng.choice((VALUES, PIECES)), most - 100))
+    return damaged(rng, frame % repeated(rng, rng.choice((VALUES, CHUNKS)), most - 100))
 
 
 def json_body(rng: Random) -> bytes:

@@ -17,12 +17,12 @@ from virtual.future import FAMILY, NextVersion
 from gossamer.gossip import Address, Exchange, Gossip, GossipConfig, decode, encode, join_tail
 from gossamer.gossip.envelope import ChecksumSeal, Refused
 from gossamer.peers.model import Override
-from gossamer.peers.state.records import instance_key
-from gossamer.peers.state.records._record_format import Record, encode_record, intervention_key
+from gossamer.peers.state.records import instance_record_key
+from gossamer.peers.state.records._record_format import Record, encode_record, remote_op_record_key
 from gossamer.peers.state.registry._remote_op_format import (
-    Intervention,
-    InterventionKind,
-    encode_intervention,
+    RemoteOp,
+    RemoteOpKind,
+    encode_remote_op,
     report_tail,
 )
 from gossamer.simulations import Block, Mesh
@@ -80,17 +80,17 @@ def record(port: int = 80, stamp: int = 1, padding: int = 0) -> bytes:
     )  # fmt: skip
 
 
-def intervention(kind: InterventionKind = InterventionKind.STATUS) -> bytes:
+def intervention(kind: RemoteOpKind = RemoteOpKind.STATUS) -> bytes:
     """Return an intervention: a peer's decision on another peer's instance."""
-    override = Override("DOWN", "sick", "ops", None) if kind is InterventionKind.STATUS else None
-    return encode_intervention(Intervention(9, kind, "p1", 5, override, 1_767_225_600_000))
+    override = Override("DOWN", "sick", "ops", None) if kind is RemoteOpKind.STATUS else None
+    return encode_remote_op(RemoteOp(9, kind, "p1", 5, override, 1_767_225_600_000))
 
 
 def report() -> bytes:
     """Return a report: the health of an instance, sent by a peer that does not own it."""
     tail = report_tail("DOWN", "refused")
-    return encode_intervention(
-        Intervention(9, InterventionKind.REPORT, "p1", 5, None, 1_767_225_600_000, tail)
+    return encode_remote_op(
+        RemoteOp(9, RemoteOpKind.REPORT, "p1", 5, None, 1_767_225_600_000, tail)
     )
 
 
@@ -140,8 +140,8 @@ def capture(seed: int = 1) -> Captured:
         record(),
         record(8080, 7, 3000),
         intervention(),
-        intervention(InterventionKind.REMOVE),
-        intervention(InterventionKind.CLEAR),
+        intervention(RemoteOpKind.REMOVE),
+        intervention(RemoteOpKind.CLEAR),
         report(),
         join_tail(decoded(record()), encode(["http", 9, "ok", "later"])),
     ]
@@ -167,15 +167,17 @@ def capture(seed: int = 1) -> Captured:
 
 def _live(mesh: Mesh) -> None:
     subject = ("orders", "orders-1")
-    mesh["p1"].publish(instance_key(subject), record())
-    mesh["p2"].publish(intervention_key(subject), intervention())
-    mesh["p3"].publish(instance_key(("big", "big-1")), record(padding=7000))
+    mesh["p1"].publish(instance_record_key(subject), record())
+    mesh["p2"].publish(remote_op_record_key(subject), intervention())
+    mesh["p3"].publish(instance_record_key(("big", "big-1")), record(padding=7000))
     for number in range(520):  # more than a log has room for
-        mesh["p1"].publish(instance_key(("many", f"many-{number % 9}")), record(stamp=number))
+        mesh["p1"].publish(
+            instance_record_key(("many", f"many-{number % 9}")), record(stamp=number)
+        )
     receipt = mesh["p1"].gossip.confirm(2, mesh.now)
     mesh.run_for(2.0)
     assert receipt is not None
-    mesh["p1"].withdraw(instance_key(subject))
+    mesh["p1"].withdraw(instance_record_key(subject))
     ahead = mesh.add("ahead", seeds=[mesh["p0"].address], skew=10 * 86_400.0)
     mesh["p4"].pause()
     mesh.run_for(4.0)
@@ -194,8 +196,8 @@ def _live(mesh: Mesh) -> None:
 
 def _part(mesh: Mesh) -> None:
     with mesh.cut([mesh["p0"], mesh["p1"], mesh["p2"]], [mesh["p3"], mesh["p4"], mesh["p5"]]):
-        mesh["p5"].publish(instance_key(("orders", "cut")), record(81))
-        mesh["p0"].publish(instance_key(("orders", "own")), record(82))
+        mesh["p5"].publish(instance_record_key(("orders", "cut")), record(81))
+        mesh["p0"].publish(instance_record_key(("orders", "own")), record(82))
         mesh.run_for(20.0)
     mesh.run_for(5.0)
     with mesh.cut([mesh["p0"]], [mesh["p1"]]):

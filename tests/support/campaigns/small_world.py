@@ -22,7 +22,7 @@ from virtual.promises import (
     MOVED,
     NAME,
     NEW_HOST,
-    REPEATS,
+    NOOPS,
     REPORTED,
     TWO_PROCESSES,
     UNKNOWN,
@@ -173,11 +173,11 @@ class SmallWorld(World):
 
     def note_decision(self, peer: SimulatedPeer, what: str, name: str, value: str | None) -> None:
         topic, now = (what, name), self.mesh.now
-        is_repeat = self.answers.is_repeat(peer, topic, value)
-        is_close = is_repeat and now - self._decided_at.get(topic, 0.0) < _AT_ONCE
-        self.answers.decide(peer, topic, value, may_lose=is_close and self.excuses(REPEATS))
+        is_noop = self.answers.is_noop(peer, topic, value)
+        is_close = is_noop and now - self._decided_at.get(topic, 0.0) < _AT_ONCE
+        self.answers.decide(peer, topic, value, may_lose=is_close and self.excuses(NOOPS))
         self._decided_at[topic] = now
-        if is_repeat and self.excuses(REPEATS):
+        if is_noop and self.excuses(NOOPS):
             place = len(self.answers.decided[topic]) - 1
             self.answers.readers[peer.gossip].unshared.add((topic, place))
 

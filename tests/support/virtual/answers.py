@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from gossamer.gossip import Gossip, Observer
-from gossamer.peers.state.records import instance_key
+from gossamer.peers.state.records import instance_record_key
 from gossamer.simulations import Mesh, SimulatedPeer, State
 from virtual.promises import COPIES, ENDED, LATER, READY
 from virtual.registries import Registries
@@ -128,7 +128,7 @@ class Answers:
         self._registries.store(peer).subscribe("", read_soon)
         read_soon()
 
-    def is_repeat(self, peer: SimulatedPeer, topic: Topic, value: str | None) -> bool:
+    def is_noop(self, peer: SimulatedPeer, topic: Topic, value: str | None) -> bool:
         """Return whether a decision changes nothing of what a peer has shown."""
         values = self.decided.get(topic, [_BEFORE[topic[0]]])
         return values[self.readers[peer.gossip].shown.get(topic, 0)] == value
@@ -224,7 +224,10 @@ class Answers:
             part, row = peer.gossip.parts.get(owner), peer.gossip.members.get(owner)
             if part is None or row is None or not row.status.living:
                 continue
-            if row.epoch == part.epoch == epoch and instance_key((STOCK, last)) in part.records:
+            if (
+                row.epoch == part.epoch == epoch
+                and instance_record_key((STOCK, last)) in part.records
+            ):
                 assert last in listed, (
                     f"{READY}: at {self._mesh.now:.3f} {peer.name} has received {last}, does not"
                     " show it, and is not degraded"

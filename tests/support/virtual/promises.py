@@ -22,7 +22,7 @@ UNSHARED = "A change that only its owner has is lost with the owner's disk"
 BACKUP = "A backup brings its own time back"
 LATER_PROCESS = "A later process with a peer's name wins over the peer's disk"
 TWO_PROCESSES = "While two processes have one name"
-REPEATS = "A decision that changed nothing is only at its peer"
+NOOPS = "A decision that changed nothing is only at its peer"
 CLOCKS = "Clocks order the changes on two sides of a cut"
 ADDRESSES = "Peers find each other only at addresses that they know"
 UNKNOWN = "A peer misses only members that it knows"
@@ -30,6 +30,6 @@ FOLLOWERS = "Seeds decide to which mesh a peer belongs"
 MOVED = "A peer that moves between meshes"
 
 LIMITS = (
-    UNSHARED, BACKUP, LATER_PROCESS, TWO_PROCESSES, REPEATS, CLOCKS, ADDRESSES,
+    UNSHARED, BACKUP, LATER_PROCESS, TWO_PROCESSES, NOOPS, CLOCKS, ADDRESSES,
     UNKNOWN, FOLLOWERS, MOVED,
 )  # fmt: skip

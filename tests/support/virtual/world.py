@@ -15,7 +15,7 @@ from gossamer.gossip import Address, Status
 from gossamer.gossip.state import decode_member_update, unvouched
 from gossamer.gossip.util import array, decode
 from gossamer.peers import Instance, NotFound, Registration, Unavailable
-from gossamer.peers.state.records import instance_key
+from gossamer.peers.state.records import instance_record_key
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations import (
     Corruption,
@@ -598,7 +598,7 @@ class World:
                     assert told == own.tail, f"{where} has lost what {other.name} said"
         for part in peer.gossip.parts.values():
             for name in self._later & self.leased.keys():
-                record = part.records.get(instance_key((SERVICE, name)))
+                record = part.records.get(instance_record_key((SERVICE, name)))
                 if record is not None:
                     last = array(decode(record))[-1]
                     assert last == LATER, f"{where} has lost what was new in {name}"

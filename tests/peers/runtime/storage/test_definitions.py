@@ -17,7 +17,7 @@ from gossamer.peers.runtime.storage import (
     EarlierLife,
     Worker,
 )
-from gossamer.peers.state.records import instance_key
+from gossamer.peers.state.records import instance_record_key
 from gossamer.peers.system.process import Supervisor
 
 
@@ -35,11 +35,11 @@ class Life:
 
     def begin(self, *ids: str) -> None:
         for each in ids:
-            self._core.publish(instance_key(("orders", each)), b"", trio.current_time())
+            self._core.publish(instance_record_key(("orders", each)), b"", trio.current_time())
         self._hear()
 
     def end(self, id: str) -> None:
-        assert self._core.withdraw(instance_key(("orders", id)), trio.current_time())
+        assert self._core.withdraw(instance_record_key(("orders", id)), trio.current_time())
         self._hear()
 
     async def secured(self) -> None:
@@ -58,7 +58,7 @@ async def _life(directory: Path, *returned: str) -> AsyncIterator[Life]:
     earlier = await EarlierLife.find(directory, storage, 0.0, Worker(in_place=True))
     core = gossip("a")
     for each in returned:
-        core.publish(instance_key(("orders", each)), b"", trio.current_time())
+        core.publish(instance_record_key(("orders", each)), b"", trio.current_time())
     disk = DiskWriter(core, storage, earlier, wall=trio.current_time)
     async with trio.open_nursery() as nursery:
         await nursery.start(disk.serve, Supervisor())

@@ -21,7 +21,7 @@ from gossamer.peers.runtime.storage import (
     WriteBatch,
 )
 from gossamer.peers.runtime.storage._downgrade_copy import KeptFile, with_dropped
-from gossamer.peers.runtime.storage._extra_parts import CHECKS, REPEATS, UNPLACED
+from gossamer.peers.runtime.storage._extra_parts import CHECKS, NOOPS, UNPLACED
 
 _LARGE = "x" * 10_000
 
@@ -134,7 +134,7 @@ def test_other_records_need_no_second_file(tmp_path: Path) -> None:
         PartChange("a", 1, 1, [("i\ns\n1", b"\x8f"), ("v\n1\nk", b"\x88"), ("ni\nn/s\n1", None)]),
         PartChange("b", 1, 1, [("ni\nn/s\n1", b"\x8f")]),
         PartChange(CHECKS, 1, 1, [("i\ns\n1", b"{}")]),
-        PartChange(REPEATS, 1, 1, [("a\nreport\ns\n1", b"\x83")]),
+        PartChange(NOOPS, 1, 1, [("a\nreport\ns\n1", b"\x83")]),
     )
     assert not list(tmp_path.iterdir())
 
@@ -145,7 +145,7 @@ def test_checks_deletions_and_waiting_keys_are_kept(tmp_path: Path) -> None:
         "a": {"ni\nn/s\n1": b"\x8f", "no\nn/s\n2": b"\x87", "d\n12": b"\x82"},
         CHECKS: {"ni\nn/s\n1": b"{}"},
         UNPLACED: {"v\n1\nk": b"\x88"},
-        REPEATS: {"a\ndelete\nk": b"\x83"},
+        NOOPS: {"a\ndelete\nk": b"\x83"},
     }
     _write(tmp_path, *(PartChange(at, 1, 1, list(each.items())) for at, each in records.items()))
     file, content = RegistryFile.open(tmp_path / "registry.db.kept")

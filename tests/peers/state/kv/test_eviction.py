@@ -11,7 +11,7 @@ from virtual.seeds import trial_seeds
 
 from gossamer.peers.model import TEXT_TYPE, Unavailable
 from gossamer.peers.state.kv._record_format import make_write, record_key
-from gossamer.peers.state.records import reserved_room, used_room
+from gossamer.peers.state.records import reserved_quota, used_quota
 
 LIMIT = 400
 
@@ -84,7 +84,7 @@ def test_keys_that_change_often_refuse_no_service() -> None:
             one.kv.put(f"flags/{number}", f"{turn}", now=mesh.now)
         mesh.run(1.0)
 
-    for number in range(reserved_room(one.gossip.parts["a"])["instances"].records):
+    for number in range(reserved_quota(one.gossip.parts["a"])["instances"].records):
         one.register(f"{number}")
     assert len(other.ids()) == LIMIT // 10
     mesh.run(60.0)
@@ -188,7 +188,7 @@ def test_each_record_counts_as_one_kind() -> None:
     for key, value in (("k", "1"), ("k", "2"), ("gone", "1")):
         one.kv.put(key, value, now=mesh.now)
     one.kv.delete("gone", now=mesh.now)
-    found = used_room(one.gossip.parts["a"])
+    found = used_quota(one.gossip.parts["a"])
     assert {kind: room.records for kind, room in found.items()} == {
         "instances": 1, "interventions": 1, "values": 1, "earlier values": 2, "deletions": 1,
     }  # fmt: skip

@@ -48,7 +48,7 @@ def test_a_large_value_is_recorded_by_its_size_and_the_digests_of_its_pieces() -
     write = make_write(STAMP, base="", by="a", content_type="text/plain", value=value)
     assert write.data.hex() == LARGE
     again = read_write(write.id, bytes.fromhex(LARGE))
-    assert (again.pieces, again.size) == (tuple(cut(value)), 40_000 + len(write.data))
+    assert (again.chunks, again.size) == (tuple(cut(value)), 40_000 + len(write.data))
     assert with_content(again, cut(value).values()).show("key").value == value
 
 

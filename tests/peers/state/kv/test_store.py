@@ -15,7 +15,7 @@ from gossamer.peers.model import (
     Unavailable,
 )
 from gossamer.peers.state.kv import FAMILY
-from gossamer.peers.state.kv._chunks import PIECE_BYTES, PIECES, cut, piece_key
+from gossamer.peers.state.kv._chunks import CHUNK_BYTES, CHUNKS, chunk_key, cut
 from gossamer.peers.state.kv._record_format import make_write, record_key
 from gossamer.peers.state.records import family_of
 
@@ -128,7 +128,7 @@ def test_large_values_are_read_at_all_peers_and_outlive_their_writer(mesh: Insta
     assert newcomer is not None
     assert newcomer.value == large
     mesh.run(90.0)
-    assert holders(mesh, "c", PIECES) == {}
+    assert holders(mesh, "c", CHUNKS) == {}
     assert all_agree(mesh)
 
 
@@ -143,17 +143,17 @@ def test_a_restarted_peer_has_its_large_values_back(mesh: InstantMesh) -> None:
         mesh.run(1.0)
         assert {peer.kv.state("image").value for peer in mesh.peers.values()} == {large}
     assert holders(mesh, "d") == {"a": 1}
-    assert holders(mesh, "d", PIECES) == {"a": 4}
+    assert holders(mesh, "d", CHUNKS) == {"a": 4}
 
 
 def test_values_with_equal_pieces_share_them(mesh: InstantMesh) -> None:
     """Restoring an earlier value needs no more room, and its bytes are sent once."""
-    large = random.Random(1).randbytes(PIECE_BYTES * 3)
-    for key, value in (("one", large), ("two", large[:PIECE_BYTES] + b"end"), ("one", large)):
+    large = random.Random(1).randbytes(CHUNK_BYTES * 3)
+    for key, value in (("one", large), ("two", large[:CHUNK_BYTES] + b"end"), ("one", large)):
         mesh["a"].kv.put(key, value, now=mesh.now)
     mesh.spread()
-    assert holders(mesh, "b", PIECES) == {"a": 4}
-    assert mesh["b"].kv.state("two").value == large[:PIECE_BYTES] + b"end"
+    assert holders(mesh, "b", CHUNKS) == {"a": 4}
+    assert mesh["b"].kv.state("two").value == large[:CHUNK_BYTES] + b"end"
 
 
 @pytest.mark.long
@@ -191,13 +191,13 @@ def test_a_value_with_a_damaged_piece_waits_for_a_sound_one(mesh: InstantMesh) -
     value = bytes(5000)
     stamp = int((UNIX + 1) * 1000) << 16
     write = make_write(stamp, base="", by="b", content_type="text/plain", value=value)
-    [(digest, piece)] = cut(value).items()
+    [(digest, chunk)] = cut(value).items()
     mesh["b"].gossip.publish(record_key("key", write.id), write.data, mesh.now)
-    mesh["b"].gossip.publish(piece_key(digest), piece[1:], mesh.now)
+    mesh["b"].gossip.publish(chunk_key(digest), chunk[1:], mesh.now)
     mesh.spread()
     assert set(values(mesh, "key").values()) == {"earlier"}
     assert mesh["c"].registry.statistics()["refused_records"] == 1
-    mesh["c"].gossip.publish(piece_key(digest), piece, mesh.now)
+    mesh["c"].gossip.publish(chunk_key(digest), chunk, mesh.now)
     mesh.spread()
     assert write.id in {each.stamp for each in mesh["d"].kv.history("key")}
 

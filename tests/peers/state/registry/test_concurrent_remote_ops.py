@@ -8,13 +8,13 @@ from hypothesis import given, strategies as st
 
 from gossamer.peers.model import ConfigError, Override, RegistryConfig
 from gossamer.peers.state.records import RecordRefused
-from gossamer.peers.state.records._record_format import Subject, intervention_key, report_key
+from gossamer.peers.state.records._record_format import Subject, remote_op_record_key, report_key
 from gossamer.peers.state.registry._entry import Entry, Owner
-from gossamer.peers.state.registry._record_reader import InterventionRecords
+from gossamer.peers.state.registry._record_reader import RemoteOpRecords
 from gossamer.peers.state.registry._remote_op_format import (
-    Intervention,
-    InterventionKind,
-    encode_intervention,
+    RemoteOp,
+    RemoteOpKind,
+    encode_remote_op,
     report_tail,
 )
 
@@ -39,8 +39,8 @@ class Desk:
         self.entries: dict[Subject, Entry] = {}
         self.owners: dict[str, Owner] = {}
         self.removals = Removals()
-        self.key = (report_key if reports else intervention_key)(SUBJECT)
-        self.records = InterventionRecords(
+        self.key = (report_key if reports else remote_op_record_key)(SUBJECT)
+        self.records = RemoteOpRecords(
             self.owners,
             self.entries,
             me="me",
@@ -51,13 +51,11 @@ class Desk:
             memory=self.removals,  # type: ignore[arg-type]
         )
 
-    def write(
-        self, writer: str, stamp: int, kind: InterventionKind = InterventionKind.STATUS
-    ) -> None:
+    def write(self, writer: str, stamp: int, kind: RemoteOpKind = RemoteOpKind.STATUS) -> None:
         """Replace a peer's last intervention, or withdraw it with stamp 0."""
-        override = DOWN if kind is InterventionKind.STATUS else None
-        tail = report_tail("UP", "") if kind is InterventionKind.REPORT else b""
-        value = encode_intervention(Intervention(stamp, kind, "a", 1, override, 1, tail))
+        override = DOWN if kind is RemoteOpKind.STATUS else None
+        tail = report_tail("UP", "") if kind is RemoteOpKind.REPORT else b""
+        value = encode_remote_op(RemoteOp(stamp, kind, "a", 1, override, 1, tail))
         self.put(writer, value if stamp else None)
 
     def put(self, writer: str, value: bytes | None) -> None:
@@ -80,20 +78,20 @@ class Desk:
 @pytest.mark.parametrize(
     "kind",
     [
-        InterventionKind.STATUS,
-        InterventionKind.CLEAR,
-        InterventionKind.REMOVE,
-        InterventionKind.REPORT,
+        RemoteOpKind.STATUS,
+        RemoteOpKind.CLEAR,
+        RemoteOpKind.REMOVE,
+        RemoteOpKind.REPORT,
     ],
 )
 def test_the_latest_interventions_of_a_bounded_number_of_peers_count(
-    writers: int, beyond: int, kind: InterventionKind
+    writers: int, beyond: int, kind: RemoteOpKind
 ) -> None:
     """The cases are one below the limit, the limit, and above.
 
     The peer's own intervention is not counted.
     """
-    desk = Desk(3, reports=kind is InterventionKind.REPORT)
+    desk = Desk(3, reports=kind is RemoteOpKind.REPORT)
     desk.write("me", 1, kind)
     stamps = {f"w{number}": 10 + number for number in range(writers)}
     for writer in random.Random(1).sample(sorted(stamps), writers):
@@ -106,7 +104,7 @@ def test_the_latest_interventions_of_a_bounded_number_of_peers_count(
 def test_no_number_of_overrides_brings_back_what_was_removed() -> None:
     """Removals have a limit of their own, apart from overrides."""
     desk = Desk(3)
-    desk.write("remover", 5, InterventionKind.REMOVE)
+    desk.write("remover", 5, RemoteOpKind.REMOVE)
     for number in range(20):
         desk.write(f"w{number}", 10 + number)
     assert desk.counting == {"remover": 5, "w17": 27, "w18": 28, "w19": 29}
@@ -127,18 +125,16 @@ def test_damage_in_place_of_what_counted_lets_the_next_one_count() -> None:
         st.tuples(
             st.sampled_from(["me", *"abcdefg"]),
             st.integers(0, 5),
-            st.sampled_from(
-                [InterventionKind.STATUS, InterventionKind.CLEAR, InterventionKind.REMOVE]
-            ),
+            st.sampled_from([RemoteOpKind.STATUS, RemoteOpKind.CLEAR, RemoteOpKind.REMOVE]),
         )
     ),
     st.integers(1, 4),
 )
 def test_what_counts_is_a_function_of_what_is_held(
-    steps: list[tuple[str, int, InterventionKind]], limit: int
+    steps: list[tuple[str, int, RemoteOpKind]], limit: int
 ) -> None:
     """After any changes, the same interventions count as if all had come together."""
-    desk, held = Desk(limit), dict[str, tuple[int, InterventionKind]]()
+    desk, held = Desk(limit), dict[str, tuple[int, RemoteOpKind]]()
     for writer, stamp, kind in steps:
         desk.write(writer, stamp, kind)
         held.pop(writer, None)

@@ -7,7 +7,7 @@ from hypothesis import given, settings, strategies as st
 from virtual.instant_mesh import UNIX, InstantMesh, InstantPeer
 
 from gossamer.peers.model import Conflict, Instance, NotFound, Registration
-from gossamer.peers.state.registry._conflict_resolution import View
+from gossamer.peers.state.registry._conflict_resolution import RegistryView
 
 
 def test_a_registration_is_seen_everywhere_and_so_is_its_end(mesh: InstantMesh) -> None:
@@ -54,13 +54,13 @@ def test_bad_records_are_counted_and_spoil_nothing(mesh: InstantMesh) -> None:
 
 def from_scratch(peer: InstantPeer, owners: Iterable[str]) -> dict[str, Instance | None]:
     """Return the instances of a new view that reads the parts of the same core in this order."""
-    view = View(
+    view = RegistryView(
         peer.gossip,
         wall=lambda: UNIX + peer.mesh.now,
         observe=lambda _, __: None,
         arrived=lambda _, __, ___: None,
         is_preserved=peer.registry._inside.preservation.keeps,
-        memory=peer.registry._inside.memory,
+        tombstones=peer.registry._inside.tombstones,
         maintenances=peer.registry.maintenances,
         owners_limit=32,
         writers_limit=32,

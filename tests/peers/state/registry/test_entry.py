@@ -6,8 +6,8 @@ import pytest
 from gossamer.gossip import Member, Status
 from gossamer.peers.model import Override
 from gossamer.peers.state.records._record_format import Record
-from gossamer.peers.state.registry._entry import NO_DECISION, Decision, Entry, Owner, Standing
-from gossamer.peers.state.registry._remote_op_format import Intervention, InterventionKind
+from gossamer.peers.state.registry._entry import NO_DECISION, Decision, Entry, Owner, OwnerStatus
+from gossamer.peers.state.registry._remote_op_format import RemoteOp, RemoteOpKind
 
 DOWN = Override("DOWN", None, "x", None)
 STARTING = Override("STARTING", None, "y", None)
@@ -28,8 +28,8 @@ RECORD = Record(
 )
 
 
-def decide(stamp: int, kind: InterventionKind, override: Override | None = None) -> Intervention:
-    return Intervention(stamp, kind, "a", 1, override, 1)
+def decide(stamp: int, kind: RemoteOpKind, override: Override | None = None) -> RemoteOp:
+    return RemoteOp(stamp, kind, "a", 1, override, 1)
 
 
 def member(status: Status, epoch: int = 5, since: float = 90.0, nonce: int = 1) -> Member:
@@ -48,10 +48,10 @@ def test_the_highest_stamp_decides_wherever_it_stands() -> None:
     """Decisions in the records of owners and in interventions are compared by their stamps."""
     entry = Entry(
         {"a": replace(RECORD, override=DOWN, override_stamp=20), "b": replace(RECORD, stamp=40)},
-        {"c": decide(30, InterventionKind.STATUS, STARTING)},
+        {"c": decide(30, RemoteOpKind.STATUS, STARTING)},
     )
     assert entry.decision() == Decision(30, STARTING)
-    entry.interventions["d"] = decide(35, InterventionKind.CLEAR)
+    entry.remote_ops["d"] = decide(35, RemoteOpKind.CLEAR)
     assert entry.decision() == Decision(35, None)
     entry.records["b"] = replace(RECORD, stamp=40, override=DOWN, override_stamp=36)
     assert entry.decision() == Decision(36, DOWN)
@@ -66,23 +66,23 @@ def test_a_removal_voids_what_was_before_it() -> None:
             "b": replace(RECORD, stamp=60, override=DOWN, override_stamp=70),
         },
         {
-            "c": decide(30, InterventionKind.STATUS, STARTING),
-            "d": decide(50, InterventionKind.REMOVE),
+            "c": decide(30, RemoteOpKind.STATUS, STARTING),
+            "d": decide(50, RemoteOpKind.REMOVE),
         },
     )
     assert [entry.has_ended(each) for each in entry.records.values()] == [True, False]
     assert entry.decision() == Decision(70, DOWN)
     del entry.records["b"]
     assert entry.decision() == Decision(50, None)
-    entry.interventions["c"] = decide(55, InterventionKind.STATUS, STARTING)
+    entry.remote_ops["c"] = decide(55, RemoteOpKind.STATUS, STARTING)
     assert entry.decision() == Decision(55, STARTING)
 
 
 def test_equal_stamps_are_told_apart_by_name() -> None:
     """Of two interventions with the same stamp, every peer chooses the same one in any order."""
     one, two = (
-        decide(30, InterventionKind.STATUS, DOWN),
-        decide(30, InterventionKind.STATUS, STARTING),
+        decide(30, RemoteOpKind.STATUS, DOWN),
+        decide(30, RemoteOpKind.STATUS, STARTING),
     )
     assert Entry({}, {"c": one, "d": two}).decision() == Decision(30, STARTING)
     assert Entry({}, {"d": two, "c": one}).decision() == Decision(30, STARTING)
@@ -91,20 +91,20 @@ def test_equal_stamps_are_told_apart_by_name() -> None:
 @pytest.mark.parametrize(
     ("state", "standing"),
     [
-        (member(Status.ALIVE), Standing.HERE),
-        (member(Status.SUSPECT), Standing.HERE),
-        (member(Status.DEAD), Standing.LOST),
-        (member(Status.LEFT), Standing.GONE),
-        (None, Standing.GONE),
+        (member(Status.ALIVE), OwnerStatus.HERE),
+        (member(Status.SUSPECT), OwnerStatus.HERE),
+        (member(Status.DEAD), OwnerStatus.LOST),
+        (member(Status.LEFT), OwnerStatus.GONE),
+        (None, OwnerStatus.GONE),
         # The part is from an earlier life.
-        (member(Status.ALIVE, epoch=6), Standing.GONE),
-        (member(Status.DEAD, epoch=6), Standing.GONE),
+        (member(Status.ALIVE, epoch=6), OwnerStatus.GONE),
+        (member(Status.DEAD, epoch=6), OwnerStatus.GONE),
         # The part is from a life that the list of members does not have yet.
-        (member(Status.ALIVE, epoch=4), Standing.HERE),
-        (member(Status.DEAD, epoch=4), Standing.GONE),
+        (member(Status.ALIVE, epoch=4), OwnerStatus.HERE),
+        (member(Status.DEAD, epoch=4), OwnerStatus.GONE),
     ],
 )
-def test_an_owner_stands_by_its_own_life(state: Member | None, standing: Standing) -> None:
+def test_an_owner_stands_by_its_own_life(state: Member | None, standing: OwnerStatus) -> None:
     """An owner verifies its instances only while it is alive, in the life that wrote the part."""
     owner = Owner("a", 5)
     owner.judge(state, 100.0)
@@ -114,16 +114,16 @@ def test_an_owner_stands_by_its_own_life(state: Member | None, standing: Standin
 @pytest.mark.parametrize(
     ("status", "nonce", "standing"),
     [
-        (Status.ALIVE, 1, Standing.HERE),
-        (Status.SUSPECT, 1, Standing.HERE),
-        (Status.DEAD, 1, Standing.LOST),
-        (Status.LEFT, 1, Standing.GONE),
-        (Status.ALIVE, 2, Standing.GONE),
-        (Status.DEAD, 2, Standing.GONE),
+        (Status.ALIVE, 1, OwnerStatus.HERE),
+        (Status.SUSPECT, 1, OwnerStatus.HERE),
+        (Status.DEAD, 1, OwnerStatus.LOST),
+        (Status.LEFT, 1, OwnerStatus.GONE),
+        (Status.ALIVE, 2, OwnerStatus.GONE),
+        (Status.DEAD, 2, OwnerStatus.GONE),
     ],
 )
 def test_a_process_vouches_for_its_part_in_a_higher_epoch(
-    status: Status, nonce: int, standing: Standing
+    status: Status, nonce: int, standing: OwnerStatus
 ) -> None:
     """After a process raises its epoch, its instances stay verified.
 

@@ -7,9 +7,9 @@ from virtual.instant_mesh import InstantMesh, InstantPeer
 from gossamer.gossip import encode
 from gossamer.peers.state.records import RecordRefused
 from gossamer.peers.state.registry._remote_op_format import (
-    Intervention,
-    InterventionKind,
-    encode_intervention,
+    RemoteOp,
+    RemoteOpKind,
+    encode_remote_op,
 )
 
 KEY = "i\norders\none"
@@ -144,7 +144,7 @@ def test_a_record_that_becomes_unknown_is_hidden_until_it_can_be_read_again(
 def test_a_report_and_a_decision_do_not_pass_for_each_other(mesh: InstantMesh) -> None:
     """An intervention under the key of the other family counts as damaged."""
     mesh["a"].register()
-    removal = encode_intervention(Intervention(1 << 58, InterventionKind.REMOVE, "a", 0, None, 3))
+    removal = encode_remote_op(RemoteOp(1 << 58, RemoteOpKind.REMOVE, "a", 0, None, 3))
     mesh["b"].gossip.publish("r\norders\none", removal, mesh.now)
     mesh.spread()
     assert mesh["c"].ids() == ["one"]

@@ -16,9 +16,9 @@ from gossamer.peers.state.records._record_format import Record, encode_record
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.registry._entry import Entry
 from gossamer.peers.state.registry._remote_op_format import (
-    Intervention,
-    InterventionKind,
-    encode_intervention,
+    RemoteOp,
+    RemoteOpKind,
+    encode_remote_op,
 )
 
 MOMENT = 1_700_000_000_000
@@ -101,8 +101,8 @@ def _override(bench: Bench, registry: Registry, writer: str, stamp: int, reason:
     """Let a running peer set a status for the instance."""
     bench.hear(writer, updates=[about(writer).encode()])
     override = Override("DOWN", reason, "x", None)
-    value = Intervention(stamp, InterventionKind.STATUS, "owner", EPOCH, override, MOMENT)
-    _publish(bench, registry, writer, ["o\norders\none", encode_intervention(value)])
+    value = RemoteOp(stamp, RemoteOpKind.STATUS, "owner", EPOCH, override, MOMENT)
+    _publish(bench, registry, writer, ["o\norders\none", encode_remote_op(value)])
 
 
 def _publish(

@@ -5,7 +5,7 @@ from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import MemberForgotten
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.registry._mass_loss import SuspectedCut
+from gossamer.peers.state.registry._mass_loss import SuspectedPartition
 
 CONFIG = RegistryConfig(preserve_for=60)
 # In seconds. Members are declared dead within a minute, and then preserved for another one.
@@ -104,7 +104,7 @@ def test_a_newcomer_need_not_know_whom_its_mesh_has_lost() -> None:
 
     An operator can end it too.
     """
-    cut = SuspectedCut("a")
+    cut = SuspectedPartition("a")
     cut.inherit(2, ["b"], 1000)
     assert cut.lost == 2
     cut.lives("c")
@@ -175,9 +175,9 @@ def test_removed_members_are_not_waited_for() -> None:
     assert codes(mesh, "a") == []
 
 
-def seen(*members: str) -> SuspectedCut:
+def seen(*members: str) -> SuspectedPartition:
     """Return the state of a peer that has met these members."""
-    return SuspectedCut(members)
+    return SuspectedPartition(members)
 
 
 def test_members_that_died_on_evidence_are_not_lost() -> None:

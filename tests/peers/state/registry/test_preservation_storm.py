@@ -3,10 +3,10 @@ import random
 import pytest
 
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.registry._self_preservation import Preservation
+from gossamer.peers.state.registry._self_preservation import SelfPreservation
 
 
-def step(preservation: Preservation, kind: float, name: str, now: float) -> None:
+def step(preservation: SelfPreservation, kind: float, name: str, now: float) -> None:
     if kind < 0.3:
         preservation.lived(name, now)
     elif kind < 0.55:
@@ -34,7 +34,7 @@ def test_judging_the_new_alone_is_judging_all(seed: int) -> None:
         preserve_for=rng.choice([60.0, 100.0, 900.0]),
         preserve_settle=rng.choice([0.0, 2.0, 10.0]),
     )
-    some, every = Preservation(config), Preservation(config)
+    some, every = SelfPreservation(config), SelfPreservation(config)
     now = 0.0
     for _ in range(120):
         now += rng.choice([0, 0, 0.1, 0.5, 1, 3, 7, 30])

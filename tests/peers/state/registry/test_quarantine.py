@@ -15,11 +15,11 @@ from gossamer.peers.state.registry._change_notifier import Changes
 from gossamer.peers.state.registry._conflict_resolution import View
 from gossamer.peers.state.registry._entry import Owner
 from gossamer.peers.state.registry._lookup_index import Services
-from gossamer.peers.state.registry._mass_loss import SuspectedCut
+from gossamer.peers.state.registry._mass_loss import SuspectedPartition
 from gossamer.peers.state.registry._overrides import show
-from gossamer.peers.state.registry._reconcile import Upkeep
+from gossamer.peers.state.registry._reconcile import OwnRecordReconciler
 from gossamer.peers.state.registry._record_reader import SLICE
-from gossamer.peers.state.registry._self_preservation import Preservation
+from gossamer.peers.state.registry._self_preservation import SelfPreservation
 
 Step = Callable[[InstantMesh], object]
 
@@ -234,7 +234,9 @@ def test_a_fault_in_one_instance_raises_in_no_call_for_another() -> None:
     """Each call also handles the changes that came before it."""
     poison, told = collecting()
     mesh = InstantMesh("a", "b", poison=poison)
-    with patch.object(Upkeep, "_settle", _failing_for("bad", Upkeep._settle)):
+    with patch.object(
+        OwnRecordReconciler, "_settle", _failing_for("bad", OwnRecordReconciler._settle)
+    ):
         mesh["a"].register("bad")
         mesh["a"].register("good")
         assert mesh["b"].ids() == ["bad", "good"]
@@ -247,7 +249,9 @@ def test_leases_end_though_the_end_of_one_fails() -> None:
     mesh = InstantMesh("a", "b", poison=poison)
     for name in ("bad", "good"):
         mesh["a"].register(name, ttl=5)
-    with patch.object(Upkeep, "_end_lease", _failing_for("bad", Upkeep._end_lease)):
+    with patch.object(
+        OwnRecordReconciler, "_end_lease", _failing_for("bad", OwnRecordReconciler._end_lease)
+    ):
         mesh.run(10)
     assert told
     assert mesh["a"].ids() == mesh["b"].ids() == []
@@ -288,7 +292,7 @@ def test_a_subscriber_that_fails_keeps_no_other_from_the_news() -> None:
     assert [each.by for each in told] == ["watch"]
 
 
-@pytest.mark.parametrize(("part", "method"), [(Preservation, "judge"), (Changes, "notify")])
+@pytest.mark.parametrize(("part", "method"), [(SelfPreservation, "judge"), (Changes, "notify")])
 def test_calls_succeed_though_a_part_beside_the_instances_fails(part: type, method: str) -> None:
     """Self-preservation and the history only follow the instances."""
     poison, told = collecting()
@@ -308,8 +312,8 @@ def test_the_instances_of_a_dead_peer_end_though_other_parts_fail() -> None:
     mesh.kill("a")
     error = PlantedError("planted")
     with (
-        patch.object(SuspectedCut, "failed", side_effect=error),
-        patch.object(Upkeep, "expire", side_effect=error),
+        patch.object(SuspectedPartition, "failed", side_effect=error),
+        patch.object(OwnRecordReconciler, "expire", side_effect=error),
     ):
         mesh.run(60)
     assert told

@@ -19,20 +19,30 @@ from gossamer.peers.model import (
     Override,
     clean_output,
 )
-from gossamer.peers.state.records import RecordRefused, RecordUnknown, instance_key, parse_key
-from gossamer.peers.state.records._extensions import RecordTail, TailTooLarge, read_tail, write_tail
+from gossamer.peers.state.records import (
+    RecordRefused,
+    RecordUnknown,
+    instance_record_key,
+    parse_key,
+)
+from gossamer.peers.state.records._extensions import (
+    RecordExtensions,
+    TailTooLarge,
+    read_tail,
+    write_tail,
+)
 from gossamer.peers.state.records._record_format import (
     Record,
     decode_record,
     encode_record,
-    intervention_key,
+    remote_op_record_key,
     report_key,
 )
 from gossamer.peers.state.registry._remote_op_format import (
-    Intervention,
-    InterventionKind,
-    decode_intervention,
-    encode_intervention,
+    RemoteOp,
+    RemoteOpKind,
+    decode_remote_op,
+    encode_remote_op,
     report_tail,
 )
 
@@ -53,9 +63,7 @@ RECORD = Record(
     override=Override("DOWN", "why", "who", 12.5),
     override_stamp=6,
 )
-INTERVENTION = Intervention(
-    7, InterventionKind.STATUS, "a", 1, Override("DOWN", None, "who", None), 3
-)
+INTERVENTION = RemoteOp(7, RemoteOpKind.STATUS, "a", 1, Override("DOWN", None, "who", None), 3)
 
 words = st.text(st.characters(categories=["L", "N"]), min_size=1, max_size=20)
 # Items that a later version may append.
@@ -104,16 +112,16 @@ def test_a_record_comes_back_as_it_was(record: Record) -> None:
     assert decode_record(encode_record(record)) == record
 
 
-@given(st.sampled_from(InterventionKind), overrides, st.integers(0, STAMP_LIMIT), words, tails)
+@given(st.sampled_from(RemoteOpKind), overrides, st.integers(0, STAMP_LIMIT), words, tails)
 def test_an_intervention_comes_back_as_it_was(
-    kind: InterventionKind, override: Override, stamp: int, owner: str, tail: bytes
+    kind: RemoteOpKind, override: Override, stamp: int, owner: str, tail: bytes
 ) -> None:
-    if kind is InterventionKind.REPORT:
+    if kind is RemoteOpKind.REPORT:
         tail = report_tail("DOWN", owner)
-    wanted = Intervention(
-        stamp, kind, owner, 9, override if kind is InterventionKind.STATUS else None, 3, tail
+    wanted = RemoteOp(
+        stamp, kind, owner, 9, override if kind is RemoteOpKind.STATUS else None, 3, tail
     )
-    assert decode_intervention(encode_intervention(wanted)) == wanted
+    assert decode_remote_op(encode_remote_op(wanted)) == wanted
 
 
 @given(st.binary(max_size=60))
@@ -122,7 +130,7 @@ def test_garbage_is_refused(data: bytes) -> None:
     with pytest.raises((RecordRefused, RecordUnknown)):
         decode_record(data)
     with pytest.raises((RecordRefused, RecordUnknown)):
-        decode_intervention(data)
+        decode_remote_op(data)
 
 
 @given(st.integers(0, 13), values)
@@ -200,16 +208,24 @@ def test_a_record_that_is_too_large_is_refused() -> None:
 )
 def test_interventions_that_contradict_themselves_are_refused(change: list[object]) -> None:
     """An intervention has an override exactly if it sets a status."""
-    assert decode_intervention(encode_intervention(INTERVENTION)) == INTERVENTION
+    assert decode_remote_op(encode_remote_op(INTERVENTION)) == INTERVENTION
     with pytest.raises(RecordRefused):
-        decode_intervention(encode(change))
+        decode_remote_op(encode(change))
 
 
 def test_keys_hold_the_names() -> None:
     """A key contains its family, the service and the id, which may have a colon."""
-    for key_of in (instance_key, intervention_key, report_key):
+    for key_of in (instance_record_key, remote_op_record_key, report_key):
         assert parse_key(key_of(("orders", "h:80"))) == ("orders", "h:80")
-    assert len({key_of(("a", "b")) for key_of in (instance_key, intervention_key, report_key)}) == 3
+    assert (
+        len(
+            {
+                key_of(("a", "b"))
+                for key_of in (instance_record_key, remote_op_record_key, report_key)
+            }
+        )
+        == 3
+    )
 
 
 @pytest.mark.parametrize("key", ["", "i", "i\na", "i\na\nb\nc", "i\na/b\nc", "i\n\nc"])
@@ -226,13 +242,13 @@ RECORDED = json.loads(Path(__file__).with_name("recorded.json").read_text())
 def test_the_bytes_of_the_first_version_are_read_for_ever(recorded: dict[str, Any]) -> None:
     """Records of the first version decode to the same values, and encode to the same bytes."""
     data = bytes.fromhex(recorded["hex"])
-    read: Record | Intervention
+    read: Record | RemoteOp
     if recorded["key"].startswith("i"):
         read = decode_record(data)
         assert encode_record(read) == data
     else:
-        read = decode_intervention(data)
-        assert encode_intervention(read) == data
+        read = decode_remote_op(data)
+        assert encode_remote_op(read) == data
     seen = json.loads(json.dumps(asdict(read), default=lambda tail: tail.hex()))
     assert seen.pop("tail") == ""
     if seen["override"] is not None:
@@ -244,7 +260,7 @@ def test_the_bytes_of_named_ports_are_read_for_ever() -> None:
     """Peers of different versions agree on a service's ports."""
     tail = bytes.fromhex("876770726f6365737300600060846468747470191f906467727063192382656874747073")
     ports = (("http", 8080), ("grpc", 9090))
-    assert read_tail(tail) == RecordTail(ports=ports, scheme="https")
+    assert read_tail(tail) == RecordExtensions(ports=ports, scheme="https")
     assert write_tail(ports=ports, scheme="https") == tail
 
 
@@ -280,26 +296,32 @@ def test_a_record_with_nothing_but_defaults_has_no_tail() -> None:
 @pytest.mark.parametrize(
     ("items", "known"),
     [
-        ([], RecordTail()),
-        ([5, "later", None], RecordTail()),
-        (["kubernetes", 7], RecordTail("kubernetes", 7, "")),
-        (["satellite", STAMP_LIMIT + 1, "x" * OUTPUT_BYTES], RecordTail("satellite", 0, "x" * 256)),
-        (["", -1, "x" * (OUTPUT_BYTES + 1)], RecordTail()),
-        (["http", True, "\x1b[2J"], RecordTail("http", 0, "")),
-        (["x" * 65, 3, "ok", ["later"]], RecordTail("process", 3, "ok")),
-        (["http", 0, "", 1_700_000_000_000], RecordTail("http", 0, "", 1_700_000_000_000)),
-        (["http", 0, "", -1], RecordTail("http", 0, "")),
-        ([*_FIVE, ["grpc", 9090], "https"], RecordTail(ports=(("grpc", 9090),), scheme="https")),
-        ([*_FIVE, [], "", "{}"], RecordTail(foreign="{}")),
-        ([*_FIVE, [], "", 7], RecordTail()),
-        ([*_FIVE, ["grpc", 9090, "http"], "a b"], RecordTail()),
-        ([*_FIVE, ["grpc", 1, "grpc", 2], None], RecordTail()),
-        ([*_FIVE, ["grpc", "1"], 7], RecordTail()),
-        ([*_FIVE, "grpc", ""], RecordTail()),
-        ([*_FIVE, [["grpc"], 1]], RecordTail()),
+        ([], RecordExtensions()),
+        ([5, "later", None], RecordExtensions()),
+        (["kubernetes", 7], RecordExtensions("kubernetes", 7, "")),
+        (
+            ["satellite", STAMP_LIMIT + 1, "x" * OUTPUT_BYTES],
+            RecordExtensions("satellite", 0, "x" * 256),
+        ),
+        (["", -1, "x" * (OUTPUT_BYTES + 1)], RecordExtensions()),
+        (["http", True, "\x1b[2J"], RecordExtensions("http", 0, "")),
+        (["x" * 65, 3, "ok", ["later"]], RecordExtensions("process", 3, "ok")),
+        (["http", 0, "", 1_700_000_000_000], RecordExtensions("http", 0, "", 1_700_000_000_000)),
+        (["http", 0, "", -1], RecordExtensions("http", 0, "")),
+        (
+            [*_FIVE, ["grpc", 9090], "https"],
+            RecordExtensions(ports=(("grpc", 9090),), scheme="https"),
+        ),
+        ([*_FIVE, [], "", "{}"], RecordExtensions(foreign="{}")),
+        ([*_FIVE, [], "", 7], RecordExtensions()),
+        ([*_FIVE, ["grpc", 9090, "http"], "a b"], RecordExtensions()),
+        ([*_FIVE, ["grpc", 1, "grpc", 2], None], RecordExtensions()),
+        ([*_FIVE, ["grpc", "1"], 7], RecordExtensions()),
+        ([*_FIVE, "grpc", ""], RecordExtensions()),
+        ([*_FIVE, [["grpc"], 1]], RecordExtensions()),
     ],
 )
-def test_items_of_a_tail_have_defaults(items: list[object], known: RecordTail) -> None:
+def test_items_of_a_tail_have_defaults(items: list[object], known: RecordExtensions) -> None:
     """A missing item, or one with a wrong type or range, reads as its default and is kept."""
     record = decode_record(encode([*decoded(encode_record(RECORD)), *items]))
     assert (record.source, record.output) == (known.source, known.output)
@@ -343,7 +365,7 @@ def test_a_report_without_room_for_its_stamp_is_refused() -> None:
 @pytest.mark.parametrize("items", [[2], [2, "anything"], [1 << 40, *range(20)]])
 def test_another_form_is_unknown_and_no_damage(items: list[object]) -> None:
     """A record of a later version in another form is not damaged."""
-    for decoder in (decode_record, decode_intervention):
+    for decoder in (decode_record, decode_remote_op):
         with pytest.raises(RecordUnknown):
             decoder(encode(items))
 
@@ -351,7 +373,7 @@ def test_another_form_is_unknown_and_no_damage(items: list[object]) -> None:
 def test_another_kind_of_intervention_is_unknown_and_no_damage() -> None:
     """A later version may have other kinds of decisions."""
     with pytest.raises(RecordUnknown):
-        decode_intervention(encode([1, 7, "other", "a", 1, None, 3]))
+        decode_remote_op(encode([1, 7, "other", "a", 1, None, 3]))
 
 
 @given(

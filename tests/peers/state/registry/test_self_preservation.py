@@ -1,24 +1,24 @@
 import pytest
 
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.registry._self_preservation import Preservation
+from gossamer.peers.state.registry._self_preservation import SelfPreservation
 
 
-def make(size: int, **changes: float) -> Preservation:
+def make(size: int, **changes: float) -> SelfPreservation:
     """Return the state of one peer in a mesh of `size`, with all others alive."""
-    preservation = Preservation(RegistryConfig(**changes))  # type: ignore[arg-type]
+    preservation = SelfPreservation(RegistryConfig(**changes))  # type: ignore[arg-type]
     for number in range(1, size):
         preservation.lived(f"p{number}", 0.0)
     return preservation
 
 
-def kept(preservation: Preservation) -> list[str]:
+def kept(preservation: SelfPreservation) -> list[str]:
     """Return the preserved peers, after all events have been handled."""
     preservation.judge()
     return preservation.kept
 
 
-def run(preservation: Preservation, until: float) -> list[str]:
+def run(preservation: SelfPreservation, until: float) -> list[str]:
     """Let time pass; return the peers whose preservation began or ended."""
     changed = preservation.judge()
     while preservation.deadline <= until:

@@ -6,7 +6,7 @@ from trio.testing import MockClock
 from virtual.whole_peers import alive, ids, open_town, status, until
 
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.registry._self_preservation import Preservation
+from gossamer.peers.state.registry._self_preservation import SelfPreservation
 
 CONFIG = RegistryConfig()
 EDGE = ["edge-1", "edge-2", "edge-3"]
@@ -16,9 +16,9 @@ def address(name: str) -> tuple[str, int]:
     return name, 7940
 
 
-def mesh(zone: str = "edge", own_zone: str = "main") -> Preservation:
+def mesh(zone: str = "edge", own_zone: str = "main") -> SelfPreservation:
     """Return a mesh of 24 peers, of which three are in `zone`."""
-    found = Preservation(CONFIG)
+    found = SelfPreservation(CONFIG)
     found.is_at(own_zone, address("me"), 0.0)
     for number in range(20):
         found.lived(f"main-{number}", 0.0, "main", address(f"main-{number}"))
@@ -27,14 +27,14 @@ def mesh(zone: str = "edge", own_zone: str = "main") -> Preservation:
     return found
 
 
-def silence(found: Preservation, names: list[str], zone: str = "edge") -> None:
+def silence(found: SelfPreservation, names: list[str], zone: str = "edge") -> None:
     for name in names:
         found.suspected(name, 1.0, zone, address(name))
     for number, name in enumerate(names):
         found.failed(name, False, 10.0 + number)
 
 
-def kept(found: Preservation, now: float) -> list[str]:
+def kept(found: SelfPreservation, now: float) -> list[str]:
     found.judge()
     while found.deadline <= now:
         found.tick(found.deadline)

@@ -289,7 +289,7 @@ def _use_disk(
         mesh_file(gossip, storage, lambda: seeds.given),
     ]
     earlier.resume(gossip, followers, trio.current_time())
-    kv.begin(trio.current_time())
+    kv.restore_from_disk(trio.current_time())
     disk = DiskWriter(gossip, storage, earlier, wall=wall)
     disk.noops.follow(registry.noops, earlier.kept, trio.current_time())
     restored.doubt = disk.doubt

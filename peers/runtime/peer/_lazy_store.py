@@ -69,10 +69,10 @@ class LateStore:
         if self._store is not None:
             self._store.handle_all(events, now)
 
-    def begin(self, now: float) -> None:
-        """As `KeyValueStore.begin`."""
+    def restore_from_disk(self, now: float) -> None:
+        """As `KeyValueStore.restore_from_disk`."""
         if self._store is not None:
-            self._store.begin(now)
+            self._store.restore_from_disk(now)
 
     def _fills_room(self) -> bool:
         part = self._gossip.parts[self._gossip.name]

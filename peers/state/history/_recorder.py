@@ -360,10 +360,10 @@ class HistoryRecorder:
         for event in events:
             if (line := self._describe(event)) is not None and self._is_written(event, line, now):
                 self._log.add(at=at, **describe_member(event, line))
-        for fields in self._take(at):
+        for fields in self._drain_changes(at):
             self._log.add(at=at, **fields)
 
-    def _take(self, at: float) -> Iterator[dict[str, Any]]:
+    def _drain_changes(self, at: float) -> Iterator[dict[str, Any]]:
         """Remove the pending changes, and yield the fields of their events."""
         changes = self._instances.copy()
         self._instances.clear()

@@ -175,8 +175,8 @@ class Placement:
         for record in self._later.pop_due(now):
             self._now[record] = True
         version = self._history_records.part.version
-        for record, is_due in list(self._take(SLICE)):
-            self._settle(record, now, is_due=is_due)
+        for record, is_due in list(self._pop_pending(SLICE)):
+            self._reconcile_record(record, now, is_due=is_due)
         if self.eviction.is_crowded(now):
             self.eviction.pack_deletions(now)
         self._trim(now)
@@ -208,7 +208,7 @@ class Placement:
         for gone in self._keyspace.forget(record, self._mesh.clock.time(now)):
             self.check_soon(gone, now)
 
-    def _take(self, most: int) -> Iterator[tuple[str, bool]]:
+    def _pop_pending(self, most: int) -> Iterator[tuple[str, bool]]:
         while self._now and most:
             most -= 1
             record = next(iter(self._now))
@@ -222,7 +222,7 @@ class Placement:
             self._sets.clear()
         self._holders[record] = self._sets.setdefault(holders, holders)
 
-    def _settle(self, record: str, now: float, *, is_due: bool = False) -> None:
+    def _reconcile_record(self, record: str, now: float, *, is_due: bool = False) -> None:
         data, me = self._keyspace.wanted(record), self._mesh.name
         holders = self._holders.get(record, frozenset())
         living = {name for name in holders if self._is_living(name)}

@@ -95,7 +95,7 @@ class WriteRecovery:
         placement: Placement,
         writer: Writer,
         notices: DiskNotices,
-        take: Take,
+        apply_write: Take,
         now: float,
     ) -> None:
         self._mesh = mesh
@@ -103,7 +103,7 @@ class WriteRecovery:
         self._placement = placement
         self._writer = writer
         self._notices = notices
-        self._take = take
+        self._apply_write = apply_write
         self._began = now
         self._first = deque[_Group]()
         # Records that the first request need not wait for.
@@ -154,7 +154,7 @@ class WriteRecovery:
         """Return whether readers lack keys that the next ticks publish."""
         return bool(self._first)
 
-    def begin(self, now: float) -> None:
+    def restore_from_disk(self, now: float) -> None:
         """Publish all records immediately, unless they have to wait."""
         while self._first:
             self._restore(self._first.popleft(), now)
@@ -364,7 +364,7 @@ class WriteRecovery:
                 if chunk in self._chunks:
                     content = self._chunks[chunk]
                     self._keyspace.chunks.add(check_chunk(chunk, content), content)
-            self._take(key, write, now)
+            self._apply_write(key, write, now)
         # Also an incomplete write: other peers may have its pieces, and only this one the write.
         if self._keyspace.wanted(record) is None:
             return

@@ -147,7 +147,13 @@ class KeyValueStore:
         )
         self._notices = DiskNotices(mesh, self._placement.doubts, now)
         self._recovery = WriteRecovery(
-            mesh, self._keyspace, self._placement, self._writer, self._notices, self._take, now
+            mesh,
+            self._keyspace,
+            self._placement,
+            self._writer,
+            self._notices,
+            self._apply_write,
+            now,
         )
         self._warnings = QuotaWarnings(mesh, self._keyspace, self._config, warn)
         # Keys that were unknown here, and returned from the disk of another peer.
@@ -366,7 +372,7 @@ class KeyValueStore:
             # This peer's own writes arrive a second time, as events of the core.
             if known is None or known.data != value:
                 write, is_unknown = read_write(write_id, value), not self._keyspace.history(name)
-                self._take(name, write, now)
+                self._apply_write(name, write, now)
                 if is_unknown and self._may_be_deleted(owner, write):
                     self._returned.set(name, now + _RETURNED_FOR + self._placement.place(key, now))
         self._placement.add_holder(owner, key, now, is_new=is_new)
@@ -400,7 +406,7 @@ class KeyValueStore:
                 case _:
                     pass
         self._notices.review()
-        self._settle(now)
+        self._update_ephemeral_keys(now)
 
     def follow(self, registry: InstanceRegistry) -> None:
         """Set the registry whose instances keys may depend on; it must handle events first."""
@@ -408,12 +414,12 @@ class KeyValueStore:
         registry.readiness.is_restoring = self._recovery.is_restoring
         self._repeated = NoopDeletions(self._mesh, self._keyspace, self._placement, registry.noops)
 
-    def begin(self, now: float) -> None:
+    def restore_from_disk(self, now: float) -> None:
         """Restore the records from this peer's disk, before the first request.
 
         Otherwise keys would be missing for a moment.
         """
-        self._recovery.begin(now)
+        self._recovery.restore_from_disk(now)
 
     def tick(self, now: float) -> None:
         """Handle everything that is due; an early or a late call does no harm."""
@@ -422,7 +428,7 @@ class KeyValueStore:
         self._end_returned(now)
         self._recovery.tick(now)
         self._placement.tick(now)
-        self._settle(now)
+        self._update_ephemeral_keys(now)
 
     def metrics(self) -> Iterator[Metric]:
         """Return counters since the start, and present sizes."""
@@ -453,7 +459,7 @@ class KeyValueStore:
                 with suppress(Unavailable):
                     self._writer.end(key, history[0], now, is_conflict=True)
 
-    def _take(self, key: str, write: Write, now: float) -> None:
+    def _apply_write(self, key: str, write: Write, now: float) -> None:
         self._writer.stamps.observe(write.stamp, now)
         chunks, record = self._keyspace.chunks, record_key(key, write.id)
         if not all(each in chunks for each in write.needs):
@@ -481,7 +487,7 @@ class KeyValueStore:
     def _complete(self, now: float) -> None:
         """Add the writes whose last piece has arrived, all in one turn."""
         for record, write in self._keyspace.completed():
-            self._take(split_record_key(record)[0], write, now)
+            self._apply_write(split_record_key(record)[0], write, now)
             self._placement.check_soon(record, now)
 
     def _drop(self, record: str, now: float) -> None:
@@ -493,7 +499,7 @@ class KeyValueStore:
         if family_of(record) == CHUNKS:
             self._keyspace.chunks.discard(record.partition("\n")[2])
 
-    def _settle(self, now: float) -> None:
+    def _update_ephemeral_keys(self, now: float) -> None:
         """Show or hide keys whose instances changed, and end the keys of ended instances."""
         self._warnings.check(now)
         time_ms = self._mesh.clock.time(now)

@@ -128,7 +128,7 @@ class RegistryView:
             self.quarantined,
         )
         self.touched: dict[InstanceKey, None] = {}
-        """The changed instances; `OwnRecordReconciler.settle` handles and removes them."""
+        """The changed instances; `OwnRecordReconciler.reconcile_changed` handles and removes them."""
         self.new_lives: dict[str, None] = {}
         """The owners with a new life since changes were last reported."""
 
@@ -294,7 +294,7 @@ class RegistryView:
                 self._update(self.variants.spellings(subject), now)
 
     def _read(self, name: str, unread: PendingRecords, most: int, now: float) -> None:
-        keys, subjects = unread.take(most)
+        keys, subjects = unread.pop_batch(most)
         self._read_keys(name, keys, now)
         if subjects:
             self._update(subjects, now)
@@ -324,7 +324,7 @@ class RegistryView:
         if keys:
             self.apply(self._mesh.name, keys, now)
 
-    def judge(self, name: str, now: float) -> None:
+    def member_changed(self, name: str, now: float) -> None:
         """Handle a change of the member `name`, which may hide or show its instances."""
         part = self._mesh.parts.get(name)
         owner = self._owners.get(name)
@@ -335,7 +335,7 @@ class RegistryView:
             self.apply(name, (), now)
             return
         was_lost = owner.standing is OwnerStatus.LOST
-        if self._judge(owner, now):
+        if self._update_owner_status(owner, now):
             if was_lost and owner.standing is OwnerStatus.HERE:
                 hidden = {each for each in owner.stamps if self.find(each) is None}
                 self.returns.hide(name, hidden, now)
@@ -369,13 +369,13 @@ class RegistryView:
         owner = self._owners.setdefault(name, Owner(name, epoch))
         owner.epoch = epoch
         owner.standing, owner.gone_at = OwnerStatus.HERE, inf
-        self._judge(owner, now)
+        self._update_owner_status(owner, now)
         self._refresh_all(owner, now)
 
-    def _judge(self, owner: Owner, now: float) -> bool:
+    def _update_owner_status(self, owner: Owner, now: float) -> bool:
         if owner.name == self._mesh.name:
             return False
-        return owner.judge(self._mesh.members.get(owner.name), now)
+        return owner.update_status(self._mesh.members.get(owner.name), now)
 
     def _refresh_all(self, owner: Owner, now: float) -> None:
         if len(owner.stamps) > SLICE or owner.name in self.backlog:

@@ -57,7 +57,7 @@ class Owner:
     stamps: dict[InstanceKey, int] = field(default_factory=dict)
     """The instances of the part, with the stamp of each registration."""
 
-    def judge(self, member: Member | None, now: float) -> bool:
+    def update_status(self, member: Member | None, now: float) -> bool:
         """Derive the standing from the member; return whether anything about it changed."""
         before = self.standing, self.gone_at, self.is_remembered
         self.is_remembered = isinstance(member, MemberFromDisk)

@@ -127,7 +127,7 @@ class SuspectedPartition:
             self._newcomers.discard(name)
         else:
             self._lost[name] = time_ms
-            self._judge()
+            self._update_suspicion()
 
     def inherit(self, lost: int, dead: Sequence[str], time_ms: int) -> None:
         """Take over the suspicion of the peer through which this one joined.
@@ -148,7 +148,7 @@ class SuspectedPartition:
         if self._lost.pop(name, None) is not None:
             self._compare()
         else:
-            self._judge()
+            self._update_suspicion()
 
     def forgotten(self, name: str) -> None:
         """Handle a member that was dropped from the member table.
@@ -169,7 +169,7 @@ class SuspectedPartition:
         self._lost.clear()
         self._compare()
 
-    def _judge(self) -> None:
+    def _update_suspicion(self) -> None:
         missing = len(self._lost) - len(self._newcomers)
         is_alone = missing > 0 and not self._living
         self._is_likely |= is_alone or is_mass_loss(missing, self._most)

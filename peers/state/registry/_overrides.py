@@ -126,7 +126,7 @@ class Maintenances:
         found = self._of.get(owner)
         return None if found is None else found[0]
 
-    def begin(self, reason: str | None, by: str, now: float) -> None:
+    def begin_maintenance(self, reason: str | None, by: str, now: float) -> None:
         """Publish that this peer is out of service; raises `BadInput` and `RecordTooLarge`."""
         since = self._mesh.clock.time(now)
         value = encode([FORM, since, check_reason(reason), check_by(by)])

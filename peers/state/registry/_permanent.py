@@ -181,7 +181,7 @@ class PermanentInstances:
         for subject in list(self._view.instances_of(NO_PEER)):
             self._view.drop_orphan(subject, now)
 
-    def settle(self, subject: InstanceKey, entry: Entry | None, now: float) -> None:
+    def instance_changed(self, subject: InstanceKey, entry: Entry | None, now: float) -> None:
         """Handle an instance that changed in the view."""
         if entry is None or not entry.has_permanent:
             if self._has_seen_one:

@@ -105,7 +105,7 @@ class Readiness:
         self.from_disk &= self._has_disk or self.is_loading
         self._update_reasons()
 
-    def begin(self, now: float) -> bool:
+    def before_commit(self, now: float) -> bool:
         """Look at the backlog before a commit; return whether `reasons` have changed."""
         since = self._backlog.since
         if since == inf or self._is_behind:
@@ -114,7 +114,7 @@ class Readiness:
         self._is_behind = reads_disk or now < self._apart_until or now - since >= _LATE
         return self._update_reasons()
 
-    def finish(self) -> bool:
+    def after_commit(self) -> bool:
         """Look at the backlog after a commit; return whether `reasons` have changed."""
         if self.joined and not self._is_behind:
             return False  # the usual case

@@ -265,14 +265,14 @@ class OwnRecordReconciler:
         self._reports.expire(now)
         self._own.unpublished += self._reminders.expire(now)
 
-    def settle(self, now: float) -> None:
+    def reconcile_changed(self, now: float) -> None:
         """Handle every instance that changed in the view."""
         touched = self._view.touched
         while touched:
             subject = next(iter(touched))
             del touched[subject]
             try:
-                self._settle(subject, now)
+                self._reconcile_instance(subject, now)
             except Exception as error:  # noqa: BLE001 - one instance must not end all peers
                 # Lookups do not depend on it.
                 self._poison.take(error, "registry", key=instance_record_key(subject))
@@ -315,7 +315,7 @@ class OwnRecordReconciler:
             "given_up": self.rivals.given_up,
         }
 
-    def _settle(self, subject: InstanceKey, now: float) -> None:
+    def _reconcile_instance(self, subject: InstanceKey, now: float) -> None:
         entry = self._view.entry(subject)
         alone = None if entry is None else entry.alone
         mine = None if entry is None else entry.records.get(self._me)
@@ -333,9 +333,9 @@ class OwnRecordReconciler:
         if entry is not None and subject in self._own.lapsed:
             self._send_last_decision(subject, entry, now)
         self._place(subject, entry, now)
-        self._remote_ops.settle(subject, now)
-        self._reports.settle(subject, now)
-        self._reminders.settle(subject, now)
+        self._remote_ops.instance_changed(subject, now)
+        self._reports.instance_changed(subject, now)
+        self._reminders.instance_changed(subject, now)
 
     def _settle_record(self, subject: InstanceKey, entry: Entry, mine: Record, now: float) -> None:
         repeated = self._own.repeated.get(subject, 0)

@@ -88,14 +88,14 @@ class PendingRecords:
         for key in keys:
             (self.keys if family_of(key) in _OF_INSTANCES else self.others)[key] = None
 
-    def take(self, most: int) -> tuple[list[str], list[InstanceKey]]:
+    def pop_batch(self, most: int) -> tuple[list[str], list[InstanceKey]]:
         """Remove and return the first keys and instances; keys that affect instances come first."""
-        keys = _take(self.keys, most)
-        subjects = _take(self.subjects, most - len(keys))
-        return keys + _take(self.others, most - len(keys) - len(subjects)), subjects
+        keys = _pop_first(self.keys, most)
+        subjects = _pop_first(self.subjects, most - len(keys))
+        return keys + _pop_first(self.others, most - len(keys) - len(subjects)), subjects
 
 
-def _take(waiting: dict[T, None], most: int) -> list[T]:
+def _pop_first(waiting: dict[T, None], most: int) -> list[T]:
     taken = list(islice(waiting, most))
     for each in taken:
         del waiting[each]

@@ -235,7 +235,7 @@ class Registry:
         )
         subject = self._inside.home.name(subject, record, wanted)
         subject = self._view.spelled(subject, self._mesh.name)
-        self._begin(now)
+        self._advance_leases(now)
         before = self._view.find(subject)
         check_stamp(before, wanted.stamp)
         with raising_unavailable():
@@ -265,8 +265,8 @@ class Registry:
         If another service has taken the id of this peer's own service, end only the own one.
         Raises `NotFound`, and `Changed` if the instance does not have the given stamp.
         """
-        self._begin(now)
-        self._settle(service, id, now)
+        self._advance_leases(now)
+        self._refresh_instance(service, id, now)
         shown, alone = self.finding.to_end((service, id), owner)
         check_stamp(shown, stamp)
         spellings = self._view.variants.spellings((service, id))
@@ -287,7 +287,7 @@ class Registry:
         Raises `IdTaken` if another service has the id: this one stays in reserve, and its lease is
         renewed.
         """
-        self._begin(now)
+        self._advance_leases(now)
         subject = self._view.spelled((service, id), self._mesh.name)
         # This includes an instance in reserve, since its service is alive.
         is_mine = self._own.renew(subject, now)
@@ -330,8 +330,8 @@ class Registry:
         """
         subject = check_subject(service, id)
         status, output = check_override_status(status), clean_output(output)
-        self._begin(now)
-        self._settle(*subject, now)
+        self._advance_leases(now)
+        self._refresh_instance(*subject, now)
         self.finding.check_id(subject)
         shown = self.finding.shown(subject)
         if (shown.own_status, shown.output) != (status, output) or checks is not None:
@@ -371,12 +371,12 @@ class Registry:
             self._mesh.name if by is None else by,
             self._mesh.clock.time(now),
         )
-        self._begin(now)
+        self._advance_leases(now)
         return self._decide(subject, override, now)
 
     def clear_status(self, service: str, id: str, *, now: float) -> Instance:
         """Remove the override that `set_status` set, if there is one; raises `NotFound`."""
-        self._begin(now)
+        self._advance_leases(now)
         return self._decide((service, id), None, now)
 
     def accept_loss(self, service: str | None, now: float) -> int:
@@ -386,7 +386,7 @@ class Registry:
         Returns how many instances disappeared from lookups; leased ones stay until their leases
         end.
         """
-        self._begin(now)
+        self._advance_leases(now)
         before = self._services.instances
         with raising_unavailable():
             for each in (None,) if service is None else self._view.variants.services(service):
@@ -418,7 +418,7 @@ class Registry:
 
     def refresh(self, subjects: Iterable[InstanceKey], now: float) -> None:
         """Update these instances in lookups."""
-        self._begin(now)
+        self._advance_leases(now)
         for subject in subjects:
             self._view.update(subject, now)
         self._commit(now)
@@ -426,10 +426,10 @@ class Registry:
     def _set_maintenance(
         self, wanted: bool, reason: str | None, by: str | None, now: float
     ) -> None:
-        self._begin(now)
+        self._advance_leases(now)
         with raising_unavailable():
             if wanted:
-                self.maintenances.begin(reason, by or self._mesh.name, now)
+                self.maintenances.begin_maintenance(reason, by or self._mesh.name, now)
             else:
                 self.maintenances.end(now)
         self._view.read_own((MAINTENANCE,), now)
@@ -438,13 +438,13 @@ class Registry:
 
     def locate(self, name: str, ip: str | None, now: float) -> None:
         """Publish the IP address of a host name of own instances; None if the lookup found none."""
-        self._begin(now)
+        self._advance_leases(now)
         self._own.locate(name, ip, now)
         self._commit(now)
 
     def move(self, address: str, now: float) -> None:
         """Give this peer's new address to the instances that were registered without one."""
-        self._begin(now)
+        self._advance_leases(now)
         self._inside.home.move(address, now)
         self.host_names.refresh()
         self._commit(now)
@@ -464,7 +464,7 @@ class Registry:
 
     def handle_all(self, events: Iterable[Event], now: float) -> None:
         """Handle a batch of events of the core."""
-        self._begin(now)
+        self._advance_leases(now)
         # The core has an event for each change of its reasons; most events are changes of parts.
         of_core = False
         for event in events:
@@ -477,7 +477,7 @@ class Registry:
 
     def tick(self, now: float) -> None:
         """Handle everything that is due; an early or a late call does no harm."""
-        self._begin(now)
+        self._advance_leases(now)
         if now < self.deadline:
             return
         run_due(self._inside, now)
@@ -499,16 +499,16 @@ class Registry:
         """Return the number of instances of a peer, for the table of members."""
         return self.finding.count(owner)
 
-    def _begin(self, now: float) -> None:
+    def _advance_leases(self, now: float) -> None:
         self._own.leases.advance(now)
 
     def _commit(self, now: float) -> None:
         self._inside.poison.attempt("registry", self._preserve, now)
-        self._inside.reconciler.settle(now)
-        if self.readiness.begin(now):
+        self._inside.reconciler.reconcile_changed(now)
+        if self.readiness.before_commit(now):
             update_reasons(self._inside, now, of_core=False)
         self._inside.notify(self._services.commit(), now)
-        if self.readiness.finish():
+        if self.readiness.after_commit():
             update_reasons(self._inside, now, of_core=False)
             self._inside.notify(self._services.commit(), now)
         if self.readiness.joined:
@@ -516,7 +516,7 @@ class Registry:
 
     def _preserve(self, now: float) -> None:
         for name in (
-            *self._inside.preservation.judge(),
+            *self._inside.preservation.evaluate_losses(),
             *self.maintenances.changed(),
             *self._view.returns.release(now),
         ):
@@ -524,7 +524,7 @@ class Registry:
 
     # An action may come before a tick that is due. Without this, it could find an instance whose
     # time is over, which would be gone after the action.
-    def _settle(self, service: str, id: str, now: float) -> None:
+    def _refresh_instance(self, service: str, id: str, now: float) -> None:
         self._view.expire(now)
         # Events of its owner may have moved its end forward.
         for each in self._view.variants.spellings((service, id)):
@@ -532,7 +532,7 @@ class Registry:
         self._commit(now)
 
     def _decide(self, subject: InstanceKey, override: Override | None, now: float) -> Instance:
-        self._settle(*subject, now)
+        self._refresh_instance(*subject, now)
         with raising_unavailable():
             for each in self._view.variants.spellings(subject):
                 one = self._view.find(each) or self._view.absent(each)

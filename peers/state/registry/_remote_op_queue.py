@@ -143,14 +143,14 @@ class RemoteOpQueue:
         if owner == self._mesh.name:
             return  # it adopts them at once; `settle` checks each instance that changes
         for subject in self._targets.get(owner, ()):
-            self._settle(subject, now)
+            self._check_adoption(subject, now)
         if self._view.is_here(owner) or self._view.owner(owner) is None:
             self._gone_writers.discard(owner)
         elif owner not in self._gone_writers:
             wait = _place(self._mesh.name, owner) * (_INHERIT_UNTIL - _INHERIT_FROM)
             self._gone_writers.set(owner, now + _INHERIT_FROM + wait)
 
-    def settle(self, subject: InstanceKey, now: float) -> None:
+    def instance_changed(self, subject: InstanceKey, now: float) -> None:
         """Check the intervention for an instance again, because the instance changed."""
         written = self._written.get(subject)
         if written is None:
@@ -158,7 +158,7 @@ class RemoteOpQueue:
         if written.kind is RemoteOpKind.STATUS and self._view.is_over(subject, written.stamp, now):
             # It has expired, so peers that receive it from now on only need to clear the override.
             self._replace(subject, replace(written, kind=RemoteOpKind.CLEAR, override=None), now)
-        self._settle(subject, now)
+        self._check_adoption(subject, now)
 
     def expire(self, now: float) -> None:
         """Drop the interventions that were done long enough ago, or have become too old."""
@@ -206,7 +206,7 @@ class RemoteOpQueue:
             self.dropped += 1
             self._drop(next(iter(self._settling or self._written)), now)
 
-    def _settle(self, subject: InstanceKey, now: float) -> None:
+    def _check_adoption(self, subject: InstanceKey, now: float) -> None:
         remote_op = self._written[subject]
         if self._is_done(subject, remote_op):
             if subject not in self._settling:
@@ -223,7 +223,7 @@ class RemoteOpQueue:
             self._drop(subject, now)
         else:
             self._settling.pop(subject, None)
-            self._settle(subject, now)
+            self._check_adoption(subject, now)
 
     def _replace(self, subject: InstanceKey, remote_op: RemoteOp, now: float) -> None:
         key = self._key_of(subject)
@@ -331,7 +331,7 @@ class OwnerReminders:
         """The time at which `expire` must be called next."""
         return self._due.next
 
-    def settle(self, subject: InstanceKey, now: float) -> None:
+    def instance_changed(self, subject: InstanceKey, now: float) -> None:
         """Check whether the owner of an instance lacks a removal, an override or a repeat."""
         if not self._tombstones.has(subject) or subject in self._due:
             return  # the usual case

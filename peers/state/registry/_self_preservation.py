@@ -138,7 +138,7 @@ class SelfPreservation:
         self._pending_at: float | None = None
 
     def keeps(self, name: str, service: str) -> bool:
-        """Whether lookups show a dead peer's instances of a service, as of the last `judge`."""
+        """Whether lookups show a dead peer's instances of a service, as of the last `evaluate_losses`."""
         missing = self._missing.get(name)
         return missing is not None and missing.kept and service not in missing.given_up
 
@@ -148,15 +148,15 @@ class SelfPreservation:
 
     @property
     def deadline(self) -> float:
-        """The time at which `tick` must be called next, as of the last `judge`."""
+        """The time at which `tick` must be called next, as of the last `evaluate_losses`."""
         return self._deadline
 
     @property
     def kept(self) -> list[str]:
-        """The preserved peers, as of the last `judge`."""
+        """The preserved peers, as of the last `evaluate_losses`."""
         return [name for name, missing in self._missing.items() if missing.kept]
 
-    def judge(self, *, anew: bool = False) -> list[str]:
+    def evaluate_losses(self, *, anew: bool = False) -> list[str]:
         """Evaluate pending events; return the peers whose preservation began or ended.
 
         `anew` checks all missing peers, even if a check of the new ones is enough.
@@ -311,9 +311,9 @@ class SelfPreservation:
     def _judge_pending(self) -> None:
         if self._pending_at is not None:
             now, self._pending_at = self._pending_at, None
-            self._judge(now)
+            self._apply_threshold(now)
 
-    def _judge(self, now: float) -> None:
+    def _apply_threshold(self, now: float) -> None:
         threshold = self._least_loss(self._recent)
         is_loss = self._counted >= threshold
         is_doubted = self._mesh_is_doubted or self._counted + len(self._suspect) >= threshold
@@ -368,7 +368,7 @@ class SelfPreservation:
         suspects = len(self._suspect)
         self._is_doubted = self._mesh_is_doubted or len(counted) + suspects >= threshold
         self._judge_zones(now)
-        self._settle(now)
+        self._track_end_of_loss(now)
         for name, each in self._missing.items():
             kept = self._is_kept(each, now)
             if kept != each.kept:
@@ -424,7 +424,7 @@ class SelfPreservation:
             if idle and now >= each.at + config.preserve_window:
                 self._forget(name)
 
-    def _settle(self, now: float) -> None:
+    def _track_end_of_loss(self, now: float) -> None:
         confirmed = [
             each for each in self._missing.values() if each.confirmed and not each.accepted
         ]

@@ -124,7 +124,7 @@ class RegistryObjects:
         self.reconciler = OwnRecordReconciler(
             mesh, view, self.own,
             remote_ops=remote_ops, reports=reports, tombstones=tombstones, poison=poison,
-            notify=self.changes.wrap(notify), place=self.permanents.settle,
+            notify=self.changes.wrap(notify), place=self.permanents.instance_changed,
         )  # fmt: skip
         self.finding = InstanceFinder(mesh.name, view, self.reconciler.rivals)
         self.recovery = InstanceRecovery(
@@ -200,7 +200,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             if name is not None:
                 # Even if this fails, the view must update the member's instances.
                 inside.poison.attempt("registry", _update_losses, inside, event, name, now)
-                inside.view.judge(name, now)
+                inside.view.member_changed(name, now)
                 inside.reconciler.review(name, now)
 
 

@@ -87,5 +87,5 @@ class Registries:
         peer.followers += [registry, store]
         if restored is not None:
             self._disks.attend(peer, restored, now)
-            store.begin(now)
+            store.restore_from_disk(now)
             restored.show(registry, now)

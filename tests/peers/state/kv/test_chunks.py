@@ -22,7 +22,7 @@ def restarted(records: dict[str, dict[str, bytes]]) -> InstantMesh:
     for name, found in records.items():
         peer = mesh.start(name)
         peer.kv.handle_all([PreviousLife(found, 10.0, kept=True)], mesh.now)
-        peer.kv.begin(mesh.now)
+        peer.kv.restore_from_disk(mesh.now)
     mesh.run(30.0)
     return mesh
 

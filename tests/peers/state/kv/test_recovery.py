@@ -19,7 +19,7 @@ def come_back(mesh: InstantMesh, name: str, age: float) -> InstantPeer:
     mesh.epochs = round(mesh.now * 1000)
     peer = mesh.start(name)
     peer.kv.handle_all([PreviousLife(records, age, kept=True)], mesh.now)
-    peer.kv.begin(mesh.now)
+    peer.kv.restore_from_disk(mesh.now)
     return peer
 
 

@@ -107,7 +107,7 @@ def test_equal_stamps_are_told_apart_by_name() -> None:
 def test_an_owner_stands_by_its_own_life(state: Member | None, standing: OwnerStatus) -> None:
     """An owner verifies its instances only while it is alive, in the life that wrote the part."""
     owner = Owner("a", 5)
-    owner.judge(state, 100.0)
+    owner.update_status(state, 100.0)
     assert owner.standing is standing
 
 
@@ -130,9 +130,9 @@ def test_a_process_vouches_for_its_part_in_a_higher_epoch(
     Those of another process with the same name do not.
     """
     owner = Owner("a", 5)
-    owner.judge(member(Status.ALIVE), 80.0)
+    owner.update_status(member(Status.ALIVE), 80.0)
     for epoch in (6, 9):
-        owner.judge(member(status, epoch, nonce=nonce), 100.0)
+        owner.update_status(member(status, epoch, nonce=nonce), 100.0)
         assert owner.standing is standing
 
 
@@ -142,15 +142,15 @@ def test_grace_is_counted_from_the_verdict() -> None:
     One without a lease ends at once.
     """
     owner = Owner("a", 5)
-    assert not owner.judge(member(Status.ALIVE), 80.0)
+    assert not owner.update_status(member(Status.ALIVE), 80.0)
     assert owner.shown_until(RECORD) == owner.shown_until(replace(RECORD, ttl_ms=None)) == inf
-    assert owner.judge(member(Status.DEAD), 100.0)
+    assert owner.update_status(member(Status.DEAD), 100.0)
     assert owner.shown_until(RECORD) == 120.0
     assert owner.shown_until(replace(RECORD, ttl_ms=None)) == 0.0
     # A leave or a new life that is reported afterwards does not extend this.
-    assert owner.judge(member(Status.LEFT, since=110.0), 110.0)
-    assert owner.judge(member(Status.ALIVE, epoch=6, nonce=2), 115.0) is False
+    assert owner.update_status(member(Status.LEFT, since=110.0), 110.0)
+    assert owner.update_status(member(Status.ALIVE, epoch=6, nonce=2), 115.0) is False
     assert owner.shown_until(RECORD) == 120.0
-    assert owner.judge(member(Status.ALIVE), 116.0)
-    assert owner.judge(None, 130.0)
+    assert owner.update_status(member(Status.ALIVE), 116.0)
+    assert owner.update_status(None, 130.0)
     assert owner.shown_until(RECORD) == 160.0

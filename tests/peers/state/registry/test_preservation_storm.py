@@ -41,13 +41,13 @@ def test_judging_the_new_alone_is_judging_all(seed: int) -> None:
         kind, name = rng.random(), f"p{rng.randrange(size)}"
         step(some, kind, name, now)
         step(every, kind, name, now)
-        some.judge()
-        every.judge(anew=True)
+        some.evaluate_losses()
+        every.evaluate_losses(anew=True)
         assert some.kept == every.kept, seed
         if some.deadline <= now:
             for preservation in (some, every):
                 preservation.tick(now)
-        some.judge()
-        every.judge(anew=True)
+        some.evaluate_losses()
+        every.evaluate_losses(anew=True)
         assert some.kept == every.kept, seed
         assert some.deadline <= every.deadline, seed

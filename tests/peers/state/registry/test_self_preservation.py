@@ -14,16 +14,16 @@ def make(size: int, **changes: float) -> SelfPreservation:
 
 def kept(preservation: SelfPreservation) -> list[str]:
     """Return the preserved peers, after all events have been handled."""
-    preservation.judge()
+    preservation.evaluate_losses()
     return preservation.kept
 
 
 def run(preservation: SelfPreservation, until: float) -> list[str]:
     """Let time pass; return the peers whose preservation began or ended."""
-    changed = preservation.judge()
+    changed = preservation.evaluate_losses()
     while preservation.deadline <= until:
         preservation.tick(preservation.deadline)
-        changed += preservation.judge()
+        changed += preservation.evaluate_losses()
     return changed
 
 
@@ -124,7 +124,7 @@ def test_it_ends_for_one_that_is_heard_of(end: str) -> None:
     preservation = make(5)
     for name in ("p1", "p2", "p3"):
         preservation.failed(name, False, 1.0)
-    assert preservation.judge() == ["p1", "p2", "p3"]
+    assert preservation.evaluate_losses() == ["p1", "p2", "p3"]
     match end:
         case "lived":
             preservation.lived("p1", 2.0)
@@ -134,7 +134,7 @@ def test_it_ends_for_one_that_is_heard_of(end: str) -> None:
             preservation.forgotten("p1", 2.0)
         case _:
             preservation.failed("p1", True, 2.0)
-    assert preservation.judge() == ["p1"]
+    assert preservation.evaluate_losses() == ["p1"]
     assert kept(preservation) == ["p2", "p3"]
 
 

@@ -35,10 +35,10 @@ def silence(found: SelfPreservation, names: list[str], zone: str = "edge") -> No
 
 
 def kept(found: SelfPreservation, now: float) -> list[str]:
-    found.judge()
+    found.evaluate_losses()
     while found.deadline <= now:
         found.tick(found.deadline)
-        found.judge()
+        found.evaluate_losses()
     return found.kept
 
 
@@ -104,7 +104,7 @@ def test_a_peer_whose_address_another_has_taken_is_not_preserved(is_early: bool)
     if not is_early:
         assert kept(found, 20.0) == EDGE
         found.lived("new", 20.0, "main", address("edge-1"))
-        assert found.judge() == ["edge-1"]
+        assert found.evaluate_losses() == ["edge-1"]
     found.left("new", 30.0)
     assert kept(found, 200.0) == EDGE[1:]
 

@@ -5,7 +5,7 @@ from hypothesis import given, settings, strategies as st
 from virtual.cores import EPOCH, Bench, about, address_of
 
 from gossamer.gossip import MemberSuspected, Status
-from gossamer.gossip.membership._suspicions import _MANY, _NOTIFIED, _PATIENCE
+from gossamer.gossip.membership._suspicions import _NOTIFIED, _PATIENCE
 from gossamer.gossip.state import MemberUpdate, decode_member_update
 
 NAMES = [f"m{number:02}" for number in range(90)]
@@ -43,9 +43,9 @@ def _told(bench: Bench) -> dict[str, MemberUpdate]:
 
 
 def test_a_few_are_suspected_at_once(bench: Bench) -> None:
-    """Fewer accusations than a partition would cause lead to ordinary suspicions."""
-    _tell(bench, NAMES[: _MANY - 1])
-    assert _suspects(bench) == set(NAMES[: _MANY - 1])
+    """Seven accusations are fewer than a partition would cause, and lead to ordinary suspicions."""
+    _tell(bench, NAMES[:7])
+    assert _suspects(bench) == set(NAMES[:7])
     assert bench.counts("doubts") == (0,)
 
 
@@ -62,9 +62,9 @@ def test_many_are_told_and_not_suspected(bench: Bench) -> None:
 
 def test_the_boundary_is_eight_in_one_table(bench: Bench) -> None:
     """Eight accusations in one table count as many."""
-    _tell(bench, NAMES[:_MANY])
+    _tell(bench, NAMES[:8])
     assert not _suspects(bench)
-    assert len(_told(bench)) == _MANY
+    assert len(_told(bench)) == 8
 
 
 def test_who_does_not_speak_up_is_suspected_in_the_end(bench: Bench) -> None:

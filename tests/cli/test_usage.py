@@ -16,7 +16,7 @@ from real.command_line import gossamer, stranger
 from gossamer.cli import main
 from gossamer.cli.commands import lookup, mesh
 from gossamer.cli.common.failures import harmless
-from gossamer.cli.entry_point import COMMANDS
+from gossamer.cli.entry_point import COMMANDS, Commands
 from gossamer.peers.system.inputs import split_authority
 
 # These print no document: they draw, run a program, write a format of their own, or have commands.
@@ -43,6 +43,25 @@ def test_each_command_explains_itself(name: str) -> None:
     assert f"Usage: gossamer {name}" in shown.out
     assert shown.out.split("\n\n")[1].startswith("  ")
     assert ("\n  --json " in shown.out) is (name not in WITHOUT_JSON)
+
+
+def test_each_command_of_a_group_explains_itself() -> None:
+    """The help of a group, such as `kv`, lists its commands, and each has a help text."""
+    root = click.Context(Commands())
+    commands = {name: Commands().get_command(root, name) for name in COMMANDS}
+    inner = [
+        (name, word)
+        for name, command in commands.items()
+        if isinstance(command, click.Group)
+        for word in command.list_commands(root)
+    ]
+    assert ("kv", "get") in inner
+    for name, word in inner:
+        assert f"\n  {word} " in gossamer(name, "--help").out
+        shown = gossamer(name, word, "--help")
+        assert shown.code == 0
+        assert shown.out.startswith(f"Usage: gossamer {name} {word}")
+        assert shown.out.split("\n\n")[1].startswith("  "), (name, word)
 
 
 def test_help_begins_with_the_first_steps() -> None:

@@ -1,9 +1,9 @@
 """Searches small meshes for a broken promise: `make explore`, for ten minutes by default.
 
 Each mesh has two to four peers and a few events, which happen in all orders, the shortest first
-(`support/campaigns/exploring.py`). First each event is followed by any other one; then come meshes with six
-events. If a promise of `failure-model.md` is broken, the events are printed as a story, with
-the command that repeats them; the exit code is then 1.
+(`support/campaigns/exploring.py`). First each event is followed by any other one; then come meshes
+with six events. If a promise of `failure-model.md` is broken, the events are printed as a story,
+with the command that repeats them; the exit code is then 1.
 
 With `--sample`, each mesh has more events in one random order. That proves less, and finds rare
 combinations sooner.

@@ -1,14 +1,18 @@
 """Random faults on simulated meshes: `make soak` runs for half an hour by default.
 
 Each run prints its own seed, with which you can repeat it alone; the first seed determines all.
-The kinds of runs alternate: a mesh in which anything happens, with all invariants checked after
-each step (`support/virtual/world.py`); a partition of some form and length with 64 peers, and changes on
-both sides (`support/virtual/cuts.py`); the crash of most members, also while one invents others
-(`support/campaigns/losses.py`); restarts of whole peers with and without disks, while clients write
-(`support/campaigns/restarting.py`); two meshes whose peers move between them with their disks
-(`support/campaigns/moving.py`); processes that are frozen and thawed (`support/campaigns/freezing.py`); keys that
-come and go until limits are reached (`support/campaigns/filling.py`); visitors (`support/campaigns/visitors.py`). At
-the end it prints a table, and exits with 1 if any run failed.
+At the end it prints a table, and exits with 1 if any run failed.
+
+The kinds of runs alternate; their files are in `support/`:
+
+virtual/world.py         anything happens, and all invariants are checked after each step
+virtual/cuts.py          a partition of some form and length with 64 peers; both sides change
+campaigns/losses.py      most members crash, also while one invents others
+campaigns/restarting.py  whole peers restart with and without disks, while clients write
+campaigns/moving.py      peers move between two meshes with their disks
+campaigns/freezing.py    processes are frozen and thawed
+campaigns/filling.py     keys come and go until limits are reached
+campaigns/visitors.py    peers join and end all the time
 """
 
 import logging

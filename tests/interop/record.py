@@ -1,7 +1,8 @@
 """Record the requests of real Eureka clients, and the responses of a real Eureka server.
 
-    python tests/interop/record.py     # after `make interop`; writes tests/support/vendors/eureka_life.json
+    python tests/interop/record.py     # after `make interop`
 
+It writes `tests/support/vendors/eureka_life.json`.
 The clients register, renew, fetch, go out of service and back, and stop.
 Heartbeats and fetches that differ only in their times are recorded once per response.
 """

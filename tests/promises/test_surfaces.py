@@ -1,6 +1,6 @@
 """Everything that earlier versions offered to programs and shells still works in the same way.
 
-`surfaces/` has a list for each version, made from its source by `tests/support/releases/surface.py`.
+`surfaces/` has a list for each version, which `tests/support/releases/surface.py` has made.
 """
 
 import inspect

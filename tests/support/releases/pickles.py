@@ -1,6 +1,7 @@
-"""Writes a pickle of the errors and values of a released version, with what they contain.
+r"""Writes a pickle of the errors and values of a released version, with what they contain.
 
-VERSION/.venv/bin/python tests/support/releases/pickles.py VERSION > tests/promises/stored/NAME.pickle
+VERSION/.venv/bin/python tests/support/releases/pickles.py VERSION \
+    > tests/promises/stored/NAME.pickle
 """
 
 import pickle

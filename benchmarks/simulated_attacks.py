@@ -71,7 +71,7 @@ def epoch() -> dict[str, float]:
 
     wait(mesh, lambda: fewest() == INSTANCES)
     mesh.run_for(5.0)
-    owner.gossip.inside.own_life.raise_epoch(owner.gossip.epoch, mesh.now)
+    owner.gossip.inside.local_member.raise_epoch(owner.gossip.epoch, mesh.now)
     owner.drain()
     seen = []
     for _ in range(100):

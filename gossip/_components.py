@@ -91,72 +91,110 @@ class Components:
         self, context: Context, mesh_ids: MeshIds, earlier_mesh: EarlierMesh | None, now: float
     ) -> None:
         self.context, rng = context, context.rng
-        self.clock_watch = ClockSkewMonitor(context)
-        self.planner = ProbeOrder(rng)
-        self.spread = Broadcaster(context)
-        self.own_life = LocalMember(context, self.spread)
-        self.reach = SelfReachability(context, renew=self.own_life.renew)
-        self.overload = Overload(context, self.own_life)
+        self.clock_skew = ClockSkewMonitor(context)
+        self.probe_order = ProbeOrder(rng)
+        self.broadcaster = Broadcaster(context)
+        self.local_member = LocalMember(context, self.broadcaster)
+        self.reach = SelfReachability(context, renew=self.local_member.renew)
+        self.overload = Overload(context, self.local_member)
         self.out_of_reach = OutOfReach(context)
         sequence = SequenceNumbers(rng)
         self.absent_owners = AbsentOwners()
         self.membership = Membership(
-            context, self.spread, self.planner, self.own_life, left_by=self.absent_owners.epoch
+            context,
+            self.broadcaster,
+            self.probe_order,
+            self.local_member,
+            left_by=self.absent_owners.epoch,
         )
-        self.paths = PathFaults(context, self.spread, sequence, probe_soon=self.planner.hasten)
-        self.relays = Relays(context, self.spread, sequence)
-        self.responder = PingResponder(context, self.spread, self.membership, self.paths)
+        self.paths = PathFaults(
+            context, self.broadcaster, sequence, probe_soon=self.probe_order.hasten
+        )
+        self.relays = Relays(context, self.broadcaster, sequence)
+        self.responder = PingResponder(context, self.broadcaster, self.membership, self.paths)
         self.prober = Prober(
-            context, self.spread, self.membership, self.planner, self.paths, sequence
-        )  # fmt: skip
-        self.own_part = LocalState(context, self.spread, overtaken=self.own_life.overtaken)
-        self.replicas = Replicas(context, self.spread, self.own_part, self.absent_owners, now)
-        self.claims = NameClaims(context, self.spread, sequence)
-        self.gate = Handshake(context, self.claims)
+            context, self.broadcaster, self.membership, self.probe_order, self.paths, sequence
+        )
+        self.local_state = LocalState(
+            context, self.broadcaster, overtaken=self.local_member.overtaken
+        )
+        self.replicas = Replicas(
+            context, self.broadcaster, self.local_state, self.absent_owners, now
+        )
+        self.name_claims = NameClaims(context, self.broadcaster, sequence)
+        self.handshake = Handshake(context, self.name_claims)
         self.mesh_ids = mesh_ids
         self.seeds = Seeds(context, earlier_mesh)
-        self.border = MeshAdmission(context, self.gate, self.mesh_ids, self.seeds)
+        self.admission = MeshAdmission(context, self.handshake, self.mesh_ids, self.seeds)
         self.invitations = Invitations(context, self.mesh_ids, self.seeds, now)
         self.orders = SplitOrders(context, mesh_ids, self.seeds)
-        knowledge = SyncContext(
-            self.gate, self.border, self.invitations, self.spread, self.membership, self.own_part,
-            self.replicas, self.orders,
-        )  # fmt: skip
-        self.exchanges = Exchanges(context, knowledge, now)
-        self.contacts = ContactPings(context, self.spread, self.seeds)
+        sync_context = SyncContext(
+            self.handshake,
+            self.admission,
+            self.invitations,
+            self.broadcaster,
+            self.membership,
+            self.local_state,
+            self.replicas,
+            self.orders,
+        )
+        self.exchanges = Exchanges(context, sync_context, now)
+        self.contacts = ContactPings(context, self.broadcaster, self.seeds)
         self.fetches = Fetches(context, self.exchanges)
         self.missing = MissingParts(
             context, self.replicas, self.exchanges, self.fetches, self.paths
-        )  # fmt: skip
-        self.repair = AntiEntropy(
-            context, self.spread, self.replicas, self.exchanges, self.contacts, now
-        )  # fmt: skip
-        self.merging = MeshMerge(context, self.mesh_ids, self.exchanges, now)
+        )
+        self.anti_entropy = AntiEntropy(
+            context, self.broadcaster, self.replicas, self.exchanges, self.contacts, now
+        )
+        self.mesh_merge = MeshMerge(context, self.mesh_ids, self.exchanges, now)
         self.joining = Joining(
-            context, self.exchanges, self.seeds, self.mesh_ids, self.invitations, now,
+            context,
+            self.exchanges,
+            self.seeds,
+            self.mesh_ids,
+            self.invitations,
+            now,
             restarted=earlier_mesh is not None,
-        )  # fmt: skip
-        self.exclusion = JoinRefusal(
-            context, self.own_life, self.exchanges, self.joining, self.seeds
-        )  # fmt: skip
-        self.search = JoinDiagnosis(
+        )
+        self.join_refusal = JoinRefusal(
+            context, self.local_member, self.exchanges, self.joining, self.seeds
+        )
+        self.join_diagnosis = JoinDiagnosis(
             context, self.exchanges, self.seeds, self.contacts, self.joining
         )
         self.healing = PartitionHealing(
-            context, self.membership, self.exchanges, self.seeds, self.border, self.joining,
-            self.contacts, self.repair, now,
-        )  # fmt: skip
-        self.receipts = WriteAcks(context, self.spread)
-        self.renewals = HeartbeatForwarder(context, self.spread, sequence)
-        self.departure = GracefulLeave(
-            context, self.spread, is_meeting=lambda: bool(self.exchanges)
+            context,
+            self.membership,
+            self.exchanges,
+            self.seeds,
+            self.admission,
+            self.joining,
+            self.contacts,
+            self.anti_entropy,
+            now,
         )
-        self.partings = SplitCoordinator(context, self.gate, mesh_ids, self.orders)
-        self.listener = InboundDatagrams(
-            context, self.partings, self.spread, self.membership, self.responder, self.prober,
-            self.relays, self.contacts, self.healing, self.repair, self.replicas, self.receipts,
-            self.renewals,
-        )  # fmt: skip
+        self.write_acks = WriteAcks(context, self.broadcaster)
+        self.heartbeat_forwarder = HeartbeatForwarder(context, self.broadcaster, sequence)
+        self.graceful_leave = GracefulLeave(
+            context, self.broadcaster, is_meeting=lambda: bool(self.exchanges)
+        )
+        self.partings = SplitCoordinator(context, self.handshake, mesh_ids, self.orders)
+        self.inbound = InboundDatagrams(
+            context,
+            self.partings,
+            self.broadcaster,
+            self.membership,
+            self.responder,
+            self.prober,
+            self.relays,
+            self.contacts,
+            self.healing,
+            self.anti_entropy,
+            self.replicas,
+            self.write_acks,
+            self.heartbeat_forwarder,
+        )
         self.prober.start(now)
 
     def metrics(self) -> Iterator[Metric]:
@@ -165,7 +203,7 @@ class Components:
         yield from measured(PROTOCOL, context.counters)
         yield from self.membership.metrics()
         yield from self.replicas.metrics()
-        yield from self.spread.metrics()
+        yield from self.broadcaster.metrics()
         yield from self.prober.metrics()
         yield from measured(
             _STATISTICS,

@@ -65,7 +65,7 @@ class Gossip:
         if second is not None or version is not None:
             me.say(second=second, version=version and version[:VERSION_LENGTH])
         own_seal = ChecksumSeal(config.cluster) if seal is None else seal
-        context = Context.begin(config, me, own_seal, rng, now, wall_ms=wall_ms)
+        context = Context.create(config, me, own_seal, rng, now, wall_ms=wall_ms)
         earlier = earlier_mesh or EarlierMesh()
         mesh_ids = MeshIds(me, earlier.ids, earlier.parted)
         self.inside = Components(context, mesh_ids, earlier_mesh, now)
@@ -73,9 +73,9 @@ class Gossip:
         # If input arrives this late, the process was suspended.
         self._lag_limit = max(config.probe_timeout / 2, 0.1)
         self._lag_noticed = now
-        self._take_outputs()
+        self._bind_outputs()
 
-    def _take_outputs(self) -> None:
+    def _bind_outputs(self) -> None:
         self._context = context = self.inside.context
         self.outbox = context.outbox.datagrams
         self.events: list[Event] = context.events
@@ -121,7 +121,7 @@ class Gossip:
     @property
     def root(self) -> bytes:
         """A hash of all living members and parts: 16 bytes, equal at peers with the same state."""
-        return self._context.root.digest
+        return self._context.digest.value
 
     @property
     def health(self) -> int:
@@ -171,7 +171,7 @@ class Gossip:
     @property
     def rival(self) -> Address | None:
         """The address of another process with this peer's name; None if there was none lately."""
-        return self.inside.own_life.rivalry.rival
+        return self.inside.local_member.name_conflict.rival
 
     @property
     def aside(self) -> bool:
@@ -181,7 +181,7 @@ class Gossip:
     @property
     def served(self) -> bool:
         """Whether this peer was in the mesh for a while before it lost its name."""
-        return self.inside.own_life.rivalry.served
+        return self.inside.local_member.name_conflict.served
 
     @property
     def blocked_paths(self) -> Mapping[str, str]:
@@ -210,14 +210,16 @@ class Gossip:
         """Why this peer's answers may be outdated or incomplete; empty if all is well."""
         inside, isolation = self.inside, self._context.isolation
         found = (
-            inside.own_life.rivalry.reason or inside.exclusion.reason or inside.search.reason,
+            inside.local_member.name_conflict.reason
+            or inside.join_refusal.reason
+            or inside.join_diagnosis.reason,
             isolation.reason or self._context.answers.reason,
             inside.reach.reason,
             inside.out_of_reach.reason,
             inside.overload.reason,
             *inside.paths.reasons,
             inside.missing.reason,
-            inside.own_part.reason,
+            inside.local_state.reason,
         )
         return tuple(each for each in found if each is not None)
 
@@ -257,8 +259,8 @@ class Gossip:
         if wall is not None:
             self._context.clock.read(wall, now)
         self._notice_lag(now)
-        self.inside.listener.receive(datagram, sender, now)
-        self.inside.spread.flush_if_due(now)
+        self.inside.inbound.receive(datagram, sender, now)
+        self.inside.broadcaster.flush_if_due(now)
 
     def unreachable(self, address: Address, now: float) -> None:
         """Handle an ICMP "port unreachable" from the host at `address`.
@@ -267,9 +269,9 @@ class Gossip:
         """
         self._notice_lag(now)
         self.inside.relays.on_unreachable(address)
-        self.inside.claims.on_unreachable(address, now)
+        self.inside.name_claims.on_unreachable(address, now)
         self.inside.prober.on_unreachable(address, now)
-        self.inside.spread.flush_if_due(now)
+        self.inside.broadcaster.flush_if_due(now)
 
     def tick(self, now: float, wall: float | None = None) -> None:
         """Do everything that is due; `wall` is as in `receive`."""
@@ -277,7 +279,7 @@ class Gossip:
             self._context.clock.read(wall, now)
         self._notice_lag(now)
         self._context.timers.run(now)
-        self.inside.spread.flush_if_due(now)
+        self.inside.broadcaster.flush_if_due(now)
 
     def join(
         self,
@@ -293,7 +295,7 @@ class Gossip:
         peer's own then merge.
         """
         self.inside.joining.join(as_given(seeds), joined, now)
-        self.inside.search.begin(now)
+        self.inside.join_diagnosis.start_reporting(now)
 
     def acquaint(self, members: Iterable[bytes], now: float) -> None:
         """Start with these living members, given by their `own_update`, without any announcement.
@@ -304,20 +306,20 @@ class Gossip:
         own = self.own_update
         table = self._context.table
         table.fill((update for update in members if update != own), now)
-        self.inside.planner.fill(table.rows)
+        self.inside.probe_order.fill(table.rows)
         # They are all in one mesh, so all of them must derive the same id: from the first member.
         first = table.rows.get(table.ring[0])
         self.inside.mesh_ids.share([self._context.me.nonce if first is None else first.nonce])
         self.inside.joining.acquainted()
-        self.inside.own_life.rivalry.joined(now)
+        self.inside.local_member.name_conflict.joined(now)
 
     def move(self, address: Address, now: float, *, second: Address | None = None) -> None:
         """Announce another address of this peer.
 
         `second` is its address in the other IP version.
         """
-        self.inside.own_life.move(address, second, now)
-        self.inside.spread.flush_if_due(now)
+        self.inside.local_member.move(address, second, now)
+        self.inside.broadcaster.flush_if_due(now)
 
     def lose_address(self, present: Address | None, now: float) -> None:
         """Announce that others cannot reach this peer, because its host has lost the address.
@@ -326,11 +328,11 @@ class Gossip:
         The others then do not accuse this peer.
         """
         self.inside.reach.lose(present, now)
-        self.inside.spread.flush_if_due(now)
+        self.inside.broadcaster.flush_if_due(now)
 
     def leave(self, now: float) -> None:
         """Leave the mesh; `LeaveCompleted` follows after enough acknowledgements or a timeout."""
-        self.inside.departure.begin(now)
+        self.inside.graceful_leave.announce_leave(now)
 
     def remove(self, name: str, now: float) -> bool:
         """Remove a member that is gone from the whole mesh; return False if that is not permitted.
@@ -339,7 +341,7 @@ class Gossip:
         Such a member is pinged first, and removed if it does not answer.
         """
         permitted = self.inside.membership.removals.ask(name, now)
-        self.inside.spread.flush_if_due(now)
+        self.inside.broadcaster.flush_if_due(now)
         return permitted
 
     def begin_apart(self, order: PartingOrdered, now: float) -> None:
@@ -349,7 +351,7 @@ class Gossip:
         """
         if self.mesh_ids != (order.mesh_id,):  # the order may arrive twice
             self.inside = enter_new_mesh(self.inside, order, now)
-            self._take_outputs()
+            self._bind_outputs()
 
     def recall(self, epoch: int, version: int, *, is_new: bool = False) -> bool:
         """Note that the driver has an earlier process's part on disk, as of this version.
@@ -358,15 +360,15 @@ class Gossip:
         `is_new` means that no earlier process of this mesh has used the disk.
         Returns False if the mesh has already returned one.
         """
-        return self.inside.own_part.recall(epoch, version, is_new=is_new)
+        return self.inside.local_state.recall(epoch, version, is_new=is_new)
 
     def publish(self, key: str, value: bytes, now: float) -> int:
         """Write a record; return the new version of this peer's part.
 
         Raises `RecordTooLarge`, with nothing changed.
         """
-        version = self.inside.own_part.publish(key, value, now)
-        self.inside.spread.flush_if_due(now)
+        version = self.inside.local_state.publish(key, value, now)
+        self.inside.broadcaster.flush_if_due(now)
         return version
 
     def publish_all(self, records: Mapping[str, bytes | None], now: float) -> None:
@@ -374,28 +376,28 @@ class Gossip:
 
         Raises `RecordTooLarge`, with nothing changed.
         """
-        self.inside.own_part.publish_all(records, now)
-        self.inside.spread.flush_if_due(now)
+        self.inside.local_state.publish_all(records, now)
+        self.inside.broadcaster.flush_if_due(now)
 
     def make_room_with(self, spare: Callable[[Capacity, float], object]) -> None:
         """Have `spare` remove reminders, such as tombstones, before a record is refused."""
-        self.inside.own_part.spare = spare
+        self.inside.local_state.spare = spare
 
     def doubt_keys(self, reason: Reason | None) -> None:
         """Set the reason why keys would be lost if this peer stopped; None if they are safe."""
-        self.inside.own_part.doubt(reason)
+        self.inside.local_state.doubt(reason)
 
     def warn_newcomers(self, lost: int, names: Collection[str]) -> None:
         """Set how many members this peer has lost, in case it is cut off, and their names.
 
         Peers that join through it get with `Joined` how many are still lost after they have come.
         """
-        self.inside.border.lost, self.inside.border.lost_names = lost, names
+        self.inside.admission.lost, self.inside.admission.lost_names = lost, names
 
     def withdraw(self, key: str, now: float) -> bool:
         """Remove a record; return whether it existed."""
-        found = self.inside.own_part.withdraw(key, now)
-        self.inside.spread.flush_if_due(now)
+        found = self.inside.local_state.withdraw(key, now)
+        self.inside.broadcaster.flush_if_due(now)
         return found
 
     def renew(self, owner: str, mark: bytes, within: float, now: float) -> None:
@@ -403,14 +405,14 @@ class Gossip:
 
         `RenewalsHeard` follows if the owner acknowledges it.
         """
-        self.inside.renewals.pass_on(owner, mark, within, now)
+        self.inside.heartbeat_forwarder.pass_on(owner, mark, within, now)
 
     def confirm(self, wanted: int, now: float) -> WriteAck:
         """Ask for confirmations that `wanted` other peers have all records published so far.
 
         The receipt fills as they answer, without events; set `cancelled` to stop asking.
         """
-        return self.inside.receipts.ask(self.inside.own_part.part.version, wanted, now)
+        return self.inside.write_acks.ask(self.inside.local_state.part.version, wanted, now)
 
     def accept(self, sender: Address, now: float) -> Exchange:
         """Return the exchange for a stream that `sender` has opened."""
@@ -420,7 +422,7 @@ class Gossip:
     def lagged(self, seconds: float, now: float) -> None:
         """Note that the driver was blocked for some seconds; members are informed if it is long."""
         self.inside.overload.note(seconds, now)
-        self.inside.spread.flush_if_due(now)
+        self.inside.broadcaster.flush_if_due(now)
 
     # Suspension
 
@@ -433,8 +435,8 @@ class Gossip:
             self._lag_noticed = now
             self._context.counters.add("lags")
             self._context.health.note(1)
-            self.inside.own_life.rivalry.absences.suspended(lag, now)
-            self.inside.claims.abandon()
+            self.inside.local_member.name_conflict.absences.suspended(lag, now)
+            self.inside.name_claims.abandon()
             self.inside.relays.abandon()
             self.inside.prober.abandon(now)
             self.inside.membership.suspicions.postpone(lag, now)

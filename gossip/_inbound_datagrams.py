@@ -54,40 +54,40 @@ class InboundDatagrams:
         self,
         context: Context,
         partings: SplitCoordinator,
-        spread: Broadcaster,
+        broadcaster: Broadcaster,
         membership: Membership,
         responder: PingResponder,
         prober: Prober,
         relays: Relays,
         contacts: ContactPings,
         healing: PartitionHealing,
-        repair: AntiEntropy,
+        anti_entropy: AntiEntropy,
         replicas: Replicas,
-        receipts: WriteAcks,
-        renewals: HeartbeatForwarder,
+        write_acks: WriteAcks,
+        heartbeat_forwarder: HeartbeatForwarder,
     ) -> None:
         self._me = context.me
         self._table = context.table
-        self._root = context.root
-        self._questions = context.questions
+        self._digest = context.digest
+        self._pending_acks = context.pending_acks
         self._signals = context.signals
         self._counters = context.counters
         self._refusals = context.refusals
         self._seal = context.seal
         self._outbox = context.outbox
         self._partings = partings
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._membership = membership
         self._responder = responder
         self._prober = prober
         self._relays = relays
         self._contacts = contacts
         self._healing = healing
-        self._repair = repair
+        self._anti_entropy = anti_entropy
         self._replicas = replicas
-        self._receipts = receipts
-        self._renewals = renewals
-        self._unknown = UnknownUpdates(context, spread)
+        self._write_acks = write_acks
+        self._heartbeat_forwarder = heartbeat_forwarder
+        self._unknown = UnknownUpdates(context, broadcaster)
         self._rates = RateLimits(context.config, context.table.lives_at)
         self._seen: set[bytes] = set()
         self._seen_before: set[bytes] = set()
@@ -122,22 +122,22 @@ class InboundDatagrams:
             self._counters.add("unknown", packet.unknown)
             self._counters.add("refused_message", packet.malformed)
         if packet.source == self._me.name:
-            self._take_own_name(packet, now)
+            self._handle_own_name(packet, now)
         elif for_this_life:
-            self._take(packet, sender, now)
+            self._handle_datagram(packet, sender, now)
         elif to_epoch:
             self._misdirected(packet, to_epoch, sender, now)
         else:
             self._answer_unaddressed(packet, sender, now)
 
-    def _take(self, packet: DatagramBody, sender: Address, now: float) -> None:
+    def _handle_datagram(self, packet: DatagramBody, sender: Address, now: float) -> None:
         row = self._table.get(packet.source)
         if row is not None and packet.epoch < row.epoch:
             self._answer_former_life(packet, row, sender, now)
             # It may know a later process with this peer's name, too. Then one of the two has to
             # believe the other, or they would never meet.
             about_me = [each for each in packet.updates if _is_about(each, self._me.name)]
-            self._take_updates(about_me, packet.source, sender, now)
+            self._handle_updates(about_me, packet.source, sender, now)
             return
         fresh = [
             payload
@@ -145,18 +145,18 @@ class InboundDatagrams:
             if payload not in self._seen and payload not in self._seen_before
         ]
         if fresh and not self._is_stranger(packet, row):
-            self._take_updates(fresh, packet.source, sender, now)
+            self._handle_updates(fresh, packet.source, sender, now)
         row = self._table.get(packet.source)
         if row is None:
             self._answer_forgotten(packet, sender, now)
         elif row.epoch == packet.epoch:
             row.heard = now
             if row.hearsay and row.address == sender:
-                self._membership.introductions.verified(row)
+                self._membership.unverified_members.verified(row)
         if row is not None and row.status is Status.DEAD and row.epoch == packet.epoch:
             self._answer_dead(row, packet, sender, now)
         for message in packet.messages:
-            self._take_message(message, packet, row, sender, now)
+            self._handle_message(message, packet, row, sender, now)
 
     def _is_stranger(self, packet: DatagramBody, row: Member | None) -> bool:
         """Whether the sender answers a ping, but is not the member that we know by its name.
@@ -169,7 +169,7 @@ class InboundDatagrams:
             return False
         return row is None or not any(_is_same_process(each, row) for each in packet.updates)
 
-    def _take_updates(
+    def _handle_updates(
         self, payloads: list[bytes], source: str, sender: Address, now: float
     ) -> None:
         account = self._rates.account(sender)
@@ -178,12 +178,12 @@ class InboundDatagrams:
             self._counters.add("refused_rate", len(payloads) - allowed)
             del payloads[allowed:]
         # By the source address: the name in the datagram can be forged.
-        self._membership.introductions.origin = format_address(account)
+        self._membership.unverified_members.origin = format_address(account)
         for payload in payloads:
-            self._take_update(payload, source, now)
-        self._membership.introductions.origin = ""
+            self._handle_update(payload, source, now)
+        self._membership.unverified_members.origin = ""
 
-    def _take_update(self, payload: bytes, source: str, now: float) -> None:
+    def _handle_update(self, payload: bytes, source: str, now: float) -> None:
         try:
             update = decode_update(payload)
         except Malformed:
@@ -209,7 +209,7 @@ class InboundDatagrams:
         if len(self._seen) >= _SEEN_LIMIT:
             self._seen_before, self._seen = self._seen, set()
 
-    def _take_message(
+    def _handle_message(
         self,
         message: Message,
         packet: DatagramBody,
@@ -226,53 +226,53 @@ class InboundDatagrams:
                 if message.rival is not None and row is not None and row.epoch == epoch:
                     self._signals.challenged(message.rival, now)
                 self._responder.on_ping(message, sender, epoch, row, now)
-            case Ack(sequence, root):
+            case Ack(sequence, digest):
                 self._prober.on_clock(message, source, now)
-                asker = self._questions.asker(sequence)
+                asker = self._pending_acks.asker(sequence)
                 if asker is not None:
                     if message.source is not None:
                         self._signals.seen_from(source, message.source, now)
                     asker.on_ack(sequence, source, epoch, now)
-                self._compare(root, row, now)
+                self._compare_digest(digest, row, now)
             case PingReq():
                 self._relays.on_ping_req(message, sender, epoch, now)
-            case Nack(sequence, root):
+            case Nack(sequence, digest):
                 self._prober.on_nack(sequence, source)
-                self._compare(root, row, now)
-            case Relayed(sequence, root):
+                self._compare_digest(digest, row, now)
+            case Relayed(sequence, digest):
                 self._prober.on_relayed(sequence, source, now)
-                self._compare(root, row, now)
+                self._compare_digest(digest, row, now)
             case LeaveNotice(sequence):
-                self._spread.send(sender, epoch, [Ack(sequence, self._root.digest)])
+                self._broadcaster.send(sender, epoch, [Ack(sequence, self._digest.value)])
             case ReceiptRequest():
-                answer = self._receipts.on_request(message, source, epoch)
+                answer = self._write_acks.on_request(message, source, epoch)
                 if answer is not None:
-                    self._spread.send(sender, epoch, [answer])
+                    self._broadcaster.send(sender, epoch, [answer])
             case ReceiptReply(sequence):
-                self._receipts.on_reply(sequence, source)
+                self._write_acks.on_reply(sequence, source)
             case Renew():
-                self._renewals.on_renew(message, source, sender, epoch)
+                self._heartbeat_forwarder.on_renew(message, source, sender, epoch)
             case Gone(sequence):
                 self._prober.on_gone(sequence, source, now)
             case NotMe(sequence):
-                self._take_not_me(sequence, packet, row, sender, now)
+                self._handle_not_me(sequence, packet, row, sender, now)
             case _:
                 assert_never(message)
 
-    def _take_not_me(
+    def _handle_not_me(
         self, sequence: int, packet: DatagramBody, row: Member | None, sender: Address, now: float
     ) -> None:
         source = packet.source
-        asker = self._questions.asker(sequence)
+        asker = self._pending_acks.asker(sequence)
         # Check that we asked: a replayed ping can make any peer send this answer.
         asked = asker is not None and asker.on_not_me(sequence, source, sender, packet.epoch, now)
         if asked and row is not None and row.status.living and self._may_correct(source, now):
             self._healing.reborn(row, now)
 
-    def _compare(self, root: bytes, row: Member | None, now: float) -> None:
+    def _compare_digest(self, digest: bytes, row: Member | None, now: float) -> None:
         """Compare a living member's root with ours, and repair a difference."""
         if row is not None and row.status.living:
-            self._repair.on_root(row, root, now)
+            self._anti_entropy.on_digest(row, digest, now)
 
     def _answer_unaddressed(self, packet: DatagramBody, sender: Address, now: float) -> None:
         """Answer pings that are addressed to no epoch, and ignore everything else.
@@ -282,12 +282,12 @@ class InboundDatagrams:
         row = self._table.get(packet.source)
         for message in packet.messages:
             if isinstance(message, Ping):
-                self._take_message(message, packet, row, sender, now)
+                self._handle_message(message, packet, row, sender, now)
             else:
                 self._counters.add("refused_epoch")
         self._counters.add("refused_update", len(packet.updates))
 
-    def _take_own_name(self, packet: DatagramBody, now: float) -> None:
+    def _handle_own_name(self, packet: DatagramBody, now: float) -> None:
         """Handle a datagram in our own name: an echo of this peer's, or from another process."""
         for message in packet.messages:
             if isinstance(message, Ping) and packet.epoch == self._me.epoch:
@@ -309,7 +309,7 @@ class InboundDatagrams:
     def _answer_not_me(self, ping: Ping, packet: DatagramBody, sender: Address) -> None:
         if not self._me.left:
             me = self._me.update().encode()
-            self._spread.send(sender, packet.epoch, [NotMe(ping.sequence)], [me])
+            self._broadcaster.send(sender, packet.epoch, [NotMe(ping.sequence)], [me])
 
     def _answer_former_life(
         self, packet: DatagramBody, row: Member, sender: Address, now: float
@@ -318,14 +318,14 @@ class InboundDatagrams:
         self._counters.add("refused_former_life")
         if self._may_correct(row.name, now):
             payload = self._membership.describe(row)
-            self._spread.send(sender, packet.epoch, [], [payload])
+            self._broadcaster.send(sender, packet.epoch, [], [payload])
 
     def _answer_forgotten(self, packet: DatagramBody, sender: Address, now: float) -> None:
         """Inform a forgotten member that its epoch is over, so that it takes a new one."""
         alive = MemberUpdate(packet.source, packet.epoch, 0, Status.ALIVE, sender, "", 0)
         obituary = self._membership.obituary(alive)
         if obituary is not None and self._may_correct(packet.source, now):
-            self._spread.send(sender, packet.epoch, [], [obituary])
+            self._broadcaster.send(sender, packet.epoch, [], [obituary])
 
     def _answer_dead(self, row: Member, packet: DatagramBody, sender: Address, now: float) -> None:
         """Inform a member that we consider it dead, and exchange state with it."""
@@ -333,7 +333,7 @@ class InboundDatagrams:
             return
         if not any(isinstance(message, Ping) for message in packet.messages):
             payload = self._membership.describe(row)
-            self._spread.send(sender, packet.epoch, [], [payload])
+            self._broadcaster.send(sender, packet.epoch, [], [payload])
         self._healing.returned(row.name, row.address, now)
 
     def _may_correct(self, name: str, now: float) -> bool:

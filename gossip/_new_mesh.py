@@ -32,7 +32,7 @@ def enter_new_mesh(before: Components, order: PartingOrdered, now: float) -> Com
     # Of these seeds, only the members of the order may merge another mesh with the new one.
     after = Components(new, mesh_ids, EarlierMesh(seeds=[*seeds]), now)
     after.seeds.companions.update(order.members.values())
-    after.own_part.go_on(before.own_part, now)
+    after.local_state.go_on(before.local_state, now)
     after.partings.resume(before.partings, now)
     _forget_others(old, new, order, now)
     after.joining.go_on(now)
@@ -41,7 +41,7 @@ def enter_new_mesh(before: Components, order: PartingOrdered, now: float) -> Com
         _announce_leave(old, new, order)
         after.joining.join(seeds, (), when)
         after.joining.go_on(when)
-        after.search.begin(when)
+        after.join_diagnosis.start_reporting(when)
 
     new.timers.at(now + TOGETHER, find_others)
     return after

@@ -114,7 +114,7 @@ class _FollowerGuard:
             except Exception as error:  # noqa: BLE001 - what others say must not end this peer
                 self._poison.check(error)
                 if not batch:
-                    self._poison.take(error, _name(follower))
+                    self._poison.set_aside(error, _name(follower))
                     return
                 event, rest = batch[batch.at], batch[batch.at + 1 :]
                 if isinstance(event, PartChanged) and len(event.changes) > 1:
@@ -125,7 +125,7 @@ class _FollowerGuard:
                     batch, unexplained = _EventBatch(rest), None
             else:
                 if unexplained is not None:  # none of the single changes failed again
-                    self._poison.take(unexplained, _name(follower))
+                    self._poison.set_aside(unexplained, _name(follower))
                 return
 
     def tick(self, follower: Follower, now: float) -> None:
@@ -137,7 +137,7 @@ class _FollowerGuard:
             follower.tick(now)
             has_failed = self._poison.count > before and follower.deadline <= now
         except Exception as error:  # noqa: BLE001 - as above
-            self._poison.take(error, _name(follower))
+            self._poison.set_aside(error, _name(follower))
             has_failed = True
         if has_failed:
             _, last = self._rests.get(id(follower), (0.0, _FIRST_REST / 2))
@@ -151,7 +151,7 @@ class _FollowerGuard:
         try:
             deadline = follower.deadline
         except Exception as error:  # noqa: BLE001 - as above
-            self._poison.take(error, _name(follower))
+            self._poison.set_aside(error, _name(follower))
             return self._clock() + _FIRST_REST
         rest = self._rests.get(id(follower))
         return deadline if rest is None else max(deadline, rest[0])
@@ -160,11 +160,13 @@ class _FollowerGuard:
         if isinstance(event, PartChanged):
             part = self._gossip.parts.get(event.owner)
             version = 0 if part is None else part.version
-            self._poison.take(error, _name(follower), event.owner, event.changes[0][0], version)
+            self._poison.set_aside(
+                error, _name(follower), event.owner, event.changes[0][0], version
+            )
         else:
             member = getattr(event, "member", None)
             subject = getattr(event, "owner", "") if member is None else member.name
-            self._poison.take(error, _name(follower), subject)
+            self._poison.set_aside(error, _name(follower), subject)
 
 
 def _name(follower: Follower) -> str:

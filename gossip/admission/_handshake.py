@@ -56,9 +56,9 @@ def may_read(refusal: Refusal | Busy) -> bool:
 class Handshake:
     """Checks the update that a peer sends about itself in OPEN or HELLO."""
 
-    def __init__(self, context: Context, claims: NameClaims) -> None:
+    def __init__(self, context: Context, name_claims: NameClaims) -> None:
         self._me = context.me
-        self._claims = claims
+        self._name_claims = name_claims
         self._table = context.table
         self._isolation = context.isolation
         self._clock = context.clock
@@ -108,7 +108,7 @@ class Handshake:
         self._counters.add("refused_epoch_ahead")
         return EpochRefused(self._clock.time(now))
 
-    def judge(self, update: MemberUpdate, where: Address, now: float) -> Refusal | Busy | None:
+    def check_peer(self, update: MemberUpdate, where: Address, now: float) -> Refusal | Busy | None:
         """Return why the peer at `where` is not admitted, or how long it should wait; else None."""
         self._note_address(update)
         return (
@@ -137,9 +137,9 @@ class Handshake:
     def _check_name(self, update: MemberUpdate, now: float) -> Refusal | Busy | None:
         """If another process elsewhere claims a known name, first ping the known life."""
         row = self._table.get(update.name)
-        if row is None or not self._claims.compete(row, update):
+        if row is None or not self._name_claims.compete(row, update):
             return None
-        verdict = self._claims.judge(row, update.address, now)
+        verdict = self._name_claims.check_holder(row, update.address, now)
         if verdict is NameVerdict.LIVES:
             return Denied(Denial.NAME, row.address)
         if verdict is NameVerdict.ASKED or self._isolation.isolated:
@@ -185,12 +185,14 @@ class Encounter(Protocol):
 class MeshAdmission:
     """Decides with which peers of other meshes this one exchanges state."""
 
-    def __init__(self, context: Context, gate: Handshake, mesh_ids: MeshIds, seeds: Seeds) -> None:
+    def __init__(
+        self, context: Context, handshake: Handshake, mesh_ids: MeshIds, seeds: Seeds
+    ) -> None:
         self._me = context.me
         self._table = context.table
         self._events = context.events
         self._signals = context.signals
-        self._gate = gate
+        self._handshake = handshake
         self._mesh_ids = mesh_ids
         self._seeds = seeds
         self.lost = 0
@@ -219,7 +221,7 @@ class MeshAdmission:
             meeting |= Meeting.INTENDED | Meeting.CAREFUL
         lost = self.lost and self._still_lost(exchange, name)
         return replace(
-            self._gate.greet(now), mesh_ids=self._mesh_ids.all, meeting=meeting, lost=lost
+            self._handshake.greet(now), mesh_ids=self._mesh_ids.all, meeting=meeting, lost=lost
         )
 
     def _still_lost(self, exchange: Encounter, name: str) -> int:
@@ -268,14 +270,16 @@ class MeshAdmission:
         ids, greeting = self._mesh_ids, exchange.greeting
         is_newcomer = ids.remembered or not ids.all
         if ids.remembered:
-            ids.settle(())
+            ids.adopt_if_empty(())
         if exchange.purpose == "inbound" or exchange.expected:
             return False
         return is_newcomer or (greeting is not None and ids.strange(greeting.mesh_ids))
 
-    def settle(self, exchange: Encounter) -> None:
+    def adopt_mesh_ids(self, exchange: Encounter) -> None:
         """Join the mesh of a peer that lists its members, unless this peer already has one."""
-        self._mesh_ids.settle(() if exchange.greeting is None else exchange.greeting.mesh_ids)
+        self._mesh_ids.adopt_if_empty(
+            () if exchange.greeting is None else exchange.greeting.mesh_ids
+        )
 
     def is_meeting_others(self, theirs: Sequence[int]) -> bool:
         """Whether an exchange with a peer of yet another mesh than this one is running."""

@@ -61,7 +61,7 @@ class SeedCheck(Exchange):
         match frame:
             case Hello(me):
                 self._to_epoch = decode_member_update(me).epoch
-                self._put(Ask(_JOIN, self._context.root.digest, [], [], None))
+                self._put(Ask(_JOIN, self._context.digest.value, [], [], None))
             case Members(updates):
                 self._brought += max(1, len(updates))
                 if self._brought > self._context.config.exchange_items:
@@ -145,7 +145,7 @@ class Invitations:
             return Busy(_SOON)
         if not seeds.others:
             return Busy(_LATER)  # the names of the seeds may resolve later
-        refusal = self._judge(greeting.mesh_ids[0], update.address, self._has_seed, now)
+        refusal = self._check_mesh(greeting.mesh_ids[0], update.address, self._has_seed, now)
         return refusal or (Busy(_SOON) if ids.remembered else None)
 
     def _answer_as_member(
@@ -163,7 +163,7 @@ class Invitations:
             or not self._mesh_ids.strange(greeting.mesh_ids)
         ):
             return None
-        return self._judge(greeting.mesh_ids[0], update.address, self._is_unknown, now)
+        return self._check_mesh(greeting.mesh_ids[0], update.address, self._is_unknown, now)
 
     def _has_seed(self, members: Mapping[Address, int], address: Address, now: float) -> bool:
         """Whether a seed is a member; if so, this peer joins that mesh."""
@@ -176,7 +176,7 @@ class Invitations:
         """Whether no earlier life of this peer was a member."""
         return members.get(self._me.address, self._me.nonce) == self._me.nonce
 
-    def _judge(
+    def _check_mesh(
         self, mesh_id: int, address: Address, fits: _Question, now: float
     ) -> Busy | Denied | None:
         """Return None if the members of a mesh satisfy `fits`; visit the mesh to find out."""

@@ -50,7 +50,7 @@ class MeshIds:
         """Whether this process has met no other peer of its mesh."""
         return self.remembered or self.fresh or not self.all
 
-    def begin(self) -> None:
+    def found_mesh(self) -> None:
         """Begin a mesh, unless this peer has the ids of one from an earlier life."""
         if not self.all:
             self.all = (self._me.nonce,)
@@ -90,7 +90,7 @@ class MeshIds:
         """Admit peers again whose meshes were separated from this one."""
         self.parted = NEVER_PARTED
 
-    def settle(self, theirs: Sequence[int]) -> None:
+    def adopt_if_empty(self, theirs: Sequence[int]) -> None:
         """Take these ids if there are none, because their mesh has just listed its members."""
         self.remembered = False
         self.all = self.all or tuple(theirs)

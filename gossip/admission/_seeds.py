@@ -327,7 +327,7 @@ class Seeds:
             if not seed.waits:
                 self._wait(seed, seconds, now)
 
-    def settle(self) -> None:
+    def mark_member_addresses(self) -> None:
         """Treat the addresses of all members, past ones included, as part of this peer's mesh."""
         known = {row.address for row in self._table}
         for address, seed in self._seeds.items():

@@ -38,7 +38,7 @@ class SplitOrders:
         self._mesh_ids = mesh_ids
         self._seeds = seeds
 
-    def take(
+    def handle_order(
         self, order: Order, opener: bytes, greeting: Greeting | None, now: float
     ) -> Obeyed | Busy:
         """Return the answer to an order; `PartingOrdered` follows when it is carried out.
@@ -59,11 +59,11 @@ class SplitOrders:
         They may be more than this peer has, if two meshes merged a moment ago.
         """
 
-        def begin(_: float) -> None:
+        def report_order(_: float) -> None:
             remembered, seeds = self._mesh_ids.if_parted(mesh_ids), self.seeds_to_others(order)
             self._events.append(PartingOrdered(order.mesh_id, order.members, by, remembered, seeds))
 
-        self._timers.at(now + order.wait / 1000, begin)
+        self._timers.at(now + order.wait / 1000, report_order)
 
     def seeds_to_others(self, order: Order) -> tuple[str, ...]:
         """Return this peer's seeds that lead to members which stay in the old mesh."""

@@ -6,7 +6,7 @@ from random import Random
 from typing import Self
 
 from gossamer.gossip.envelope import Seal
-from gossamer.gossip.messages import ROOT_SIZE, Denied, EpochRefused, Message, encode_body
+from gossamer.gossip.messages import DIGEST_SIZE, Denied, EpochRefused, Message, encode_body
 from gossamer.gossip.state import (
     Address,
     Event,
@@ -72,21 +72,21 @@ class StateDigest:
         self.changed_at = now
         """When the root last changed.  Roots that differ soon after that may only mean that updates
         are still on their way."""
-        self._own_life = (-1, -1)
+        self._own_rank = (-1, -1)
         self._own_fingerprint = 0
 
     @property
-    def digest(self) -> bytes:
+    def value(self) -> bytes:
         """The 16 bytes on the wire: 8 for the living members, 8 for the parts."""
         me = self._me
-        members = self._table.root
+        members = self._table.digest
         if not me.left:
             life = (me.epoch, me.incarnation)
-            if self._own_life != life:
-                self._own_life = life
+            if self._own_rank != life:
+                self._own_rank = life
                 self._own_fingerprint = fingerprint(me.name, me.epoch, me.incarnation, me.nonce)
             members ^= self._own_fingerprint
-        return ((members << 64) | self._store.root).to_bytes(ROOT_SIZE)
+        return ((members << 64) | self._store.digest).to_bytes(DIGEST_SIZE)
 
 
 # Signals, by which a component calls those that are built after it.
@@ -162,7 +162,7 @@ class Context:
     me: Identity
     table: MemberTable
     store: OwnerStates
-    root: StateDigest
+    digest: StateDigest
     clock: MeshClock
     epochs: Epochs
     health: LocalHealth
@@ -170,7 +170,7 @@ class Context:
     answers: ProbeOutcomes
     timers: Timers
     signals: Signals
-    questions: PendingAcks
+    pending_acks: PendingAcks
     counters: Counters
     refusals: RefusalCounts
     seal: Seal
@@ -180,7 +180,7 @@ class Context:
     calls: list[Exchange]
 
     @classmethod
-    def begin(
+    def create(
         cls,
         config: GossipConfig,
         me: Identity,
@@ -225,7 +225,7 @@ class Context:
             me=me,
             table=table,
             store=store,
-            root=StateDigest(me, table, store, now),
+            digest=StateDigest(me, table, store, now),
             clock=clock,
             epochs=Epochs(clock),
             health=health,
@@ -233,7 +233,7 @@ class Context:
             answers=ProbeOutcomes(config.probe_interval, health, table),
             timers=Timers(),
             signals=Signals(),
-            questions=PendingAcks(),
+            pending_acks=PendingAcks(),
             counters=counters,
             refusals=refusals,
             seal=seal,

@@ -199,7 +199,7 @@ class ProbeExchange(Exchange):
         deadline: float,
         report: Callable[[ProbeResult, float], None],
         *,
-        wishes: int = 0,
+        flags: int = 0,
         padding: bytes = b"",
     ) -> None:
         super().__init__(endpoint, row.address, "probe", deadline)
@@ -208,7 +208,7 @@ class ProbeExchange(Exchange):
         self._to_epoch = row.epoch
         self._sequence = sequence
         self._report = report
-        self._put(StreamProbe(sequence, row.name, endpoint.me.name, wishes, padding))
+        self._put(StreamProbe(sequence, row.name, endpoint.me.name, flags, padding))
 
     def _handle(self, frame: Frame, now: float) -> None:
         match frame:

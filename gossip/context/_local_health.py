@@ -159,14 +159,14 @@ class ProbeOutcomes:
         kept = self._health.scale(_KEPT * self._interval)
         while self._outcomes and now >= self._outcomes[0][2] + kept:
             self._outcomes.popleft()
-        before, self.is_loss = self.is_loss, self._judge()
+        before, self.is_loss = self.is_loss, self._indicates_loss()
         return self.is_loss != before
 
     def forget(self) -> None:
         """Drop all outcomes, because this process itself was suspended when it gathered them."""
         self._outcomes.clear()
 
-    def _judge(self) -> bool:
+    def _indicates_loss(self) -> bool:
         probed = len(self._outcomes)
         missing = probed - sum(fine for _, fine, _ in self._outcomes)
         if missing < 2:

@@ -182,13 +182,13 @@ class Broadcaster:
         now: float,
         *,
         urgent: bool = True,
-        in_root: bool = True,
+        in_digest: bool = True,
     ) -> None:
         """Pass on an update that is new to this peer.
 
         If it is not `urgent`, it spreads only in rounds, to one member each, and on other
         datagrams.
-        `in_root` says whether the root covers it.
+        `in_digest` says whether the root covers it.
         """
         if self._table.living < 2:
             return  # no other member; exchanges will bring the state later
@@ -199,7 +199,7 @@ class Broadcaster:
             return
         if self.muted and origin != self._me.name:
             return
-        rumor = Rumor(key, payload, origin, received_from, now if in_root else inf)
+        rumor = Rumor(key, payload, origin, received_from, now if in_digest else inf)
         self._schedule_round(now)
         lane = self._lane[kind]
         if not urgent:
@@ -371,7 +371,7 @@ class Broadcaster:
             room -= sum(map(len, taken)) + _OVERHEAD * len(taken)
             lane = self._membership
             limit = lane.limit_in_storm if storm else lane.limit
-            taken += self.accusations.take(room, limit, _OVERHEAD)
+            taken += self.accusations.fill_datagram(room, limit, _OVERHEAD)
         return taken
 
     def _send_all(self, names: list[str], payloads: list[bytes]) -> None:
@@ -463,12 +463,12 @@ class UnknownUpdates:
     gets there.
     """
 
-    def __init__(self, context: Context, spread: Broadcaster) -> None:
+    def __init__(self, context: Context, broadcaster: Broadcaster) -> None:
         self._me = context.me
         self._table = context.table
         self._epochs = context.epochs
         self._counters = context.counters
-        self._spread = spread
+        self._broadcaster = broadcaster
         # By origin and kind: the last epoch and number. The latest change is at the end.
         self._last = BoundedMap[tuple[str, int], tuple[int, int]](_ORIGINS_LIMIT)
 
@@ -493,5 +493,7 @@ class UnknownUpdates:
         if standing <= self._last.get(key, (-1, -1)):
             return Outcome.UNCHANGED
         self._last.keep(key, standing)
-        self._spread.broadcast(UNKNOWN, key, payload, update.origin, source, now, in_root=False)
+        self._broadcaster.broadcast(
+            UNKNOWN, key, payload, update.origin, source, now, in_digest=False
+        )
         return Outcome.CHANGED

@@ -35,7 +35,7 @@ class Rumor:
     """The peer at the root of this rumor's tree."""
     received_from: str
     """The peer that sent it to us, and so does not need it."""
-    in_root_since: float = inf
+    in_digest_since: float = inf
     """When the root began to cover it; infinity if the root does not."""
     sends: int = 0
     rounds: int = 0
@@ -81,7 +81,7 @@ class RumorQueue:
     def quench(self, known_at: float) -> None:
         """Drop the rumors that the root covered at that time, because the others have them too."""
         for key, rumor in list(self._slots.items()):
-            if rumor.in_root_since < known_at:
+            if rumor.in_digest_since < known_at:
                 self.discard(key)
 
     def clear(self) -> None:
@@ -89,7 +89,7 @@ class RumorQueue:
         self._slots.clear()
         self._levels = [{}]
 
-    def take(self, room: int, limit: int, overhead: int) -> list[bytes]:
+    def fill_datagram(self, room: int, limit: int, overhead: int) -> list[bytes]:
         """Return payloads that fit into `room` bytes, and count them as sent.
 
         Each one costs its length plus `overhead`; a rumor is dropped after `limit` sends.
@@ -227,7 +227,7 @@ def share_room(lanes: tuple[Lane, ...], room: int, overhead: int, *, storm: bool
     for lane in waiting:
         share = lane.kind.share
         limit = lane.limit_in_storm if storm else lane.limit
-        payloads = lane.queue.take(room * share // shares, limit, overhead)
+        payloads = lane.queue.fill_datagram(room * share // shares, limit, overhead)
         room -= sum(map(len, payloads)) + overhead * len(payloads)
         shares -= share
         taken += payloads

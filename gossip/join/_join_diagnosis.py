@@ -51,7 +51,7 @@ class JoinDiagnosis:
         context.signals.contact_answered.listen(self._ping_answered)
         exchanges.ended.listen(self._exchange_ended)
 
-    def begin(self, now: float) -> None:
+    def start_reporting(self, now: float) -> None:
         """Start to report, if there is a reason, after the seeds have changed."""
         if self._began_at is None and not self._joining.exchanged and self._is_awaited:
             self._began_at = now

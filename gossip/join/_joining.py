@@ -93,7 +93,7 @@ class Joining:
             # An operator wants this peer in a mesh that it has not met.
             self.is_first = False
         if not (given or self._awaits_members or self.exchanged or self.is_first):
-            self._begin(now)
+            self._found_mesh(now)
         if self.joined != before:
             self._events.append(ConditionChanged())
         self._join_more(now)
@@ -101,7 +101,7 @@ class Joining:
         if self.exchanged:
             for text in joined:
                 for address in given[text].addresses:
-                    self._exchanges.begin("heal", address, now)
+                    self._exchanges.start_sync("heal", address, now)
 
     def go_on(self, now: float) -> None:
         """Count as joined at once: this peer's mesh has just begun, and it looks for the others."""
@@ -116,7 +116,7 @@ class Joining:
     def enter(self, now: float, lost: int = 0) -> None:
         """Report that this peer has joined the mesh; `lost` is the same as in `Joined`."""
         self.exchanged = True
-        self._seeds.settle()
+        self._seeds.mark_member_addresses()
         self._events.append(Joined(self._table.living, lost))
         self._signals.joined(now)
 
@@ -127,7 +127,7 @@ class Joining:
         for address in [*self._seeds.due(), *self._former_members(now)]:
             if len(self._exchanges) >= _JOINS_AT_ONCE:
                 return
-            self._exchanges.begin("join", address, now)
+            self._exchanges.start_sync("join", address, now)
 
     def _former_members(self, now: float) -> list[Address]:
         """Return the addresses of former members that are to be tried, if it is time for that."""
@@ -139,7 +139,7 @@ class Joining:
         """Join a mesh in which a seed is a member."""
         if not self.exchanged and not self._me.aside:
             self._seeds.accept(address)
-            self._exchanges.begin("join", address, now)
+            self._exchanges.start_sync("join", address, now)
 
     def _exchange_ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         if self._me.aside:
@@ -175,7 +175,7 @@ class Joining:
         self._mesh_ids.forget()
         self._events.append(MeshLeft(address))
         # The followers of the core receive the event before this exchange begins.
-        self._exchanges.begin("join", address, now)
+        self._exchanges.start_sync("join", address, now)
 
     def _met_self(self, _address: object, now: float) -> None:
         self._look_whether_first(now)
@@ -186,20 +186,20 @@ class Joining:
             self.begins_at = None
         elif self.begins_at is None:
             self.begins_at = now + self._config.bootstrap_wait
-            self._timers.at(self.begins_at, self._begin_if_first)
+            self._timers.at(self.begins_at, self._found_mesh_if_first)
 
-    def _begin_if_first(self, now: float) -> None:
+    def _found_mesh_if_first(self, now: float) -> None:
         self._look_whether_first(now)
         if self.begins_at is not None and now >= self.begins_at:
             self.begins_at = None
-            self._begin(now)
+            self._found_mesh(now)
             self._events.append(MeshBegun())
 
-    def _begin(self, now: float) -> None:
+    def _found_mesh(self, now: float) -> None:
         """Begin a mesh, or continue the one of an earlier life."""
         self.is_first = True
         self._awaits_members = False
-        self._mesh_ids.begin()
+        self._mesh_ids.found_mesh()
         self._signals.began_mesh(now)
 
 
@@ -222,7 +222,7 @@ class JoinRefusal:
     def __init__(
         self,
         context: Context,
-        own_life: LocalMember,
+        local_member: LocalMember,
         exchanges: Exchanges,
         joining: Joining,
         seeds: Seeds,
@@ -234,8 +234,8 @@ class JoinRefusal:
         self._table = context.table
         self._timers = context.timers
         self._events = context.events
-        self._own_life = own_life
-        self._rivalry = own_life.rivalry
+        self._local_member = local_member
+        self._name_conflict = local_member.name_conflict
         self._exchanges = exchanges
         self._joining = joining
         self._seeds = seeds
@@ -265,13 +265,15 @@ class JoinRefusal:
                 if self._clock.wall(now) < time + _CLOSE_MS:
                     # The clock was ahead when this peer started, or when it
                     # wrote its epoch to disk.
-                    self._own_life.begin_anew(now)
+                    self._local_member.lower_epoch(now)
                     return
                 before, self._ahead = self._ahead, (self._me.epoch - time) / 1000
                 if before is None:
                     self._events += [ConditionChanged(), ClockRefused(address, self._ahead)]
             case Denied(denial, about) if denial == Denial.NAME:
-                self._rivalry.refused(about or address, now, is_member=self._joining.exchanged)
+                self._name_conflict.refused(
+                    about or address, now, is_member=self._joining.exchanged
+                )
             case _:
                 pass
 
@@ -295,14 +297,14 @@ class JoinRefusal:
         known = [row.address for row in self._table if row.status is not Status.LEFT]
         addresses = list(dict.fromkeys([*known, *self._seeds.addresses]))
         for address in self._rng.sample(addresses, min(_ASKED_AT_ONCE, len(addresses))):
-            self._exchanges.begin("join", address, now)
+            self._exchanges.start_sync("join", address, now)
 
     def _ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         """Take the name back after a member has admitted this peer."""
         if not self._me.aside:
             return
         if reason is None and now >= self._calm_from:
-            self._rivalry.come_back(now)
+            self._name_conflict.come_back(now)
             self._joining.enter(now)
         elif exchange.purpose == "join" and exchange.retry_after is not None:
             # The member first asks the other process, and uses the answer only for a short time.
@@ -310,6 +312,6 @@ class JoinRefusal:
 
             def again(when: float) -> None:
                 if self._me.aside:
-                    self._exchanges.begin("join", address, when)
+                    self._exchanges.start_sync("join", address, when)
 
             self._timers.at(now + exchange.retry_after, again)

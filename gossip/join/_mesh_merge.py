@@ -102,4 +102,4 @@ class MeshMerge:
         """Exchange greetings with a member, and nothing else."""
         row = self._table.get(name)
         if row is not None:
-            self._exchanges.begin("fetch", row.address, now, row=row, owners=[])
+            self._exchanges.start_sync("fetch", row.address, now, row=row, owners=[])

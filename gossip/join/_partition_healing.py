@@ -31,10 +31,10 @@ class PartitionHealing:
         membership: Membership,
         exchanges: Exchanges,
         seeds: Seeds,
-        border: MeshAdmission,
+        admission: MeshAdmission,
         joining: Joining,
         contacts: ContactPings,
-        repair: AntiEntropy,
+        anti_entropy: AntiEntropy,
         now: float,
     ) -> None:
         self._config = context.config
@@ -47,10 +47,10 @@ class PartitionHealing:
         self._membership = membership
         self._exchanges = exchanges
         self._seeds = seeds
-        self._border = border
+        self._admission = admission
         self._joining = joining
         self._contacts = contacts
-        self._repair = repair
+        self._anti_entropy = anti_entropy
         self._awaiting_return = False
         context.signals.contact_answered.listen(self.returned)
         exchanges.ended.listen(self._exchange_ended)
@@ -63,16 +63,16 @@ class PartitionHealing:
     def _heal(self, now: float) -> None:
         self._arm(now)
         table = self._table
-        names = self._border.ours(table.dead, now)
+        names = self._admission.ours(table.dead, now)
         strangers = self._seeds.strange() if self._joining.exchanged else []
         absent = len(names) + len(strangers)
         if self._me.left:
             return
         self._inform_suspect()
-        if self._health.score and not self._repair.comparing:
+        if self._health.score and not self._anti_entropy.comparing:
             # Poor local health slows accusations down, but must not slow down the
             # repair of missed changes.
-            self._repair.compare_with_random_member()
+            self._anti_entropy.compare_with_random_member()
         if not absent:
             return
         if self._rng.random() * table.living >= 2 * absent:
@@ -104,21 +104,21 @@ class PartitionHealing:
             return
         away = len(self._table.dead)
         if away < 2 or not self._joining.exchanged:
-            self._exchanges.begin("heal", address, now)
+            self._exchanges.start_sync("heal", address, now)
         elif not self._awaiting_return:
             self._awaiting_return = True
 
             def meet(when: float) -> None:
                 self._awaiting_return = False
                 if not self._lives(source):
-                    self._exchanges.begin("heal", address, when)
+                    self._exchanges.start_sync("heal", address, when)
 
             wait = min(_RETURN_WAIT * away, _LONGEST_RETURN_WAIT) * self._rng.random()
             self._timers.at(now + wait, meet)
 
     def reborn(self, row: Member, now: float) -> None:
         """Exchange state with a new life of a member, which may not know any other peer."""
-        self._exchanges.begin("heal", row.address, now)
+        self._exchanges.start_sync("heal", row.address, now)
 
     def _lives(self, name: str) -> bool:
         row = self._table.get(name)
@@ -131,6 +131,6 @@ class PartitionHealing:
             address = exchange.address
 
             def again(when: float) -> None:
-                self._exchanges.begin("heal", address, when)
+                self._exchanges.start_sync("heal", address, when)
 
             self._timers.at(now + exchange.retry_after, again)

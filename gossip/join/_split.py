@@ -184,7 +184,7 @@ class SplitCoordinator:
     """Carries out the orders of this peer's operators, one at a time."""
 
     def __init__(
-        self, context: Context, gate: Handshake, mesh_ids: MeshIds, orders: SplitOrders
+        self, context: Context, handshake: Handshake, mesh_ids: MeshIds, orders: SplitOrders
     ) -> None:
         self._me = context.me
         self._rng = context.rng
@@ -192,7 +192,7 @@ class SplitCoordinator:
         self._timers = context.timers
         self._endpoint = context.endpoint
         self._calls = context.calls
-        self._gate = gate
+        self._handshake = handshake
         self._mesh_ids = mesh_ids
         self._orders = orders
         self._silent_until = float("-inf")
@@ -236,7 +236,7 @@ class SplitCoordinator:
             return row.address
         return self.former[name][1] if name in self.former else None
 
-    def begin(self, members: Mapping[str, Address], now: float) -> SplitProgress:
+    def start_split(self, members: Mapping[str, Address], now: float) -> SplitProgress:
         """Move these members to a new mesh; the previous order must have finished."""
         wait = _FIRST + _FOR_EACH * len(members)
         order = Order(self._choose_id(members), dict(members), round(wait * 1000))
@@ -317,7 +317,7 @@ class SplitCoordinator:
         # After a merge, the member may not have all mesh ids yet. `JOINING` makes it identify
         # itself, instead of only denying a mesh that it has left before.
         meeting = Meeting(0) if epoch is None else Meeting.JOINING
-        greeting = replace(self._gate.greet(now), mesh_ids=self._mesh_ids.all, meeting=meeting)
+        greeting = replace(self._handshake.greet(now), mesh_ids=self._mesh_ids.all, meeting=meeting)
         order = replace(parting.order, wait=wait)
         each.call = SplitCall(self._endpoint, greeting, name, epoch, order, on_result, now + _CALL)
         self._calls.append(each.call)

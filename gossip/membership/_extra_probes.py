@@ -105,7 +105,7 @@ class UrgentProbes:
         context: Context,
         suspicions: Suspicions,
         deaths: RecentDeaths,
-        planner: ProbeOrder,
+        probe_order: ProbeOrder,
         probe: Callable[[UrgentProbe, float], None],
     ) -> None:
         """`probe` is called for each member, as the budget of the period allows."""
@@ -119,7 +119,7 @@ class UrgentProbes:
         self._events = context.events
         self._deaths = deaths
         self._suspicions = suspicions
-        self._planner = planner
+        self._probe_order = probe_order
         self._probe = probe
         self._waiting: dict[str, UrgentProbe] = {}
         # Counters of the current period, which starts with the first of these probes.
@@ -141,7 +141,7 @@ class UrgentProbes:
         """Queue a few random members, once per period, to estimate how many are missing."""
         if self._is_enabled and not self._has_drawn:
             self._has_drawn = True
-            for name in self._planner.draw(_DRAWN):
+            for name in self._probe_order.draw(_DRAWN):
                 self.add(name, drawn=True)
 
     def start(self, now: float) -> None:

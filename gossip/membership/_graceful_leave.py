@@ -21,16 +21,16 @@ class GracefulLeave:
     """Sends this peer's leave to members, and waits for acknowledgements."""
 
     def __init__(
-        self, context: Context, spread: Broadcaster, *, is_meeting: Callable[[], bool]
+        self, context: Context, broadcaster: Broadcaster, *, is_meeting: Callable[[], bool]
     ) -> None:
         self._config = context.config
         self._rng = context.rng
         self._me = context.me
         self._table = context.table
         self._timers = context.timers
-        self._questions = context.questions
+        self._pending_acks = context.pending_acks
         self._events = context.events
-        self._spread = spread
+        self._broadcaster = broadcaster
         # Whether an exchange is running: its other side may know us before we know it.
         self._is_meeting = is_meeting
         self._pending: dict[int, str] = {}
@@ -44,7 +44,7 @@ class GracefulLeave:
         """How many leave messages may still be acknowledged."""
         return len(self._pending)
 
-    def begin(self, now: float) -> None:
+    def announce_leave(self, now: float) -> None:
         """Leave the mesh; a second call does nothing."""
         me = self._me
         if me.left:
@@ -59,7 +59,7 @@ class GracefulLeave:
 
     def on_ack(self, sequence: int, source: str, epoch: int, now: float) -> None:
         """Count an acknowledgement."""
-        self._questions.close(sequence, self)
+        self._pending_acks.close(sequence, self)
         if self._pending.pop(sequence, None) == source:
             self.acknowledged[source] = None
             self._check()
@@ -85,8 +85,8 @@ class GracefulLeave:
             row = self._table.rows[name]
             sequence = self._rng.getrandbits(32)
             self._pending[sequence] = name
-            self._questions.open(sequence, self)
-            self._spread.send(row.address, row.epoch, [LeaveNotice(sequence)], [payload])
+            self._pending_acks.open(sequence, self)
+            self._broadcaster.send(row.address, row.epoch, [LeaveNotice(sequence)], [payload])
         self._timers.at(min(now + _REPEAT, self._ends_at), self._send_leave)
 
     def _check(self) -> None:
@@ -98,6 +98,6 @@ class GracefulLeave:
         if not self.completed:
             self.completed = True
             for sequence in self._pending:
-                self._questions.close(sequence, self)
+                self._pending_acks.close(sequence, self)
             self._pending.clear()
             self._events.append(LeaveCompleted(len(self.acknowledged)))

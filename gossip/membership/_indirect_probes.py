@@ -23,13 +23,13 @@ class PingResponder:
     """Answers pings."""
 
     def __init__(
-        self, context: Context, spread: Broadcaster, membership: Membership, paths: PathFaults
+        self, context: Context, broadcaster: Broadcaster, membership: Membership, paths: PathFaults
     ) -> None:
         self._me = context.me
-        self._root = context.root
+        self._digest = context.digest
         self._clock = context.clock
         self._signals = context.signals
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._membership = membership
         self._paths = paths
 
@@ -46,12 +46,12 @@ class PingResponder:
             first.append(self._me.update().encode())
         if row is not None:
             first += self._membership.warning(row)
-        ack = Ack(message.sequence, self._root.digest)
-        if message.wishes & PingFlags.CLOCK:
+        ack = Ack(message.sequence, self._digest.value)
+        if message.flags & PingFlags.CLOCK:
             ack.clock = self._clock.wall(now)
         if row is not None and row.address != sender and row.epoch == epoch:
             ack.source = sender
-        self._spread.send(sender, epoch, [ack], first)
+        self._broadcaster.send(sender, epoch, [ack], first)
 
 
 _RELAYS_LIMIT = 256
@@ -71,14 +71,16 @@ class Relay:
 class Relays:
     """The pings that other peers have asked for, until they are answered."""
 
-    def __init__(self, context: Context, spread: Broadcaster, sequence: SequenceNumbers) -> None:
+    def __init__(
+        self, context: Context, broadcaster: Broadcaster, sequence: SequenceNumbers
+    ) -> None:
         self._config = context.config
         self._table = context.table
-        self._root = context.root
+        self._digest = context.digest
         self._timers = context.timers
-        self._questions = context.questions
+        self._pending_acks = context.pending_acks
         self._counters = context.counters
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._sequence = sequence
         # By the sequence number of this peer's own ping.
         self._under_way: dict[int, Relay] = {}
@@ -94,7 +96,7 @@ class Relays:
         row = self._table.get(request.target)
         if row is not None and row.definite and row.epoch == request.epoch:
             # The target is already known to be dead on evidence; the requester has missed that.
-            self._spread.send(requester, epoch, [Gone(sequence)])
+            self._broadcaster.send(requester, epoch, [Gone(sequence)])
             return
         address = self._address_of(request)
         if len(self._under_way) >= _RELAYS_LIMIT or address is None:
@@ -111,8 +113,8 @@ class Relays:
         # The nack has to arrive before the requester judges its probe.
         timer = self._timers.at(now + share * request.budget / 1000, give_up)
         self._under_way[own] = Relay(requester, epoch, sequence, address, timer)
-        self._questions.open(own, self)
-        self._spread.send(address, request.epoch, [Ping(own, request.target)])
+        self._pending_acks.open(own, self)
+        self._broadcaster.send(address, request.epoch, [Ping(own, request.target)])
 
     def _address_of(self, request: PingReq) -> Address | None:
         """Return where to ping the target; None if no living member is known there."""
@@ -127,8 +129,8 @@ class Relays:
         """Report that the target answered."""
         if sequence in self._under_way:
             relay = self._end(sequence)
-            answer = Relayed(relay.sequence, self._root.digest)
-            self._spread.send(relay.requester, relay.requester_epoch, [answer])
+            answer = Relayed(relay.sequence, self._digest.value)
+            self._broadcaster.send(relay.requester, relay.requester_epoch, [answer])
 
     def on_not_me(
         self, sequence: int, source: str, sender: Address, epoch: int, now: float
@@ -151,14 +153,14 @@ class Relays:
 
     def _report_gone(self, own: int) -> None:
         relay = self._end(own)
-        self._spread.send(relay.requester, relay.requester_epoch, [Gone(relay.sequence)])
+        self._broadcaster.send(relay.requester, relay.requester_epoch, [Gone(relay.sequence)])
 
     def _send_nack(self, requester: Address, epoch: int, sequence: int) -> None:
         if self._config.nacks:
-            self._spread.send(requester, epoch, [Nack(sequence, self._root.digest)])
+            self._broadcaster.send(requester, epoch, [Nack(sequence, self._digest.value)])
 
     def _end(self, own: int) -> Relay:
         relay = self._under_way.pop(own)
         relay.timer.cancel()
-        self._questions.close(own, self)
+        self._pending_acks.close(own, self)
         return relay

@@ -31,7 +31,7 @@ _RAISE_INTERVAL = 1.0
 class LocalMember:
     """Keeps this peer's epoch and incarnation above those of any update against it."""
 
-    def __init__(self, context: Context, spread: Broadcaster) -> None:
+    def __init__(self, context: Context, broadcaster: Broadcaster) -> None:
         self._config = context.config
         self._me = context.me
         self._clock = context.clock
@@ -43,12 +43,12 @@ class LocalMember:
         self._counters = context.counters
         self._events = context.events
         self._timers = context.timers
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._announced_at = float("-inf")
         self._raised_at = float("-inf")
         # A new epoch above this one is due a little later; -1 if none is due.
         self._raise_above = -1
-        self.rivalry = NameConflictResolver(
+        self.name_conflict = NameConflictResolver(
             context, announce=self.announce, raise_epoch=self.outbid, refute=self.raise_epoch
         )
 
@@ -57,7 +57,7 @@ class LocalMember:
         self._announced_at = now
         me = self._me
         payload = me.update().encode()
-        self._spread.broadcast(MEMBERSHIP, me.name, payload, me.name, "", now)
+        self._broadcaster.broadcast(MEMBERSHIP, me.name, payload, me.name, "", now)
 
     def renew(self, now: float) -> None:
         """Announce changed properties with a higher incarnation, which outranks older updates."""
@@ -100,7 +100,7 @@ class LocalMember:
         """Take an epoch above a rival's, and announce the rival; return False if too early."""
         return self._raise(above, now, rival=rival)
 
-    def begin_anew(self, now: float) -> None:
+    def lower_epoch(self, now: float) -> None:
         """Take a lower epoch, from the current time, because the mesh rejects this one as too high.
 
         No member has accepted the old epoch, so no member will miss it.
@@ -146,7 +146,7 @@ class LocalMember:
             return
         other_life = update.nonce != me.nonce
         if not other_life and update.about.marks & MemberFlags.VOUCHED:
-            self.rivalry.vouched = True
+            self.name_conflict.vouched = True
         same_epoch = other_life and update.epoch == me.epoch
         # An incarnation cannot refute a leave: that epoch is over.
         is_over = update.status is Status.LEFT and update.epoch == me.epoch
@@ -158,7 +158,7 @@ class LocalMember:
             self._counters.add("refused_epoch_ahead")
             return
         if other_life and update.status.living and update.address != me.address:
-            self.rivalry.on_update(update, now)
+            self.name_conflict.on_update(update, now)
         elif update.epoch > me.epoch or other_life:
             # This is about an earlier process of ours, whose clock was ahead or which had the same
             # epoch. A higher incarnation cannot refute an update about another process.

@@ -56,9 +56,9 @@ class Membership:
     def __init__(
         self,
         context: Context,
-        spread: Broadcaster,
-        planner: ProbeOrder,
-        own_life: LocalMember,
+        broadcaster: Broadcaster,
+        probe_order: ProbeOrder,
+        local_member: LocalMember,
         *,
         left_by: Callable[[str], int],
     ) -> None:
@@ -66,28 +66,30 @@ class Membership:
         self._config = context.config
         self._me = context.me
         self._table = context.table
-        self._root = context.root
+        self._digest = context.digest
         self._epochs = context.epochs
         self._isolation = context.isolation
         self._clock = context.clock
         self._signals = context.signals
         self._counters = context.counters
         self._events = context.events
-        self._spread = spread
-        self._planner = planner
-        self._own_life = own_life
-        self.suspicions = Suspicions(context, spread, planner, time_is_over=self._declare_timed_out)
+        self._broadcaster = broadcaster
+        self._probe_order = probe_order
+        self._local_member = local_member
+        self.suspicions = Suspicions(
+            context, broadcaster, probe_order, time_is_over=self._declare_timed_out
+        )
         self._tombstones = Tombstones(context, left_by=left_by)
-        self._doubts = DeferredSuspicions(context, spread, self._suspect_by_hearsay)
+        self._deferred = DeferredSuspicions(context, broadcaster, self._suspect_by_hearsay)
         self.unreached = Unreached(context)
-        self.introductions = UnverifiedMembers(
+        self.unverified_members = UnverifiedMembers(
             context,
-            spread,
-            planner.unverified,
+            broadcaster,
+            probe_order.unverified,
             enlist=self._add_verified,
             drop=self._drop_unverified,
         )
-        self.removals = Removals(context, spread, turn=self._apply)
+        self.removals = Removals(context, broadcaster, turn=self._apply)
 
     def merge(
         self, update: MemberUpdate, payload: bytes, source: str, channel: Channel, now: float
@@ -95,7 +97,7 @@ class Membership:
         """Merge an update that the peer `source` sent; return how it changed the table."""
         me = self._me
         if update.name == me.name:
-            self._own_life.on_update(update, now)
+            self._local_member.on_update(update, now)
             return Outcome.UNCHANGED
         row = self._table.rows.get(update.name)
         if row is not None and row.encoded == payload:
@@ -158,7 +160,7 @@ class Membership:
         """
         accusations: list[MemberUpdate] = []
         for update, payload, age in table:
-            if self._doubts.concerns(update):
+            if self._deferred.concerns(update):
                 accusations.append(update)
             elif not update.status.living and update.name not in self._table.rows:
                 self._add_departed(update, payload, source, age, now)
@@ -166,7 +168,7 @@ class Membership:
                 self.merge(update, payload, source, "met", now)
             else:
                 self.merge(update, payload, source, "exchange", now)
-        self._doubts.add(accusations, source, now)
+        self._deferred.add(accusations, source, now)
 
     def _suspect_by_hearsay(self, update: MemberUpdate, source: str, now: float) -> None:
         self.merge(update, update.encode(), source, "exchange", now)
@@ -181,9 +183,9 @@ class Membership:
         row = self._table.get(name)
         if row is None or not row.status.living:
             return
-        if self.introductions.may_be_invented(row):
+        if self.unverified_members.may_be_invented(row):
             self._drop_unverified(row)
-            self.introductions.distrust(now)
+            self.unverified_members.distrust(now)
             return
         update = replace(update_about(row, self._me.name), status=Status.SUSPECT)
         payload = update.encode()
@@ -249,7 +251,7 @@ class Membership:
 
     def reap(self, now: float) -> None:
         """Remove members that have been gone for long, and expired tombstones."""
-        self._own_life.rivalry.reap(now)
+        self._local_member.name_conflict.reap(now)
         self._tombstones.reap(now)
 
     def metrics(self) -> Iterator[Metric]:
@@ -262,7 +264,7 @@ class Membership:
             {
                 **{f"members_{status.label}": by_status[status] for status in Status},
                 "suspicions": len(self.suspicions),
-                "doubts": len(self._doubts),
+                "doubts": len(self._deferred),
                 "removals": len(self.removals),
                 "member_tombstones": len(self._tombstones),
             },
@@ -287,7 +289,7 @@ class Membership:
         """List a member that was gone before this peer knew it, as long as others do."""
         config = self._config
         if update.name == self._me.name:
-            self._own_life.on_update(update, now)
+            self._local_member.on_update(update, now)
         elif age < (config.left_for if update.status is Status.LEFT else config.dead_for):
             self.merge(update, payload, source, "exchange", now)
             row = self._table.get(update.name)
@@ -300,16 +302,16 @@ class Membership:
         if len(self._table) >= self._config.member_limit:
             self._counters.add("refused_members")
             return Outcome.DECLINED
-        if channel != "met" and not self.introductions.admits(update, payload, source, now):
+        if channel != "met" and not self.unverified_members.admits(update, payload, source, now):
             self._tombstones.spare(update.name)
             return Outcome.DECLINED
         row = self._put(update, payload, now)
         if channel != "met" and row.status.living:
-            self.introductions.listed(row)
+            self.unverified_members.listed(row)
         if update.status is Status.SUSPECT:
-            self.suspicions.begin(row, update.accuser, now)
+            self.suspicions.start_timeout(row, update.accuser, now)
         if row.status.living:
-            self._planner.add(row.name)
+            self._probe_order.add(row.name)
             self._events.append(MemberJoined(row))
             self._signals.revived(row.name, row.epoch, now)
         self._broadcast(update, payload, source, now)
@@ -322,7 +324,7 @@ class Membership:
     def _drop_unverified(self, row: Member) -> None:
         """Remove a member that may never have existed, without accusing it."""
         self.suspicions.end(row.name)
-        self._planner.remove(row.name)
+        self._probe_order.remove(row.name)
         self._table.remove(row.name)
         self._clock.forget(row.name)
         self._tombstones.spare(row.name)
@@ -341,9 +343,9 @@ class Membership:
         status, events = row.status, self._events
         if status.living:
             if not before.living or row.epoch != epoch:
-                self._planner.add(row.name)
+                self._probe_order.add(row.name)
                 if row.hearsay:
-                    self.introductions.listed(row)
+                    self.unverified_members.listed(row)
                 if before is Status.DEAD:
                     self._signals.member_returned(now)
                 events.append(MemberReturned(row))
@@ -355,11 +357,11 @@ class Membership:
             elif row.address != address or row.zone != zone:
                 events.append(MemberUpdated(row))
             if status is Status.SUSPECT:
-                self.suspicions.begin(row, update.accuser, now)
+                self.suspicions.start_timeout(row, update.accuser, now)
             if row.tail != tail:
                 self._compare_tails(row, tail)
         else:
-            self._planner.remove(row.name)
+            self._probe_order.remove(row.name)
             if status is Status.LEFT:
                 events.append(MemberLeft(row, update.accuser))
                 if update.accuser:
@@ -386,7 +388,7 @@ class Membership:
     def _put(self, update: MemberUpdate, payload: bytes, now: float) -> Member:
         """Write an update into the table. A suspicion leaves the root unchanged."""
         table = self._table
-        before = table.root
+        before = table.digest
         foreign = len(table.foreign)
         row = table.put(update, now)
         self.unreached.note(row, now)
@@ -394,8 +396,8 @@ class Membership:
             self._events.append(MemberOutOfReach(row))
         if update.status is Status.ALIVE:
             row.encoded = payload
-        if table.root != before:
-            self._root.changed_at = now
+        if table.digest != before:
+            self._digest.changed_at = now
         return row
 
     def _broadcast(self, update: MemberUpdate, payload: bytes, source: str, now: float) -> None:
@@ -403,7 +405,14 @@ class Membership:
         accused = update.status in (Status.SUSPECT, Status.DEAD)
         urgent = not accused or update.definite or self.suspicions.are_few
         # The root covers who is alive, but not whether others died or left.
-        in_root = update.status in (Status.ALIVE, Status.DEAD)
-        self._spread.broadcast(
-            MEMBERSHIP, update.name, payload, origin, source, now, urgent=urgent, in_root=in_root
+        in_digest = update.status in (Status.ALIVE, Status.DEAD)
+        self._broadcaster.broadcast(
+            MEMBERSHIP,
+            update.name,
+            payload,
+            origin,
+            source,
+            now,
+            urgent=urgent,
+            in_digest=in_digest,
         )

@@ -17,7 +17,7 @@ from gossamer.gossip.state import Address, Member, MemberUpdate
 from gossamer.gossip.util import BoundedMap, Timer, slotted
 
 # Members that can be asked at the same time.
-_QUESTIONS_LIMIT = 64
+_QUERIES_LIMIT = 64
 # Several pings, because a single lost one would give away the name of a running peer.
 _PINGS = 3
 # In seconds. A claimant retries several times, and each retry reuses the last result.
@@ -47,18 +47,20 @@ class _NameQuery:
 class NameClaims:
     """Asks members whether they still run, and caches the results for a moment."""
 
-    def __init__(self, context: Context, spread: Broadcaster, sequence: SequenceNumbers) -> None:
+    def __init__(
+        self, context: Context, broadcaster: Broadcaster, sequence: SequenceNumbers
+    ) -> None:
         self._config = context.config
         self._endpoint = context.endpoint
         self._timers = context.timers
-        self._open = context.questions
+        self._open = context.pending_acks
         self._calls = context.calls
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._sequence = sequence
-        self._questions = BoundedMap[str, _NameQuery](_QUESTIONS_LIMIT)
+        self._queries = BoundedMap[str, _NameQuery](_QUERIES_LIMIT)
 
     def __len__(self) -> int:
-        return len(self._questions)
+        return len(self._queries)
 
     @property
     def patience(self) -> float:
@@ -82,103 +84,103 @@ class NameClaims:
             return False
         return update.epoch == update.born or update.born >= row.born
 
-    def judge(self, row: Member, claimant: Address, now: float) -> NameVerdict:
+    def check_holder(self, row: Member, claimant: Address, now: float) -> NameVerdict:
         """Return whether the member still runs; the first call for a name sends the pings."""
-        question = self._known(row, now) or self._ask(row, claimant, now)
-        return question.verdict
+        query = self._known(row, now) or self._ask(row, claimant, now)
+        return query.verdict
 
     def on_ack(self, sequence: int, source: str, epoch: int, now: float) -> None:
         """Conclude that the member still runs."""
-        question = self._questions.get(source)
-        if question is not None and sequence in question.sequences and epoch == question.epoch:
-            self._conclude(question, NameVerdict.LIVES, now)
+        query = self._queries.get(source)
+        if query is not None and sequence in query.sequences and epoch == query.epoch:
+            self._conclude(query, NameVerdict.LIVES, now)
 
     def on_not_me(
         self, sequence: int, source: str, sender: Address, epoch: int, now: float
     ) -> bool:
         """Note that another peer uses the member's address; return whether we had asked there."""
-        for question in self._questions.values():
-            if sequence in question.sequences and question.address == sender:
-                self._is_gone(question, now, by_datagram=True)
+        for query in self._queries.values():
+            if sequence in query.sequences and query.address == sender:
+                self._is_gone(query, now, by_datagram=True)
                 return True
         return False
 
     def on_unreachable(self, address: Address, now: float) -> None:
         """Note an ICMP "port unreachable" from a member's host."""
-        for question in list(self._questions.values()):
-            if question.verdict is NameVerdict.ASKED and question.address == address:
-                self._is_gone(question, now, by_datagram=True)
+        for query in list(self._queries.values()):
+            if query.verdict is NameVerdict.ASKED and query.address == address:
+                self._is_gone(query, now, by_datagram=True)
 
     def abandon(self) -> None:
         """Drop all questions: this process was suspended and may have missed the answers."""
-        for question in self._questions.values():
-            self._close(question)
-        self._questions.clear()
+        for query in self._queries.values():
+            self._close(query)
+        self._queries.clear()
 
     def _known(self, row: Member, now: float) -> _NameQuery | None:
         """Return the question about this epoch of the member, if its result is still valid."""
-        question = self._questions.get(row.name)
-        if question is None or question.epoch != row.epoch:
+        query = self._queries.get(row.name)
+        if query is None or query.epoch != row.epoch:
             return None
-        valid = question.verdict is NameVerdict.ASKED or now < question.concluded_at + _VALID_FOR
-        return question if valid else None
+        valid = query.verdict is NameVerdict.ASKED or now < query.concluded_at + _VALID_FOR
+        return query if valid else None
 
     def _ask(self, row: Member, claimant: Address, now: float) -> _NameQuery:
         numbers = [self._sequence.next() for _ in range(_PINGS)]
-        question = _NameQuery(row.address, row.epoch, numbers, [])
-        before = self._questions.get(row.name)
+        query = _NameQuery(row.address, row.epoch, numbers, [])
+        before = self._queries.get(row.name)
         if before is not None:
             self._close(before)
-        forgotten = self._questions.keep(row.name, question)
+        forgotten = self._queries.keep(row.name, query)
         if forgotten is not None:
             self._close(forgotten[1])
         address, epoch, name = row.address, row.epoch, row.name
 
         def ping(number: int) -> Callable[[float], None]:
             def send(_: float) -> None:
-                self._spread.send(address, epoch, [Ping(number, name, rival=claimant)])
+                self._broadcaster.send(address, epoch, [Ping(number, name, rival=claimant)])
 
             return send
 
         for place, number in enumerate(numbers):
             self._open.open(number, self)
             when = now + place * self.patience / _PINGS
-            question.timers.append(self._timers.at(when, ping(number)))
+            query.timers.append(self._timers.at(when, ping(number)))
 
         def give_up(when: float) -> None:
-            self._conclude(question, NameVerdict.SILENT, when)
+            self._conclude(query, NameVerdict.SILENT, when)
 
-        question.timers.append(self._timers.at(now + self.patience, give_up))
+        query.timers.append(self._timers.at(now + self.patience, give_up))
 
         def report(answer: ProbeResult, when: float) -> None:
             if answer == "alive":
-                self._conclude(question, NameVerdict.LIVES, when)
+                self._conclude(query, NameVerdict.LIVES, when)
             elif answer == "gone":
-                self._is_gone(question, when, by_datagram=False)
+                self._is_gone(query, when, by_datagram=False)
 
         # Ask by stream too: datagrams alone may be blocked, and only both ways can prove an end.
         deadline = now + self.patience
         self._calls.append(ProbeExchange(self._endpoint, row, numbers[0], deadline, report))
-        return question
+        return query
 
-    def _is_gone(self, question: _NameQuery, now: float, *, by_datagram: bool) -> None:
+    def _is_gone(self, query: _NameQuery, now: float, *, by_datagram: bool) -> None:
         """Note one of two signs that the process is gone; both together are proof (_verdicts)."""
         if by_datagram:
-            question.unreachable = True
+            query.unreachable = True
         else:
-            question.refused = True
-        if question.unreachable and question.refused:
-            self._conclude(question, NameVerdict.SILENT, now)
+            query.refused = True
+        if query.unreachable and query.refused:
+            self._conclude(query, NameVerdict.SILENT, now)
 
-    def _conclude(self, question: _NameQuery, verdict: NameVerdict, now: float) -> None:
-        if question.verdict is not NameVerdict.ASKED:
+    def _conclude(self, query: _NameQuery, verdict: NameVerdict, now: float) -> None:
+        if query.verdict is not NameVerdict.ASKED:
             return
-        self._close(question)
-        question.verdict = verdict
-        question.concluded_at = now
+        self._close(query)
+        query.verdict = verdict
+        query.concluded_at = now
 
-    def _close(self, question: _NameQuery) -> None:
-        for timer in question.timers:
+    def _close(self, query: _NameQuery) -> None:
+        for timer in query.timers:
             timer.cancel()
-        for number in question.sequences:
+        for number in query.sequences:
             self._open.close(number, self)

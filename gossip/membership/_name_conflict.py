@@ -208,7 +208,7 @@ class NameConflictResolver:
         elif other.nonce in self._outbid:
             self._yield_to(other, now)  # it has outbid this peer in turn, so it must be running
         elif self._comes_after(other, now):
-            self._inquire(other.address, now, partial(self._judge, other))
+            self._inquire(other.address, now, partial(self._yield_if_rival_runs, other))
         else:
             self._note_rival(other.address, now)
             if self._raise_epoch(other.epoch, other.address, now):
@@ -229,11 +229,11 @@ class NameConflictResolver:
             return
         self._fall_silent(now)
 
-        def judge(found: Finding, when: float) -> None:
+        def on_finding(found: Finding, when: float) -> None:
             if found != "absent" and self._me.aside:
                 self.stand_aside(other, when)
 
-        self._inquire(other, now, judge)
+        self._inquire(other, now, on_finding)
 
     def stand_aside(self, other: Address, now: float, *, at_start: bool = False) -> None:
         """Give up the name to another process, and stop publishing."""
@@ -263,7 +263,7 @@ class NameConflictResolver:
         if isinstance(found, MemberUpdate) and self._comes_after(found, now):
             self._yield_to(found, now)
 
-    def _judge(self, other: MemberUpdate, found: Finding, now: float) -> None:
+    def _yield_if_rival_runs(self, other: MemberUpdate, found: Finding, now: float) -> None:
         """Give up the name if the rival really runs at the address that others have for it."""
         if self._me.aside or self._me.left:
             return
@@ -274,7 +274,7 @@ class NameConflictResolver:
             self._refute(other.epoch, now)
 
     def _inquire(
-        self, address: Address, now: float, judge: Callable[[Finding, float], None]
+        self, address: Address, now: float, on_finding: Callable[[Finding, float], None]
     ) -> None:
         """Ask who is at an address, unless a question is already open."""
         if self._inquires:
@@ -283,7 +283,7 @@ class NameConflictResolver:
 
         def report(found: Finding, when: float) -> None:
             self._inquires = False
-            judge(found, when)
+            on_finding(found, when)
 
         self._calls.append(NameInquiry(self._endpoint, address, now + self._patience, report))
 

@@ -35,12 +35,12 @@ _REASON = Reason(
 class Overload:
     """Notices that this peer answers late, and announces it."""
 
-    def __init__(self, context: Context, own_life: LocalMember) -> None:
+    def __init__(self, context: Context, local_member: LocalMember) -> None:
         self._me = context.me
         self._limit = context.config.probe_timeout / 2
         self._timers = context.timers
         self._events = context.events
-        self._own_life = own_life
+        self._local_member = local_member
         self._until: float | None = None
         self._announced_at = float("-inf")
 
@@ -73,7 +73,7 @@ class Overload:
     def _announce(self, mark: MemberFlags, now: float) -> None:
         others = read_tail(self._me.tail).marks & ~MemberFlags.OVERLOADED
         self._me.say(marks=others | mark)
-        self._own_life.renew(now)
+        self._local_member.renew(now)
 
 
 class OverloadGrace:

@@ -158,7 +158,7 @@ class ProbeResults:
             self._mark_verified(row)
         if probe.in_turn:
             self._health.note(-1)
-        self._judge_isolation(probe, True, now)
+        self._update_isolation(probe, True, now)
 
     def refused(self, probe: ActiveProbe, now: float) -> None:
         """Handle a refusal by the target's host, which still needs confirmation."""
@@ -199,7 +199,7 @@ class ProbeResults:
                 how = "probes_by_stream_only" if probe.by_stream else "probes_overheard"
                 self._counters.add(how)
             self._mark_verified(row)
-            self._judge_isolation(probe, True, now)
+            self._update_isolation(probe, True, now)
             return
         if row.hearsay:
             # This member may never have existed, so its silence says nothing about the mesh or
@@ -221,7 +221,7 @@ class ProbeResults:
 
     def _mark_verified(self, row: Member) -> None:
         if row.hearsay:
-            self._membership.introductions.verified(row)
+            self._membership.unverified_members.verified(row)
 
     def _accuse(self, probe: ActiveProbe, row: Member, now: float) -> None:
         evidence = probe.evidence
@@ -250,7 +250,7 @@ class ProbeResults:
         # receive. Without this check, a peer behind a slow link would accuse several members before
         # it notices.
         silence = asked >= _SILENT_RELAYS and not probe.nacks
-        self._judge_isolation(probe, False, now, silence=silence)
+        self._update_isolation(probe, False, now, silence=silence)
         self._urgent.draw()
         self._urgent.start(now)
 
@@ -259,7 +259,7 @@ class ProbeResults:
         if probe.drawn and self._answers.note(probe.target, answered, now):
             self._events.append(ConditionChanged())
 
-    def _judge_isolation(
+    def _update_isolation(
         self, probe: ActiveProbe, answered: bool, now: float, *, silence: bool = False
     ) -> None:
         self._sample_mesh(probe, answered, now)

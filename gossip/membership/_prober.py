@@ -110,9 +110,9 @@ class Prober:
     def __init__(
         self,
         context: Context,
-        spread: Broadcaster,
+        broadcaster: Broadcaster,
         membership: Membership,
-        planner: ProbeOrder,
+        probe_order: ProbeOrder,
         paths: PathFaults,
         sequence: SequenceNumbers,
     ) -> None:
@@ -129,18 +129,18 @@ class Prober:
         self._answers = context.answers
         self._timers = context.timers
         self._signals = context.signals
-        self._questions = context.questions
+        self._pending_acks = context.pending_acks
         self._counters = context.counters
         self._events = context.events
         self._calls = context.calls
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._membership = membership
         self._unreached = membership.unreached
-        self._planner = planner
+        self._probe_order = probe_order
         self._relay_picker = RelayPicker(context)
         self._deaths = RecentDeaths(context)
         self._urgent = UrgentProbes(
-            context, membership.suspicions, self._deaths, planner, self._probe_urgent
+            context, membership.suspicions, self._deaths, probe_order, self._probe_urgent
         )
         self._verdicts = ProbeResults(context, membership, paths, self._deaths, self._urgent)
         self._round_trips = Histogram(ROUND_TRIP_BOUNDS)
@@ -323,19 +323,21 @@ class Prober:
         if self._me.aside:
             return  # no member answers a peer that has lost its name
         self._paths.period(now)
-        name = self._planner.next()
+        name = self._probe_order.next()
         for _ in range(len(self._table.foreign)):
             if name not in self._table.foreign:
                 break
-            name = self._planner.next()
+            name = self._probe_order.next()
         if name is not None:
-            self.probe = self._begin(name, now, in_turn=True, drawn=True)
+            self.probe = self._start_probe(name, now, in_turn=True, drawn=True)
 
     def _probe_urgent(self, wanted: UrgentProbe, now: float) -> None:
         if all(probe.target != wanted.name for probe in self._under_way.values()):
-            self._begin(wanted.name, now, in_turn=False, drawn=wanted.drawn)
+            self._start_probe(wanted.name, now, in_turn=False, drawn=wanted.drawn)
 
-    def _begin(self, name: str, now: float, *, in_turn: bool, drawn: bool) -> ActiveProbe | None:
+    def _start_probe(
+        self, name: str, now: float, *, in_turn: bool, drawn: bool
+    ) -> ActiveProbe | None:
         row = self._table.get(name)
         if row is None or not row.status.living or row.name in self._table.foreign:
             return None
@@ -348,7 +350,7 @@ class Prober:
             in_turn=in_turn, drawn=drawn,
         )  # fmt: skip
         self._under_way[probe.sequence] = probe
-        self._questions.open(probe.sequence, self)
+        self._pending_acks.open(probe.sequence, self)
         if not in_turn:
             probe.timers.append(self._timers.at(probe.ends_at, partial(self._conclude, probe)))
         timeout = min(scale(self._config.probe_timeout), interval)
@@ -356,7 +358,7 @@ class Prober:
         self._periods += 1
         asks = self._periods % _CLOCK_PERIODS == 0 or not self._clock.is_sure
         ping = Ping(probe.sequence, row.name, PingFlags.CLOCK if asks else 0)
-        self._spread.send(row.address, row.epoch, [ping], self._membership.warning(row))
+        self._broadcaster.send(row.address, row.epoch, [ping], self._membership.warning(row))
         return probe
 
     def _ask_others(self, probe: ActiveProbe, now: float) -> None:
@@ -380,7 +382,7 @@ class Prober:
                 return
             relay = self._table.rows[name]
             probe.relays[name] = relay.address
-            self._spread.send(relay.address, relay.epoch, [message])
+            self._broadcaster.send(relay.address, relay.epoch, [message])
 
     def _ask_by_stream(self, probe: ActiveProbe, now: float) -> None:
         row = self._table.get(probe.target)
@@ -416,7 +418,7 @@ class Prober:
     def _end(self, probe: ActiveProbe) -> None:
         for timer in probe.timers:
             timer.cancel()
-        self._questions.close(probe.sequence, self)
+        self._pending_acks.close(probe.sequence, self)
         self._under_way.pop(probe.sequence, None)
         if self.probe is probe:
             self.probe = None

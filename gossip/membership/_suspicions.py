@@ -108,14 +108,14 @@ class DeferredSuspicions:
     def __init__(
         self,
         context: Context,
-        spread: Broadcaster,
+        broadcaster: Broadcaster,
         suspect: Callable[[MemberUpdate, str, float], object],
     ) -> None:
         self._config = context.config
         self._rng = context.rng
         self._table = context.table
         self._timers = context.timers
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._suspect = suspect
         # By the accused member's name, with the peer that sent the accusation.
         self._waiting: dict[str, tuple[MemberUpdate, str]] = {}
@@ -149,7 +149,7 @@ class DeferredSuspicions:
         for update in self._rng.sample(accusations, min(_NOTIFIED, len(accusations))):
             row = rows[update.name]
             accusation = replace(update, status=Status.SUSPECT, accuser=source, definite=False)
-            self._spread.send(row.address, row.epoch, [], [accusation.encode()])
+            self._broadcaster.send(row.address, row.epoch, [], [accusation.encode()])
 
     def _resolve(self, now: float) -> None:
         """Suspect the members that have not refuted."""
@@ -170,8 +170,8 @@ class Suspicions:
     def __init__(
         self,
         context: Context,
-        spread: Broadcaster,
-        planner: ProbeOrder,
+        broadcaster: Broadcaster,
+        probe_order: ProbeOrder,
         *,
         time_is_over: Callable[[str, str, bool, float], None],
     ) -> None:
@@ -190,8 +190,8 @@ class Suspicions:
         self._signals = context.signals
         self._timers = context.timers
         self._events = context.events
-        self._spread = spread
-        self._planner = planner
+        self._broadcaster = broadcaster
+        self._probe_order = probe_order
         self._time_is_over = time_is_over
         self._patience = OverloadGrace(context)
         self._under_way: dict[str, tuple[Suspicion, Timer]] = {}
@@ -218,7 +218,7 @@ class Suspicions:
         """Return when a suspicion ends, with its present confirmations."""
         return self._under_way[name][0].ends_at
 
-    def begin(self, row: Member, accuser: str, now: float) -> None:
+    def start_timeout(self, row: Member, accuser: str, now: float) -> None:
         """Start the timeout of a member that was accused."""
         config = self._config
         members = self._table.living
@@ -240,7 +240,7 @@ class Suspicions:
             return
         witnesses = 2 * max(1, config.suspicion_multiplier - 2)
         if self._rng.random() * members * self._answers.share < witnesses:
-            self._planner.hasten(row.name)
+            self._probe_order.hasten(row.name)
 
     def confirm(self, name: str, accuser: str, payload: bytes, now: float) -> None:
         """Count another accuser, and pass on its accusation if it shortens the timeout."""
@@ -252,8 +252,8 @@ class Suspicions:
             timer.cancel()
             self._arm(name, suspicion, now)
         key = _confirmation(name, accuser)
-        self._spread.broadcast(
-            MEMBERSHIP, key, payload, accuser, "", now, urgent=self.are_few, in_root=False
+        self._broadcaster.broadcast(
+            MEMBERSHIP, key, payload, accuser, "", now, urgent=self.are_few, in_digest=False
         )
 
     def shorten(self, name: str, now: float) -> None:
@@ -271,7 +271,7 @@ class Suspicions:
             timer.cancel()
             # The newer update makes the confirmations worthless.
             for accuser in suspicion.accusers[1:]:
-                self._spread.discard(_confirmation(name, accuser))
+                self._broadcaster.discard(_confirmation(name, accuser))
 
     def postpone(self, seconds: float, now: float) -> None:
         """Extend all suspicions: this process was suspended and may have missed refutations."""

@@ -118,7 +118,7 @@ class Removals:
     def __init__(
         self,
         context: Context,
-        spread: Broadcaster,
+        broadcaster: Broadcaster,
         *,
         turn: Callable[[Member, MemberUpdate, bytes, str, float], None],
     ) -> None:
@@ -129,7 +129,7 @@ class Removals:
         self._table = context.table
         self._store = context.store
         self._timers = context.timers
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._turn = turn
         # As large as the table, so that every member can wait here.
         self._waiting = BoundedMap[str, int](context.config.member_limit)
@@ -188,7 +188,7 @@ class Removals:
         for row in unanswered:
             if pings:
                 question = Ping(self._rng.getrandbits(32), row.name)
-                self._spread.send(row.address, row.epoch, [question])
+                self._broadcaster.send(row.address, row.epoch, [question])
             else:
                 self._remove(row, now)
         if pings:

@@ -60,7 +60,7 @@ class UnverifiedMembers:
     def __init__(
         self,
         context: Context,
-        spread: Broadcaster,
+        broadcaster: Broadcaster,
         unverified: UnverifiedQueue,
         enlist: Callable[[MemberUpdate, bytes, str, float], object],
         drop: Callable[[Member], None],
@@ -71,9 +71,9 @@ class UnverifiedMembers:
         self._table = context.table
         self._store = context.store
         self._timers = context.timers
-        self._questions = context.questions
+        self._pending_acks = context.pending_acks
         self._counters = context.counters
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._unverified = unverified
         self._enlist = enlist
         self._drop = drop
@@ -160,7 +160,7 @@ class UnverifiedMembers:
         waiting = self._waiting.get(candidate.origin, {})
         if candidate.update.name in waiting:
             return
-        if not self._places.take(candidate.origin):
+        if not self._places.acquire(candidate.origin):
             self._counters.add("refused_introductions")
             return
         waiting[candidate.update.name] = candidate
@@ -174,22 +174,22 @@ class UnverifiedMembers:
 
     def _ping_next(self, origin: str, now: float) -> bool:
         waiting = self._waiting.get(origin)
-        if waiting is None or not self._slots.take(origin):
+        if waiting is None or not self._slots.acquire(origin):
             return False
         candidate = waiting.pop(next(iter(waiting)))
         if not waiting:
             del self._waiting[origin]
-        self._places.free(origin)
+        self._places.release(origin)
         name = candidate.update.name
         row = self._table.get(name)
         if name in self._asked or (row is not None and not row.hearsay):
-            self._slots.free(origin)
+            self._slots.release(origin)
             return True
         # Random, because an attacker could guess the next sequence number and answer for its
         # inventions.
         candidate.sequence = self._rng.getrandbits(32)
         self._asked[name] = candidate
-        self._questions.open(candidate.sequence, self)
+        self._pending_acks.open(candidate.sequence, self)
         self._ping(candidate, now)
         return True
 
@@ -199,7 +199,9 @@ class UnverifiedMembers:
             return
         candidate.pings += 1
         update = candidate.update
-        self._spread.send(update.address, update.epoch, [Ping(candidate.sequence, update.name)])
+        self._broadcaster.send(
+            update.address, update.epoch, [Ping(candidate.sequence, update.name)]
+        )
 
         def ping_again(when: float) -> None:
             self._ping(candidate, when)
@@ -218,6 +220,6 @@ class UnverifiedMembers:
     def _end(self, candidate: _Candidate) -> None:
         if candidate.timer is not None:
             candidate.timer.cancel()
-        self._questions.close(candidate.sequence, self)
-        self._slots.free(candidate.origin)
+        self._pending_acks.close(candidate.sequence, self)
+        self._slots.release(candidate.origin)
         del self._asked[candidate.update.name]

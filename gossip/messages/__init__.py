@@ -44,10 +44,10 @@ tests/support/releases/recorded.json has bytes of each form as the first version
 """
 
 from ._datagrams import (
+    DIGEST_SIZE as DIGEST_SIZE,
     KIND_LIMIT as KIND_LIMIT,
     MARK_SIZE as MARK_SIZE,
     MARKS_LIMIT as MARKS_LIMIT,
-    ROOT_SIZE as ROOT_SIZE,
     Ack as Ack,
     DatagramBody as DatagramBody,
     Gone as Gone,

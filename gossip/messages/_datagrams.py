@@ -36,12 +36,12 @@ from gossamer.gossip.util import (
 # An answer has the sequence number of its question.
 # A peer reads the items that it knows of each kind; further items are from a later version.
 
-ROOT_SIZE = 16
+DIGEST_SIZE = 16
 # Limit for the kinds of messages, updates, entries and frames, known or not.
 KIND_LIMIT = 255
 SEQUENCE_LIMIT = (1 << 32) - 1
 _BUDGET_LIMIT = 600_000
-WISHES_LIMIT = (1 << 64) - 1
+FLAGS_LIMIT = (1 << 64) - 1
 _PADDING_LIMIT = 1400
 # With 10,000 leases at each peer, one peer in some millions has two leases with equal marks.
 MARK_SIZE = 6
@@ -73,7 +73,7 @@ class Ping:
     KIND: ClassVar[int] = 0
     sequence: int
     target: str
-    wishes: int = 0
+    flags: int = 0
     rival: Address | None = None
     padding: bytes = b""
 
@@ -81,9 +81,9 @@ class Ping:
         """Return the items on the wire."""
         items: list[object] = [0, self.sequence, self.target]
         if self.padding or self.rival is not None:
-            items += (int(self.wishes), None if self.rival is None else [*self.rival])
+            items += (int(self.flags), None if self.rival is None else [*self.rival])
             return [*items, self.padding] if self.padding else items
-        return [*items, int(self.wishes)] if self.wishes else items
+        return [*items, int(self.flags)] if self.flags else items
 
 
 @slotted
@@ -97,14 +97,14 @@ class Ack:
 
     KIND: ClassVar[int] = 1
     sequence: int
-    root: bytes
+    digest: bytes
     clock: int | None = None
     source: Address | None = None
     padding: bytes = b""
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
-        items: list[object] = [1, self.sequence, self.root]
+        items: list[object] = [1, self.sequence, self.digest]
         if self.padding or self.source is not None:
             items += (self.clock, None if self.source is None else [*self.source])
             return [*items, self.padding] if self.padding else items
@@ -136,11 +136,11 @@ class Nack:
 
     KIND: ClassVar[int] = 3
     sequence: int
-    root: bytes
+    digest: bytes
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
-        return [3, self.sequence, self.root]
+        return [3, self.sequence, self.digest]
 
 
 @slotted
@@ -173,11 +173,11 @@ class Relayed:
 
     KIND: ClassVar[int] = 6
     sequence: int
-    root: bytes
+    digest: bytes
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
-        return [6, self.sequence, self.root]
+        return [6, self.sequence, self.digest]
 
 
 @slotted
@@ -251,18 +251,18 @@ Message = (
 def _ping(sequence: int, rest: list[object]) -> Ping:
     if len(rest) == 1:  # almost always
         return Ping(sequence, text(rest[0], NAME_LIMIT))
-    wishes = 0 if rest[1] is None else whole(rest[1], WISHES_LIMIT)
+    flags = 0 if rest[1] is None else whole(rest[1], FLAGS_LIMIT)
     rival = None if len(rest) < 3 or rest[2] is None else parse_source(rest[2])
-    return Ping(sequence, text(rest[0], NAME_LIMIT), wishes, rival, _padding(rest, 3))
+    return Ping(sequence, text(rest[0], NAME_LIMIT), flags, rival, _padding(rest, 3))
 
 
 def _ack(sequence: int, rest: list[object]) -> Ack:
-    root = _root(rest)
+    digest = _digest(rest)
     if len(rest) == 1:  # almost always
-        return Ack(sequence, root)
+        return Ack(sequence, digest)
     clock = None if rest[1] is None else whole(rest[1], EPOCH_LIMIT)
     source = None if len(rest) < 3 or rest[2] is None else parse_source(rest[2])
-    return Ack(sequence, root, clock, source, _padding(rest, 3))
+    return Ack(sequence, digest, clock, source, _padding(rest, 3))
 
 
 def parse_source(value: object) -> Address:
@@ -277,11 +277,11 @@ def _padding(rest: list[object], place: int) -> bytes:
     return blob(rest[place], _PADDING_LIMIT)
 
 
-def _root(rest: list[object]) -> bytes:
-    root = blob(rest[0], ROOT_SIZE)
-    if len(root) != ROOT_SIZE:
+def _digest(rest: list[object]) -> bytes:
+    digest = blob(rest[0], DIGEST_SIZE)
+    if len(digest) != DIGEST_SIZE:
         raise Malformed("a root has another length")
-    return root
+    return digest
 
 
 def _ping_req(sequence: int, rest: list[object]) -> PingReq:
@@ -314,10 +314,10 @@ _READERS: dict[int, tuple[int, Callable[[int, list[object]], Message]]] = {
     Ping.KIND: (3, _ping),
     Ack.KIND: (3, _ack),
     PingReq.KIND: (7, _ping_req),
-    Nack.KIND: (3, lambda sequence, rest: Nack(sequence, _root(rest))),
+    Nack.KIND: (3, lambda sequence, rest: Nack(sequence, _digest(rest))),
     NotMe.KIND: (2, lambda sequence, rest: NotMe(sequence)),
     LeaveNotice.KIND: (2, lambda sequence, rest: LeaveNotice(sequence)),
-    Relayed.KIND: (3, lambda sequence, rest: Relayed(sequence, _root(rest))),
+    Relayed.KIND: (3, lambda sequence, rest: Relayed(sequence, _digest(rest))),
     ReceiptRequest.KIND: (3, _receipt_request),
     ReceiptReply.KIND: (2, lambda sequence, rest: ReceiptReply(sequence)),
     Gone.KIND: (2, lambda sequence, rest: Gone(sequence)),

@@ -24,7 +24,7 @@ from gossamer.gossip.util import (
     whole,
 )
 
-from ._datagrams import KIND_LIMIT, ROOT_SIZE, SEQUENCE_LIMIT, WISHES_LIMIT, parse_source
+from ._datagrams import DIGEST_SIZE, FLAGS_LIMIT, KIND_LIMIT, SEQUENCE_LIMIT, parse_source
 from ._updates import owner_name
 
 FINGERPRINT_SIZE = 8
@@ -57,13 +57,13 @@ class StreamProbe:
     sequence: int
     name: str
     speaker: str = ""
-    wishes: int = 0
+    flags: int = 0
     padding: bytes = b""
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
         items: list[object] = [0, self.sequence, self.name]
-        return [*items, self.speaker, int(self.wishes), self.padding] if self.speaker else items
+        return [*items, self.speaker, int(self.flags), self.padding] if self.speaker else items
 
 
 @slotted
@@ -302,14 +302,14 @@ class Ask:
 
     KIND: ClassVar[int] = 13
     purpose: int
-    root: bytes
+    digest: bytes
     owners: list[str] | None
     heads: list[object] | None
     fingerprints: bytes | None
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
-        return [13, self.purpose, self.root, self.owners, self.heads, self.fingerprints]
+        return [13, self.purpose, self.digest, self.owners, self.heads, self.fingerprints]
 
 
 @slotted
@@ -349,12 +349,12 @@ Frame = (
 
 
 def _stream_probe(items: list[object]) -> StreamProbe:
-    sequence, name, speaker, wishes, padding = known_items([*items, None, None, None], 5)
+    sequence, name, speaker, flags, padding = known_items([*items, None, None, None], 5)
     return StreamProbe(
         whole(sequence, SEQUENCE_LIMIT),
         text(name, NAME_LIMIT),
         "" if speaker is None else text(speaker, NAME_LIMIT),
-        0 if wishes is None else whole(wishes, WISHES_LIMIT),
+        0 if flags is None else whole(flags, FLAGS_LIMIT),
         b"" if padding is None else blob(padding, FRAME_PADDING),
     )
 
@@ -369,14 +369,14 @@ def _stream_ack(items: list[object]) -> StreamAck:
 
 
 def _ask(items: list[object]) -> Ask:
-    purpose, root, owners, heads, fingerprints = items[:5]
+    purpose, digest, owners, heads, fingerprints = items[:5]
     if fingerprints is not None:
         size = len(blob(fingerprints, FINGERPRINT_SIZE * BUCKETS))
         if size != FINGERPRINT_SIZE * BUCKETS:
             raise Malformed("fingerprints of another number of buckets")
     return Ask(
         whole(purpose, _PURPOSE_LIMIT),
-        blob(root, ROOT_SIZE),
+        blob(digest, DIGEST_SIZE),
         None if owners is None else [owner_name(owner) for owner in array(owners)],
         None if heads is None else array(heads),
         None if fingerprints is None else blob(fingerprints, FINGERPRINT_SIZE * BUCKETS),

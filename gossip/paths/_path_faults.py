@@ -102,7 +102,7 @@ class PathFaults:
     def __init__(
         self,
         context: Context,
-        spread: Broadcaster,
+        broadcaster: Broadcaster,
         sequence: SequenceNumbers,
         *,
         probe_soon: Callable[[str], None],
@@ -114,9 +114,9 @@ class PathFaults:
         self._counters = context.counters
         self._events = context.events
         self._signals = context.signals
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._probe_soon = probe_soon
-        self._questions = PathProbes(context, spread, sequence, self._answered)
+        self._probes = PathProbes(context, broadcaster, sequence, self._answered)
         self.faults: dict[str, Fault] = {}
         """The reported faults, by member."""
         self._tests: dict[str, PathTest] = {}
@@ -181,13 +181,13 @@ class PathFaults:
         self, ping: Ping, sender: Address, epoch: int, row: Member | None, now: float
     ) -> bool:
         """Answer a ping that is part of a path test; return whether it was one."""
-        if not ping.wishes & (PingFlags.ALONE | PingFlags.LARGE):
+        if not ping.flags & (PingFlags.ALONE | PingFlags.LARGE):
             return False
-        self._questions.answer(ping, sender, epoch)
+        self._probes.answer(ping, sender, epoch)
         if row is not None:
             if ping.padding:
                 row.tested = now
-            if ping.wishes & PingFlags.TEST:
+            if ping.flags & PingFlags.TEST:
                 self.doubted(row.name, now)
         return True
 
@@ -210,7 +210,7 @@ class PathFaults:
     def abandon(self) -> None:
         """Drop all tests: this process was suspended and may have missed the answers."""
         self._tests.clear()
-        self._questions.forget()
+        self._probes.forget()
 
     # Tests
 
@@ -230,14 +230,14 @@ class PathFaults:
         if self._hurries or self._period % _REPORTED_PERIODS == 0:
             self._ask_again(now)
         if len(self._tests) < _TESTS_LIMIT:
-            self._begin_next(now)
+            self._start_next_test(now)
 
-    def _begin_next(self, now: float) -> None:
+    def _start_next_test(self, now: float) -> None:
         while self._doubted:
             name = next(iter(self._doubted))
             del self._doubted[name]
             if self._can_test(name):
-                self._begin(self._table.rows[name], now)
+                self._start_test(self._table.rows[name], now)
                 return
         waited = self._period - self._last_begun
         row = self._least_tested() if waited >= _HASTE else None
@@ -248,7 +248,7 @@ class PathFaults:
             return
         if is_urgent or now - row.tested >= _REST * self._config.probe_interval:
             self._last_begun = self._period
-            self._begin(row, now)
+            self._start_test(row, now)
 
     def _least_tested(self) -> Member | None:
         """Return the least recently tested of a few random members."""
@@ -268,10 +268,10 @@ class PathFaults:
             and MemberFlags.UNREACHED not in row.about.marks
         )
 
-    def _begin(self, row: Member, now: float) -> None:
+    def _start_test(self, row: Member, now: float) -> None:
         fault = self.faults.get(row.name)
         row.tested = now
-        test = PathTest.begin(row, {} if fault is None else fault.lost, now)
+        test = PathTest.for_member(row, {} if fault is None else fault.lost, now)
         if not test.is_well:
             self._tests[row.name] = test
             self._go_on(test, row, now)
@@ -288,7 +288,7 @@ class PathFaults:
         self, row: Member, transport: Transport, large: Pass, now: float, *, doubted: bool = False
     ) -> None:
         patience = max(_STREAM_LEAST, PAUSE[transport] * self._config.probe_interval)
-        self._questions.ask(row, transport, large, now, patience, doubted=doubted)
+        self._probes.ask(row, transport, large, now, patience, doubted=doubted)
 
     def _ask_again(self, now: float) -> None:
         """Ask the next reported member for what did not pass."""
@@ -390,7 +390,7 @@ class PathFaults:
 
     def _limit_datagrams(self) -> None:
         """Limit the size of datagrams to members that large ones do not reach."""
-        self._spread.narrow = frozenset(
+        self._broadcaster.narrow = frozenset(
             fault.address
             for fault in self.faults.values()
             if fault.lost[Transport.UDP] & (Pass.SMALL | Pass.THERE) == Pass.THERE

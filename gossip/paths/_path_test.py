@@ -77,16 +77,16 @@ class PathProbes:
     def __init__(
         self,
         context: Context,
-        spread: Broadcaster,
+        broadcaster: Broadcaster,
         sequence: SequenceNumbers,
         answered: AnswerListener,
     ) -> None:
         self._endpoint = context.endpoint
         self._table = context.table
-        self._root = context.root
-        self._questions = context.questions
+        self._digest = context.digest
+        self._pending_acks = context.pending_acks
         self._calls = context.calls
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._sequence = sequence
         self._answered = answered
         self._open = BoundedMap[int, tuple[str, Address, Pass]](_OPEN_LIMIT)
@@ -104,14 +104,16 @@ class PathProbes:
         A stream is closed after `patience` seconds.
         With `doubted`, the question also asks the member to test the path itself.
         """
-        wishes = PingFlags.LARGE if large & Pass.BACK else PingFlags.ALONE
+        flags = PingFlags.LARGE if large & Pass.BACK else PingFlags.ALONE
         if doubted:
-            wishes |= PingFlags.TEST
+            flags |= PingFlags.TEST
         number = self._sequence.next()
         if transport is Transport.UDP:
-            ping = Ping(number, row.name, wishes)
+            ping = Ping(number, row.name, flags)
             self._keep(number, (row.name, row.address, Pass.SMALL | large))
-            self._spread.send_alone(row.address, row.epoch, ping, large=bool(large & Pass.THERE))
+            self._broadcaster.send_alone(
+                row.address, row.epoch, ping, large=bool(large & Pass.THERE)
+            )
             return
 
         def report(answer: ProbeResult, when: float) -> None:
@@ -122,14 +124,16 @@ class PathProbes:
 
         padding = bytes(FRAME_PADDING) if large & Pass.THERE else b""
         call = ProbeExchange(
-            self._endpoint, row, number, now + patience, report, wishes=wishes, padding=padding
+            self._endpoint, row, number, now + patience, report, flags=flags, padding=padding
         )
         self._calls.append(call)
 
     def answer(self, ping: Ping, sender: Address, epoch: int) -> None:
         """Answer a ping that tests the path. A large answer goes only to a member's address."""
-        large = bool(ping.wishes & PingFlags.LARGE) and self._table.lives_at(sender)
-        self._spread.send_alone(sender, epoch, Ack(ping.sequence, self._root.digest), large=large)
+        large = bool(ping.flags & PingFlags.LARGE) and self._table.lives_at(sender)
+        self._broadcaster.send_alone(
+            sender, epoch, Ack(ping.sequence, self._digest.value), large=large
+        )
 
     def forget(self) -> None:
         """Drop all open questions."""
@@ -151,12 +155,12 @@ class PathProbes:
 
     def _keep(self, number: int, asked: tuple[str, Address, Pass]) -> None:
         forgotten = self._open.keep(number, asked)
-        self._questions.open(number, self)
+        self._pending_acks.open(number, self)
         if forgotten is not None:
-            self._questions.close(forgotten[0], self)
+            self._pending_acks.close(forgotten[0], self)
 
     def _drop(self, number: int) -> tuple[str, Address, Pass] | None:
-        self._questions.close(number, self)
+        self._pending_acks.close(number, self)
         return self._open.pop(number, None)
 
 
@@ -212,7 +216,7 @@ class PathTest:
     _settled: int | None = None
 
     @classmethod
-    def begin(cls, row: Member, lost: dict[Transport, Pass], now: float) -> "PathTest":
+    def for_member(cls, row: Member, lost: dict[Transport, Pass], now: float) -> "PathTest":
         """Start a test; `lost` is already known not to pass, and is not tested again."""
         test = cls(row.name, row.epoch, now)
         for transport, known in lost.items():

@@ -5,9 +5,9 @@ If no ping arrives, although others answer this peer's pings or accuse it, the a
 because of the configuration, a firewall, or address translation (NAT).
 The others would accuse the peer again and again, and it would refute each time. Instead,
 
-1. it sets `MemberFlags.UNREACHED` in its updates; the others do not accuse it while they hear from it,
-2. it raises its incarnation every few periods, because most members hear from it in no other way,
-   and
+1. it sets `MemberFlags.UNREACHED` in its updates; the others do not accuse it while they hear from
+it, 2. it raises its incarnation every few periods, because most members hear from it in no other
+way,    and
 3. if this lasts, it reports a reason, with the address that others see.
 
 Pings from two different members end this state.
@@ -229,7 +229,7 @@ class SelfReachability:
             return
         self._answers += 1
         if self._answers >= self._patience and not self.unreached:
-            self._begin(now)
+            self._announce_unreached(now)
             self._renew(now)
 
     @property
@@ -245,7 +245,7 @@ class SelfReachability:
         if not self._lost and not self._me.left:
             self._lost, self._present = True, present
             if not self.unreached:
-                self._begin(now)
+                self._announce_unreached(now)
                 self._renew(now)
             self._report()
 
@@ -272,9 +272,9 @@ class SelfReachability:
         silent = self._pinger is None or self._answers >= _ANSWERS_FIRST
         certain = update.status is Status.DEAD or self._accusations > 1
         if silent and certain and not self.unreached:
-            self._begin(now)
+            self._announce_unreached(now)
 
-    def _begin(self, now: float) -> None:
+    def _announce_unreached(self, now: float) -> None:
         """Announce, with the next incarnation, that others do not reach this peer."""
         self.unreached = True
         self._mark(MemberFlags.UNREACHED)

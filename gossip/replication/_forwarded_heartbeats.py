@@ -37,16 +37,18 @@ class _Renewal:
 class HeartbeatForwarder:
     """Forwards heartbeats to owners, and receives those for this peer's own leases."""
 
-    def __init__(self, context: Context, spread: Broadcaster, sequence: SequenceNumbers) -> None:
+    def __init__(
+        self, context: Context, broadcaster: Broadcaster, sequence: SequenceNumbers
+    ) -> None:
         self._patience = context.config.probe_timeout / 2
         self._me = context.me
-        self._root = context.root
+        self._digest = context.digest
         self._table = context.table
         self._timers = context.timers
-        self._questions = context.questions
+        self._pending_acks = context.pending_acks
         self._counters = context.counters
         self._events = context.events
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._sequence = sequence
         self._gathered: dict[str, _Renewal] = {}
         self._open: dict[int, _Renewal] = {}
@@ -73,7 +75,7 @@ class HeartbeatForwarder:
         if row is None or row.epoch != epoch or self._me.aside or self._me.left:
             return
         self._events.append(LeasesRenewed(source, message.marks))
-        self._spread.send(sender, epoch, [Ack(message.sequence, self._root.digest)])
+        self._broadcaster.send(sender, epoch, [Ack(message.sequence, self._digest.value)])
 
     def on_ack(self, sequence: int, source: str, epoch: int, now: float) -> None:
         """Report that the owner has renewed its leases."""
@@ -93,7 +95,7 @@ class HeartbeatForwarder:
             del self._gathered[renewal.owner]
             sequence = self._sequence.next()
             self._open[sequence] = renewal
-            self._questions.open(sequence, self)
+            self._pending_acks.open(sequence, self)
             self._send(sequence, now)
 
     def _send(self, sequence: int, now: float) -> None:
@@ -107,9 +109,9 @@ class HeartbeatForwarder:
             return
         renewal.sent += 1
         message = Renew(sequence, tuple(renewal.marks))
-        self._spread.send(row.address, row.epoch, [message])
+        self._broadcaster.send(row.address, row.epoch, [message])
         self._timers.at(now + self._patience, partial(self._send, sequence))
 
     def _close(self, sequence: int) -> None:
         del self._open[sequence]
-        self._questions.close(sequence, self)
+        self._pending_acks.close(sequence, self)

@@ -63,18 +63,18 @@ class LocalState:
     """Writes this peer's part, and announces its changes."""
 
     def __init__(
-        self, context: Context, spread: Broadcaster, *, overtaken: Callable[[int, float], None]
+        self, context: Context, broadcaster: Broadcaster, *, overtaken: Callable[[int, float], None]
     ) -> None:
         self._config = context.config
         self._me = context.me
         self._table = context.table
         self._store = context.store
-        self._root = context.root
+        self._digest = context.digest
         self._epochs = context.epochs
         self._timers = context.timers
         self._counters = context.counters
         self._events = context.events
-        self._spread = spread
+        self._broadcaster = broadcaster
         # Called if other peers have records of this name from this peer's epoch or a later one.
         self._overtaken = overtaken
         self._rumor_limit = rumor_limit(context)
@@ -188,7 +188,7 @@ class LocalState:
 
     def _write(self, operations: list[Operation], now: float) -> None:
         self._store.append(self.part, operations)
-        self._root.changed_at = now
+        self._digest.changed_at = now
         self._events.append(PartChanged(self._me.name, tuple(operations)))
         self._want_announcement(now)
 
@@ -237,7 +237,7 @@ class LocalState:
         self._broadcast(("delta", part.owner, since), payload, now)
 
     def _broadcast(self, key: object, payload: bytes, now: float) -> None:
-        self._spread.broadcast(REGISTRY, key, payload, self._me.name, "", now)
+        self._broadcaster.broadcast(REGISTRY, key, payload, self._me.name, "", now)
 
     # Reports of other peers
 

@@ -107,7 +107,7 @@ class UnannouncedEpochs:
     def __init__(
         self,
         context: Context,
-        spread: Broadcaster,
+        broadcaster: Broadcaster,
         *,
         merge: Callable[[Delta, bytes, str, float], object],
     ) -> None:
@@ -117,7 +117,7 @@ class UnannouncedEpochs:
         self._timers = context.timers
         self._signals = context.signals
         self._counters = context.counters
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._merge = merge
         self._lives = BoundedMap[tuple[str, int], _PendingLife](_LIVES_LIMIT)
         context.signals.revived.listen(self._announced)
@@ -155,7 +155,7 @@ class UnannouncedEpochs:
         """Warn a living member that there are records of a later epoch under its name."""
         row = self._table.rows.get(owner)
         if row is not None and self.concerns(owner, head[0]):
-            self._spread.send(row.address, row.epoch, [], [encode_head(owner, *head)])
+            self._broadcaster.send(row.address, row.epoch, [], [encode_head(owner, *head)])
 
     def _note(self, owner: str, head: Head, source: str, now: float) -> _PendingLife:
         epoch, version = head

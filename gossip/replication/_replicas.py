@@ -42,7 +42,7 @@ class Replicas:
     def __init__(
         self,
         context: Context,
-        spread: Broadcaster,
+        broadcaster: Broadcaster,
         own: LocalState,
         absent_owners: AbsentOwners,
         now: float,
@@ -51,18 +51,18 @@ class Replicas:
         self._me = context.me
         self._table = context.table
         self._store = context.store
-        self._root = context.root
+        self._digest = context.digest
         self._epochs = context.epochs
         self._timers = context.timers
         self._signals = context.signals
         self._counters = context.counters
         self._events = context.events
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._own = own
         self.absent_owners = absent_owners
         self._rumor_limit = rumor_limit(context)
         self._gaps = ReorderBuffer(context)
-        self._unannounced = UnannouncedEpochs(context, spread, merge=self.on_delta)
+        self._unannounced = UnannouncedEpochs(context, broadcaster, merge=self.on_delta)
         self._heads = BoundedMap[str, tuple[Head, bytes]](_HEADS_LIMIT)
         # By owner: the head for which there was no room, and when.
         self._declined = BoundedMap[str, tuple[tuple[int, int], float]](_DECLINED_LIMIT)
@@ -338,10 +338,10 @@ class Replicas:
         return Outcome.DECLINED
 
     def _broadcast(self, key: object, payload: bytes, owner: str, source: str, now: float) -> None:
-        self._spread.broadcast(REGISTRY, key, payload, owner, source, now)
+        self._broadcaster.broadcast(REGISTRY, key, payload, owner, source, now)
 
     def _changed(self, owner: str, changes: tuple[Operation, ...], now: float) -> None:
-        self._root.changed_at = now
+        self._digest.changed_at = now
         self._events.append(PartChanged(owner, changes))
 
     def _refusal(self, owner: str, epoch: int, now: float) -> Outcome | None:
@@ -420,7 +420,7 @@ class Replicas:
         self._store.drop(part.owner)
         self.absent_owners.pop(part.owner, None)
         self._tombstones.keep(part.owner, (part.epoch, now))
-        self._root.changed_at = now
+        self._digest.changed_at = now
         self._events.append(PartDropped(part.owner))
 
 

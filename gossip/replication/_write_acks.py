@@ -37,14 +37,14 @@ class WriteAck:
 class WriteAcks:
     """Asks members for a version of this peer's part until enough of them have confirmed."""
 
-    def __init__(self, context: Context, spread: Broadcaster) -> None:
+    def __init__(self, context: Context, broadcaster: Broadcaster) -> None:
         self._rng = context.rng
         self._me = context.me
         self._table = context.table
         self._store = context.store
         self._timers = context.timers
         self._counters = context.counters
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._open = BoundedMap[int, WriteAck](_OPEN_LIMIT)
         self._sequence = 0
 
@@ -92,7 +92,7 @@ class WriteAcks:
         version = min(receipt.version, self._store.parts[self._me.name].version)
         for name in self._rng.sample(names, min(missing + 1, len(names), _ASKED_LIMIT)):
             row = self._table.rows[name]
-            self._spread.send(row.address, row.epoch, [ReceiptRequest(sequence, version)])
+            self._broadcaster.send(row.address, row.epoch, [ReceiptRequest(sequence, version)])
 
         def repeat(when: float) -> None:
             self._repeat(sequence, receipt, when)

@@ -92,7 +92,7 @@ class Member:
     """Whether it is dead and was declared dead on evidence."""
     rtt: float | None = None
     """The round-trip time of its last direct answer to a probe, in seconds."""
-    root: bytes = b""
+    digest: bytes = b""
     """The last root that it sent while no changes were on their way; empty if none."""
     agrees: bool = False
     """Whether this peer's own root was the same at that time."""

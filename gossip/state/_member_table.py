@@ -28,7 +28,7 @@ class MemberTable:
         # Names of all living members and this peer, sorted: the order of the dissemination trees.
         self.ring = [own_name]
         # XOR of the fingerprints of all living members; equal at all peers that know the same ones.
-        self.root = 0
+        self.digest = 0
         # Names of dead and of departed members, each in the order in which this peer learned of it.
         self.dead: dict[str, None] = {}
         self.left: dict[str, None] = {}
@@ -94,7 +94,7 @@ class MemberTable:
             row.zone, row.nonce, row.tail = update.zone, update.nonce, update.tail
             row.epoch, row.incarnation, row.status = update.epoch, update.incarnation, update.status
             mark = fingerprint(row.name, row.epoch, row.incarnation, row.nonce)
-            self.root ^= row.fingerprint ^ mark
+            self.digest ^= row.fingerprint ^ mark
             row.fingerprint = mark
             return row
         self._withdraw(row)
@@ -118,7 +118,7 @@ class MemberTable:
                 fingerprint(update.name, update.epoch, update.incarnation, update.nonce), payload,
                 update.tail,
             )  # fmt: skip
-            self.root ^= row.fingerprint
+            self.digest ^= row.fingerprint
             self.ring.append(row.name)
             self._residents[row.address] = self._residents.get(row.address, 0) + 1
         self.ring.sort()
@@ -150,7 +150,7 @@ class MemberTable:
             if position == len(self.ring) or self.ring[position] != row.name:
                 insort(self.ring, row.name)
             row.fingerprint = fingerprint(row.name, row.epoch, row.incarnation, row.nonce)
-            self.root ^= row.fingerprint
+            self.digest ^= row.fingerprint
             self._residents[row.address] = self._residents.get(row.address, 0) + 1
             if family_of(row.address[0]) not in self._families:
                 self.foreign[row.name] = None
@@ -164,7 +164,7 @@ class MemberTable:
             position = bisect_left(self.ring, row.name)
             if position < len(self.ring) and self.ring[position] == row.name:
                 del self.ring[position]
-            self.root ^= row.fingerprint
+            self.digest ^= row.fingerprint
             self._residents[row.address] -= 1
             if not self._residents[row.address]:
                 del self._residents[row.address]

@@ -258,7 +258,7 @@ class OwnerStates:
     def __init__(self) -> None:
         self._parts: dict[str, OwnerState] = {}
         self._buckets = [0] * BUCKETS
-        self.root = 0
+        self.digest = 0
         self.size = 0
 
     @property
@@ -332,5 +332,5 @@ class OwnerStates:
         return part
 
     def _mix(self, owner: str, difference: int) -> None:
-        self.root ^= difference
+        self.digest ^= difference
         self._buckets[bucket_of(owner)] ^= difference

@@ -30,12 +30,12 @@ _CONTACTS_LIMIT = 64
 class ContactPings:
     """Pings members and addresses, and reports the answers."""
 
-    def __init__(self, context: Context, spread: Broadcaster, seeds: Seeds) -> None:
+    def __init__(self, context: Context, broadcaster: Broadcaster, seeds: Seeds) -> None:
         self._me = context.me
         self._table = context.table
-        self._questions = context.questions
+        self._pending_acks = context.pending_acks
         self._signals = context.signals
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._seeds = seeds
         self._addresses = BoundedMap[int, Address](_CONTACTS_LIMIT)
         self._sequence = SequenceNumbers(context.rng)
@@ -47,19 +47,21 @@ class ContactPings:
     def contact(self, row: Member, first: list[bytes]) -> None:
         """Ping a member; send this peer's own update and those in `first` with the ping."""
         first = [self._me.update().encode(), *first]
-        self._spread.send(row.address, row.epoch, [Ping(self._ask(row.address), row.name)], first)
+        self._broadcaster.send(
+            row.address, row.epoch, [Ping(self._ask(row.address), row.name)], first
+        )
 
     def ping_address(self, address: Address) -> None:
         """Ping an address, whichever peer is there."""
-        self._spread.send(address, 0, [Ping(self._ask(address), "")])
+        self._broadcaster.send(address, 0, [Ping(self._ask(address), "")])
 
     def _ask(self, address: Address) -> int:
         """Return a number for a ping to an address, by which its answer is recognised."""
         number = self._sequence.next()
         forgotten = self._addresses.keep(number, address)
-        self._questions.open(number, self)
+        self._pending_acks.open(number, self)
         if forgotten is not None:
-            self._questions.close(forgotten[0], self)
+            self._pending_acks.close(forgotten[0], self)
         return number
 
     def on_own_ping(self, sequence: int, now: float) -> None:
@@ -70,7 +72,7 @@ class ContactPings:
 
     def on_ack(self, sequence: int, source: str, epoch: int, now: float) -> None:
         """Handle the answer to a ping: its sender may have been away."""
-        self._questions.close(sequence, self)
+        self._pending_acks.close(sequence, self)
         address = self._addresses.pop(sequence, None)
         if address is None:
             return
@@ -116,7 +118,7 @@ class AntiEntropy:
     def __init__(
         self,
         context: Context,
-        spread: Broadcaster,
+        broadcaster: Broadcaster,
         replicas: Replicas,
         exchanges: Exchanges,
         contacts: ContactPings,
@@ -127,17 +129,17 @@ class AntiEntropy:
         self._rng = context.rng
         self._me = context.me
         self._table = context.table
-        self._root = context.root
+        self._digest = context.digest
         self._timers = context.timers
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._replicas = replicas
         self._exchanges = exchanges
         self._contacts = contacts
         self._patient_since = now
-        self._repair_from = now
+        self._next_sync_at = now
         self._fruitless = 0
         self._by_stream_from = now
-        self._repaired_at = now
+        self._synced_at = now
         # When this peer last saw equal roots.
         self._agreed: deque[float] = deque(maxlen=_AGREED)
         self._comparisons = 0
@@ -184,7 +186,7 @@ class AntiEntropy:
 
         config = self._config
         jitter = config.gossip_interval * self._rng.random()
-        self._timers.at(self._root.changed_at + config.settle + jitter, look)
+        self._timers.at(self._digest.changed_at + config.settle + jitter, look)
 
     def compare_with_random_member(self) -> None:
         """Ask a random living member for its root."""
@@ -199,10 +201,10 @@ class AntiEntropy:
         name = table.ring[place]
         return table.rows.get(name if name != self._me.name else table.ring[place - 1])
 
-    def on_root(self, row: Member, root: bytes, now: float) -> None:
+    def on_digest(self, row: Member, digest: bytes, now: float) -> None:
         """Compare a living member's root with this peer's; repair a lasting difference."""
-        if root == self._root.digest:
-            row.root, row.agrees = root, True
+        if digest == self._digest.value:
+            row.digest, row.agrees = digest, True
             self._counters.add("roots_equal")
             self._patient_since = now
             # A peer without room for all records keeps another root, which no repair can change.
@@ -212,26 +214,30 @@ class AntiEntropy:
             self._agreed.append(now)
             if len(self._agreed) == _AGREED:
                 travelled = _TRAVEL_ROUNDS * self._config.gossip_interval
-                self._spread.quench(self._agreed[0] - travelled)
+                self._broadcaster.quench(self._agreed[0] - travelled)
             return
         self._counters.add("roots_different")
         settle = self._config.settle
-        quiet = now - self._root.changed_at >= settle
+        quiet = now - self._digest.changed_at >= settle
         if self._comparisons and now < self._comparing_until:
             self._comparisons = _COMPARISONS
             if not quiet:
                 self._compare_when_quiet(now)
         if quiet:
-            row.root, row.agrees = root, False
+            row.digest, row.agrees = digest, False
         overdue = now - self._patient_since >= _UNSETTLED * settle
-        if (quiet or overdue) and now >= self._repair_from and not self._spread.is_flooded(now):
-            if self._root.changed_at != self._repaired_at:
+        if (
+            (quiet or overdue)
+            and now >= self._next_sync_at
+            and not self._broadcaster.is_flooded(now)
+        ):
+            if self._digest.changed_at != self._synced_at:
                 self._fruitless = 0
             wait = min(settle * 2**self._fruitless, _FRUITLESS_WAIT)
-            self._repair_from = now + wait * (1 + self._rng.random())
-            self._repaired_at = self._root.changed_at
+            self._next_sync_at = now + wait * (1 + self._rng.random())
+            self._synced_at = self._digest.changed_at
             self._patient_since = now
-            self._repair_with(row, now)
+            self._sync_with(row, now)
 
     def by_stream(self, row: Member, now: float) -> None:
         """Exchange state with a member that no datagram reaches, so it gets no rumors and roots."""
@@ -239,24 +245,24 @@ class AntiEntropy:
             self._by_stream_from = now + _BY_STREAM_PERIODS * self._config.probe_interval
             if row.status is Status.SUSPECT:
                 # A repair sends members only if roots differ, and roots do not cover suspicions.
-                self._exchanges.begin("heal", row.address, now, row=row)
+                self._exchanges.start_sync("heal", row.address, now, row=row)
             else:
-                self._repair_with(row, now)
+                self._sync_with(row, now)
 
-    def _repair_with(self, row: Member, now: float) -> None:
+    def _sync_with(self, row: Member, now: float) -> None:
         """Exchange the differences with a member."""
-        self._exchanges.begin("repair", row.address, now, row=row)
+        self._exchanges.start_sync("repair", row.address, now, row=row)
 
     def _exchange_ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         if exchange.purpose != "repair":
             return
         if reason is None:
             # The next repair waits longer if this one changed nothing.
-            if self._root.changed_at == self._repaired_at:
+            if self._digest.changed_at == self._synced_at:
                 self._fruitless = min(self._fruitless + 1, 10)
         elif exchange.retry_after is not None:
             # The member had no free place.
-            self._repair_from = now + exchange.retry_after
+            self._next_sync_at = now + exchange.retry_after
 
     def look_twice(self, now: float) -> None:
         """Repair twice more, with random members, because this peer has just joined."""
@@ -267,4 +273,4 @@ class AntiEntropy:
     def _look_again(self, now: float) -> None:
         row = self._random_member()
         if row is not None:
-            self._repair_with(row, now)
+            self._sync_with(row, now)

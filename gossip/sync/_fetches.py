@@ -97,7 +97,7 @@ class Fetches:
             del self._wanted[source]
             return
         owners = list(wanted.owners)[:_FETCHED_AT_ONCE]
-        if self._exchanges.begin("fetch", row.address, now, row=row, owners=owners):
+        if self._exchanges.start_sync("fetch", row.address, now, row=row, owners=owners):
             wanted.under_way = True
             for owner in owners:
                 del wanted.owners[owner]

@@ -26,13 +26,13 @@ class MemberExchange:
         self,
         context: Context,
         membership: Membership,
-        spread: Broadcaster,
+        broadcaster: Broadcaster,
         put: Callable[[Members], None],
     ) -> None:
         self._table = context.table
         self._counters = context.counters
         self._membership = membership
-        self._spread = spread
+        self._broadcaster = broadcaster
         self._put = put
         self.accepts = True
         """Whether this side accepts the other side's members."""
@@ -78,10 +78,10 @@ class MemberExchange:
         updates, ages = frame.updates, frame.ages
         if len(updates) != len(ages):
             raise Malformed("members without ages")
-        self._spread.muted = silently
+        self._broadcaster.muted = silently
         if self._waiting:
             self.meet(self._waiting, now, waits=False)
-        self._spread.muted = False
+        self._broadcaster.muted = False
         self.send(now)
         if not self.accepts:
             return
@@ -99,11 +99,11 @@ class MemberExchange:
                 self._counters.add("refused_member")
                 continue
             received.append((update, payload, age))
-        self._spread.muted = silently
+        self._broadcaster.muted = silently
         try:
             self._membership.merge_table(received, sender, now, newcomer=silently)
         finally:
-            self._spread.muted = False
+            self._broadcaster.muted = False
         for update, _, _ in received:
             self.note_obituary(update)
         self.answer()

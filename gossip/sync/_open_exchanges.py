@@ -39,14 +39,14 @@ class InboundLimits:
             self._brought_until = now + _BROUGHT_WINDOW
             self._brought.clear()
         too_much = self._brought.get(host, 0) >= self._config.host_items
-        if too_much or not self.places.take(host):
+        if too_much or not self.places.acquire(host):
             self._counters.add("refused_exchanges")
             return self._rng.randint(*_BUSY_MS)
         return None
 
     def leave(self, host: str, brought: int) -> None:
         """Free a place after an exchange in which the host sent `brought` items."""
-        self.places.free(host)
+        self.places.release(host)
         self._brought[host] = self._brought.get(host, 0) + brought
 
 
@@ -62,15 +62,15 @@ class Exchanges:
     time.
     """
 
-    def __init__(self, context: Context, knowledge: SyncContext, now: float) -> None:
+    def __init__(self, context: Context, sync_context: SyncContext, now: float) -> None:
         self._context = context
         self._config = context.config
         self._me = context.me
         self._signals = context.signals
         self._counters = context.counters
         self._calls = context.calls
-        self._knowledge = knowledge
-        self.admission = InboundLimits(context, now)
+        self._sync_context = sync_context
+        self.inbound_limits = InboundLimits(context, now)
         self.ended = Signal[[SyncExchange, str | None, float]]()
         self._outbound: dict[Address, SyncExchange] = {}
 
@@ -81,14 +81,14 @@ class Exchanges:
     @property
     def served(self) -> int:
         """The number of running exchanges that other peers began."""
-        return len(self.admission.places)
+        return len(self.inbound_limits.places)
 
     @property
     def under_way(self) -> Mapping[Address, SyncExchange]:
         """The running exchanges that this peer began, by address; read only."""
         return self._outbound
 
-    def begin(
+    def start_sync(
         self,
         purpose: Purpose,
         address: Address,
@@ -108,9 +108,17 @@ class Exchanges:
             return False
         deadline = now + self._config.stream_timeout
         exchange = SyncExchange(
-            self._context, self._knowledge, self.admission.enter, self.closed, address, purpose,
-            now, deadline, row=row, owners=owners,
-        )  # fmt: skip
+            self._context,
+            self._sync_context,
+            self.inbound_limits.enter,
+            self.closed,
+            address,
+            purpose,
+            now,
+            deadline,
+            row=row,
+            owners=owners,
+        )
         self._outbound[address] = exchange
         self._calls.append(exchange)
         self._counters.add(f"exchanges_{purpose}")
@@ -121,15 +129,21 @@ class Exchanges:
         # An initiator sends its first frame at once; a silent one would occupy a place for nothing.
         deadline = now + min(_FIRST_FRAME, self._config.stream_timeout)
         return SyncExchange(
-            self._context, self._knowledge, self.admission.enter, self.closed, sender, "inbound",
-            now, deadline,
-        )  # fmt: skip
+            self._context,
+            self._sync_context,
+            self.inbound_limits.enter,
+            self.closed,
+            sender,
+            "inbound",
+            now,
+            deadline,
+        )
 
     def closed(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         """Free the place of an exchange, and announce its end."""
         if exchange.has_place:
             exchange.has_place = False
-            self.admission.leave(exchange.address[0], exchange.brought)
+            self.inbound_limits.leave(exchange.address[0], exchange.brought)
         if self._outbound.get(exchange.address) is exchange:
             del self._outbound[exchange.address]
         if reason is not None and exchange.expected and exchange.retry_after is None:

@@ -79,10 +79,10 @@ class ExchangeState(Enum):
 class SyncContext:
     """The components of the core that an exchange reads and changes."""
 
-    gate: Handshake
-    border: MeshAdmission
+    handshake: Handshake
+    admission: MeshAdmission
     invitations: Invitations
-    spread: Broadcaster
+    broadcaster: Broadcaster
     membership: Membership
     own: LocalState
     replicas: Replicas
@@ -114,13 +114,13 @@ def answer_probe(context: Context, probe: StreamProbe, now: float) -> StreamAck 
     if probe.name != context.me.name:
         return Another()
     context.signals.pinged(probe.speaker, now)
-    if probe.wishes & PingFlags.TEST:
+    if probe.flags & PingFlags.TEST:
         context.signals.path_doubted(probe.speaker, now)
     speaker = context.table.get(probe.speaker)
     heard = None
     if speaker is not None and now - speaker.heard < _LATELY:
         heard = int((now - speaker.heard) * 1000)
-    padding = bytes(FRAME_PADDING) if probe.wishes & PingFlags.LARGE else b""
+    padding = bytes(FRAME_PADDING) if probe.flags & PingFlags.LARGE else b""
     return StreamAck(probe.sequence, heard, padding)
 
 
@@ -134,7 +134,7 @@ class SyncExchange(Exchange):
     def __init__(
         self,
         context: Context,
-        knowledge: SyncContext,
+        sync_context: SyncContext,
         enter: Callable[[str, float], int | None],
         closed: Callable[["SyncExchange", str | None, float], None],
         address: Address,
@@ -165,17 +165,19 @@ class SyncExchange(Exchange):
         self._context = context
         self._config = context.config
         self._me = context.me
-        self._root = context.root
+        self._digest = context.digest
         self._counters = context.counters
         self._signals = context.signals
-        self._gate = knowledge.gate
-        self._border = knowledge.border
-        self._knowledge = knowledge
+        self._handshake = sync_context.handshake
+        self._admission = sync_context.admission
+        self._sync_context = sync_context
         self._enter = enter
         self._report_closed = closed
-        self._members = MemberExchange(context, knowledge.membership, knowledge.spread, self._put)
-        self._heads = HeadComparison(context, knowledge.own, knowledge.replicas)
-        self._parts = PartExchange(context, knowledge.replicas, self._put)
+        self._members = MemberExchange(
+            context, sync_context.membership, sync_context.broadcaster, self._put
+        )
+        self._heads = HeadComparison(context, sync_context.own, sync_context.replicas)
+        self._parts = PartExchange(context, sync_context.replicas, self._put)
         self.wanted = self._parts.wanted
         self._own_head_omitted = False
         self._sent_done = False
@@ -191,13 +193,13 @@ class SyncExchange(Exchange):
             self._newcomer = context.table.living < 2
             self._parts.rumors = 0 if self._newcomer else _RUMORS[purpose]
             self.state = ExchangeState.OPENED
-            greeting = self._border.greet(self, self.expected, now)
+            greeting = self._admission.greet(self, self.expected, now)
             self._put(Open(self._me.update().encode(), greeting))
 
     def receive(self, frame: bytes, now: float) -> None:
         """Handle one frame, and pass its updates on at once."""
         super().receive(frame, now)
-        self._knowledge.spread.flush_if_due(now)
+        self._sync_context.broadcaster.flush_if_due(now)
 
     def _handle(self, frame: Frame, now: float) -> None:
         step = _STEPS[self.state].get(type(frame))
@@ -234,7 +236,7 @@ class SyncExchange(Exchange):
         self.greeting = frame.greeting
         update = decode_member_update(self._opener)
         self._to_epoch = update.epoch
-        refusal = self._gate.check_epoch(update, now) or self._knowledge.invitations.answer(
+        refusal = self._handshake.check_epoch(update, now) or self._sync_context.invitations.answer(
             update, frame.greeting, now
         )
         if refusal is not None:
@@ -244,7 +246,7 @@ class SyncExchange(Exchange):
         # HELLO and ASK take a round trip, as the opening did.
         self.deadline = max(self.deadline, now + min(_OPENING, self._config.stream_timeout))
         # This answers a peer of any name: an initiator that reached itself notices it in HELLO.
-        self._put(Hello(self._me.update().encode(), self._border.greet(self, update.name, now)))
+        self._put(Hello(self._me.update().encode(), self._admission.greet(self, update.name, now)))
 
     def _reject(self, refusal: Refusal | Busy, now: float) -> None:
         """Send the reason why the other side is not admitted, and end the exchange."""
@@ -254,7 +256,7 @@ class SyncExchange(Exchange):
     def _on_refusal(self, frame: Refusal, now: float) -> None:
         self.refusal = frame
         self._counters.add("refused_by_others")
-        if self._border.may_read(self, frame, now) and self.state is not ExchangeState.OPENED:
+        if self._admission.may_read(self, frame, now) and self.state is not ExchangeState.OPENED:
             self._reads_only = True
             self._members.sends = self._parts.sends = False
         else:
@@ -264,11 +266,13 @@ class SyncExchange(Exchange):
         update = decode_member_update(frame.me)
         self.greeting = frame.greeting
         if update.nonce != self._me.nonce:
-            self._gate.compare_clocks(frame.greeting, update.name, now, newcomer=self._newcomer)
+            self._handshake.compare_clocks(
+                frame.greeting, update.name, now, newcomer=self._newcomer
+            )
             refusal = (
-                self._border.compare_memory(self, update)
-                or self._border.check(self, update, now)
-                or self._gate.judge(update, self.address, now)
+                self._admission.compare_memory(self, update)
+                or self._admission.check(self, update, now)
+                or self._handshake.check_peer(update, self.address, now)
             )
             if isinstance(refusal, Busy):
                 self._on_busy(refusal, now)
@@ -294,19 +298,19 @@ class SyncExchange(Exchange):
             return False
         self.peer = update.name
         self._to_epoch = update.epoch
-        self._members.meet(self._gate.admit(me), now, waits=self._border.meet(self))
+        self._members.meet(self._handshake.admit(me), now, waits=self._admission.meet(self))
         self._members.note_obituary(update)
         return True
 
     # Request and answer
 
     def _ask(self) -> None:
-        replicas = self._knowledge.replicas
+        replicas = self._sync_context.replicas
         heads: list[object] | None = None
         fingerprints: bytes | None = None
         if self.owners is not None or self._heads.are_few:
             names = self.owners
-            if self._newcomer and not self._knowledge.own.resumed and names is None:
+            if self._newcomer and not self._sync_context.own.resumed and names is None:
                 # With this peer's own head, the responder would see a newer part here, and would
                 # not send the part of this peer's earlier life.
                 self._own_head_omitted = True
@@ -317,11 +321,11 @@ class SyncExchange(Exchange):
             fingerprints = self._heads.fingerprints
             self.state = ExchangeState.ASKED_BY_BUCKETS
         code = _PURPOSES.index(self.purpose)
-        self._put(Ask(code, self._root.digest, self.owners, heads, fingerprints))
+        self._put(Ask(code, self._digest.value, self.owners, heads, fingerprints))
 
     def _on_ask(self, frame: Ask, now: float) -> None:
         update = decode_member_update(self._opener)
-        refusal = self._border.check(self, update, now) or self._gate.judge(
+        refusal = self._admission.check(self, update, now) or self._handshake.check_peer(
             update, self.address, now
         )
         if refusal is not None and not may_read(refusal):
@@ -354,7 +358,7 @@ class SyncExchange(Exchange):
         theirs = None
         if frame.heads is not None:
             theirs = parse_heads(self._within_limit(frame.heads, 3))
-        members_differ = purpose != "fetch" and frame.root[:8] != self._root.digest[:8]
+        members_differ = purpose != "fetch" and frame.digest[:8] != self._digest.value[:8]
         if members_differ or purpose in ("join", "heal"):
             self._members.send(now)
         self._members.answer()
@@ -385,7 +389,7 @@ class SyncExchange(Exchange):
     def _on_members(self, frame: Members, now: float) -> None:
         assert self.peer is not None
         self._within_limit(frame.updates)
-        self._border.settle(self)
+        self._admission.adopt_mesh_ids(self)
         self._members.merge(frame, self.peer, now, silently=self._newcomer)
         self._on_answer()
 
@@ -397,7 +401,7 @@ class SyncExchange(Exchange):
     def _on_parts(self, frame: PartEntries, now: float) -> None:
         assert self.peer is not None
         for entry in self._within_limit(frame.entries):
-            self._parts.take(blob(entry, FRAME_LIMIT), self.peer, now)
+            self._parts.merge_entry(blob(entry, FRAME_LIMIT), self.peer, now)
         self._on_answer()
 
     def _on_answer(self) -> None:
@@ -406,7 +410,7 @@ class SyncExchange(Exchange):
 
     def _on_order(self, frame: Order, now: float) -> None:
         """Handle an order to part, which comes in place of ASK."""
-        self._put(self._knowledge.orders.take(frame, self._opener, self.greeting, now))
+        self._put(self._sync_context.orders.handle_order(frame, self._opener, self.greeting, now))
         self.fail(UNWELCOME, now)
 
     # Ending
@@ -417,7 +421,7 @@ class SyncExchange(Exchange):
         self.fail("nothing was asked for", now)
 
     def _on_done(self, _frame: Done, now: float) -> None:
-        if self._own_head_omitted and not self._knowledge.own.resumed:
+        if self._own_head_omitted and not self._sync_context.own.resumed:
             self._parts.give([(self._me.name, 0, 0)], now)
         self._send_done()
         if self._reads_only:

@@ -191,7 +191,7 @@ class PartExchange:
         for batch in batches(flat, _FIRST_BYTES):
             self._put(PartEntries([*batch]))
 
-    def take(self, payload: bytes, sender: str, now: float) -> None:
+    def merge_entry(self, payload: bytes, sender: str, now: float) -> None:
         """Merge one entry, and pass a change on as a rumor while the limit allows it.
 
         Raises `Malformed` for a snapshot that is too large; any other bad entry is only counted.

@@ -52,7 +52,7 @@ class FairSlots:
         """The number of hosts that have a place."""
         return len(self._held)
 
-    def take(self, host: str) -> bool:
+    def acquire(self, host: str) -> bool:
         """Take a place for `host`; return False, and change nothing, if it has its share."""
         held = self._held.get(host, 0)
         if held >= self.limit - self._taken:
@@ -61,7 +61,7 @@ class FairSlots:
         self._taken += 1
         return True
 
-    def free(self, host: str) -> None:
+    def release(self, host: str) -> None:
         """Free one of the places of `host`."""
         held = self._held.pop(host) - 1
         if held:

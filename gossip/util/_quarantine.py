@@ -3,7 +3,7 @@
 Each record reaches all peers. If a bug in the code that reads it ended the process, one record
 would end all peers at once.
 So code that handles data of other peers catches its own errors, record by record: it passes the
-error to `Quarantine.take`, skips the record, and continues with the next one.
+error to `Quarantine.set_aside`, skips the record, and continues with the next one.
 The next version of the record is read again.
 """
 
@@ -70,7 +70,7 @@ class Quarantine:
         """The records and events that are set aside, the latest last."""
         return tuple(self._listed.values())
 
-    def take(
+    def set_aside(
         self, error: Exception, by: str, owner: str = "", key: str = "", version: int = 0
     ) -> None:
         """Set aside the cause of an error; call this in the `except` block.
@@ -95,7 +95,7 @@ class Quarantine:
         try:
             call(*args, **named)
         except Exception as error:  # noqa: BLE001 - see above
-            self.take(error, by)
+            self.set_aside(error, by)
             return False
         return True
 

@@ -116,7 +116,7 @@ class Trial:
     alpha: int | None = None
     lasts: float = LASTS
 
-    def begin(self) -> "_TrialRun":
+    def build_mesh(self) -> "_TrialRun":
         """Return a settled mesh with its slow members."""
         settings = dict(CONFIGURATIONS[self.configuration])
         if self.alpha is not None:
@@ -165,7 +165,7 @@ class IntervalCosts:
 
 def interval(trial: Trial) -> IntervalCosts:
     """Block and release repeatedly for at least the trial's time (section V-D, Interval)."""
-    run = trial.begin()
+    run = trial.build_mesh()
     mesh = run.mesh
     sent, size = mesh.fabric.sent, mesh.fabric.bytes_sent
     ends = mesh.now + trial.lasts
@@ -179,7 +179,7 @@ def interval(trial: Trial) -> IntervalCosts:
 
 def threshold(trial: Trial) -> tuple[list[float], list[float]]:
     """Block once; return the times until slow members were dead at one member, and at all."""
-    run = trial.begin()
+    run = trial.build_mesh()
     mesh = run.mesh
     began = mesh.now
     run.anomaly.block(trial.blocked / 1000)

@@ -29,46 +29,46 @@ class Accusations:
         self._suspicions_of_healthy = 0
         self._deaths_of_healthy = 0
         self._deaths_at_healthy = 0
-        self._suspicions_by_cut = 0
-        self._deaths_by_cut = 0
+        self._suspicions_by_partition = 0
+        self._deaths_by_partition = 0
         # One byte for each pair of observer and member: 1 if a cut caused the accusation.
-        self._caused_by_cut: dict[int, bytearray] = {}
+        self._caused_by_partition: dict[int, bytearray] = {}
 
     def suspected(self, observer: int, subject: int, accuser: int) -> None:
         """Count a suspicion at `observer`, which `accuser` reported."""
-        by_cut = self._note_cause(observer, subject, accuser)
+        by_partition = self._note_cause(observer, subject, accuser)
         if self._present[subject] and self._reach.linked(observer, subject):
             self._suspicions += 1
             self._suspicions_of_healthy += not self._touched[subject]
-            self._suspicions_by_cut += by_cut
+            self._suspicions_by_partition += by_partition
 
     def failed(self, observer: int, subject: int, accuser: int) -> None:
         """Count a death at `observer`, which `accuser` reported."""
-        by_cut = self._note_cause(observer, subject, accuser)
+        by_partition = self._note_cause(observer, subject, accuser)
         if self._present[subject] and self._reach.linked(observer, subject):
             self._deaths += 1
-            self._deaths_by_cut += by_cut
+            self._deaths_by_partition += by_partition
             if not self._touched[subject]:
                 self._deaths_of_healthy += 1
                 self._deaths_at_healthy += not self._touched[observer]
 
     def _note_cause(self, observer: int, subject: int, accuser: int) -> bool:
         """Record and return whether a cut caused an accusation."""
-        theirs = self._caused_by_cut.get(accuser)
-        by_cut = not self._reach.linked(observer, subject) or (
+        theirs = self._caused_by_partition.get(accuser)
+        by_partition = not self._reach.linked(observer, subject) or (
             theirs is not None and bool(theirs[subject])
         )
-        if by_cut:
-            ours = self._caused_by_cut.setdefault(observer, bytearray(len(self._present)))
+        if by_partition:
+            ours = self._caused_by_partition.setdefault(observer, bytearray(len(self._present)))
             ours[subject] = 1
-        return by_cut
+        return by_partition
 
     @property
     def of_the_detector(self) -> tuple[int, int]:
         """False suspicions and deaths so far, without those that a cut caused."""
         return (
-            self._suspicions - self._suspicions_by_cut,
-            self._deaths - self._deaths_by_cut,
+            self._suspicions - self._suspicions_by_partition,
+            self._deaths - self._deaths_by_partition,
         )
 
     def result(self) -> FalseAccusations:
@@ -79,8 +79,8 @@ class Accusations:
             suspicions_of_healthy=self._suspicions_of_healthy,
             deaths_of_healthy=self._deaths_of_healthy,
             deaths_at_healthy=self._deaths_at_healthy,
-            suspicions_by_cut=self._suspicions_by_cut,
-            deaths_by_cut=self._deaths_by_cut,
+            suspicions_by_cut=self._suspicions_by_partition,
+            deaths_by_cut=self._deaths_by_partition,
         )
 
 
@@ -94,7 +94,7 @@ class _Crash:
         self.waiting = waiting
         self.remaining = sum(waiting)
 
-    def settle(self, peer: int) -> bool:
+    def stop_waiting_for(self, peer: int) -> bool:
         """Remove `peer` from the waiting peers; return whether it was one."""
         waited = bool(self.waiting[peer])
         self.waiting[peer] = 0
@@ -130,7 +130,7 @@ class Crashes:
     def failed(self, observer: int, subject: int, now: float) -> None:
         """Record that an observer has declared a member dead."""
         crash = self._open.get(subject)
-        if crash is None or not crash.settle(observer):
+        if crash is None or not crash.stop_waiting_for(observer):
             return
         took = now - crash.at
         if crash.first is None:
@@ -143,7 +143,7 @@ class Crashes:
     def stopped(self, peer: int) -> None:
         """Stop waiting for a peer that has ended."""
         for subject, crash in list(self._open.items()):
-            if crash.settle(peer) and not crash.remaining:
+            if crash.stop_waiting_for(peer) and not crash.remaining:
                 # The last waiting peer has ended without a detection.
                 del self._open[subject]
 

@@ -12,7 +12,7 @@ from ._world import World
 Undo = Callable[[], object]
 
 
-def cut(world: World, sides: Sequence[Sequence[int]], *, one_way: bool) -> Undo:
+def partition(world: World, sides: Sequence[Sequence[int]], *, one_way: bool) -> Undo:
     """Cut the sides off from one another; if `one_way`, only from the first to the second."""
     peers = [[world.peers[peer] for peer in side] for side in sides]
     guard = world.mesh.cut_one_way(*peers) if one_way else world.mesh.cut(*peers)
@@ -25,7 +25,7 @@ def cut(world: World, sides: Sequence[Sequence[int]], *, one_way: bool) -> Undo:
         guard.remove()
         world.reach.lift(barrier)
         world.reach_changed()
-        if not world.reach.cut and world.measures is not None:
+        if not world.reach.is_partitioned and world.measures is not None:
             world.measures.heals.healed()
 
     return undo

@@ -64,16 +64,20 @@ class Tally:
         self._verified = array("d")
 
     def answered(
-        self, wrong: Collection[Wrong], *, misses_behind_cut: bool, unreachable: Collection[bool]
+        self,
+        wrong: Collection[Wrong],
+        *,
+        misses_behind_partition: bool,
+        unreachable: Collection[bool],
     ) -> None:
         """Count a lookup with these kinds of errors.
 
-        `misses_behind_cut`: it missed an instance behind a cut.
+        `misses_behind_partition`: it missed an instance behind a cut.
         `unreachable` has an item for each running instance behind a cut that it returned: whether
         it was verified.
         """
         self._made += 1
-        self._missing_behind_cut += misses_behind_cut and not wrong
+        self._missing_behind_cut += misses_behind_partition and not wrong
         self._unreachable += bool(unreachable)
         self._unreachable_verified += any(unreachable)
         if wrong:
@@ -215,11 +219,13 @@ class AnswerChecks:
         registry = self._registries[peer]
         assert registry is not None
         found = registry.lookup(service)
-        wrong, misses_behind_cut = self._judge(peer, service, found)
+        wrong, misses_behind_partition = self._find_errors(peer, service, found)
         unreachable = [] if self._reach.whole else self._unreachable(peer, found, wrong)
         for tally in self._tallies_for(peer, service):
             tally.answered(
-                set(wrong.values()), misses_behind_cut=misses_behind_cut, unreachable=unreachable
+                set(wrong.values()),
+                misses_behind_partition=misses_behind_partition,
+                unreachable=unreachable,
             )
         return Answer(found, len(wrong), not (wrong or unreachable) and len(found) > 0)
 
@@ -229,7 +235,9 @@ class AnswerChecks:
         """Check a peer's answer after its view of a service has changed."""
         registry = self._registries[peer]
         if registry is not None and self._active[peer]:
-            self._settle(peer, service, self._judge(peer, service, registry.lookup(service))[0])
+            self._record_errors(
+                peer, service, self._find_errors(peer, service, registry.lookup(service))[0]
+            )
 
     def instance_changed(self, service: str, name: str) -> None:
         """Check the answers of all peers after an instance has changed."""
@@ -250,7 +258,7 @@ class AnswerChecks:
             before = open_.get(name)
             if kind is not (None if before is None else before.kind):
                 kinds = {each: answer.kind for each, answer in open_.items() if each != name}
-                self._settle(peer, service, kinds if kind is None else {**kinds, name: kind})
+                self._record_errors(peer, service, kinds if kind is None else {**kinds, name: kind})
 
     def reach_changed(self) -> None:
         """Check all answers after reachability, or the set of active peers, has changed."""
@@ -263,7 +271,7 @@ class AnswerChecks:
         services.update(dict.fromkeys(self._open[peer]))
         if not self._active[peer]:
             for service in services:
-                self._settle(peer, service, {})
+                self._record_errors(peer, service, {})
             return
         registry = self._registries[peer]
         if registry is not None:
@@ -311,12 +319,12 @@ class AnswerChecks:
         return whole
 
     # Returns the errors of an answer by instance, and whether it misses any behind a cut.
-    def _judge(
+    def _find_errors(
         self, peer: int, service: str, found: Sequence[Instance]
     ) -> tuple[dict[str, Wrong], bool]:
         up = self._truth.up(service)
         wrong = {each.id: self._ended(peer, each) for each in found if each.id not in up}
-        behind_cut = False
+        behind_partition = False
         if len(found) - len(wrong) < len(up):
             shown = {instance.id for instance in found}
             for name, owner in up.items():
@@ -324,8 +332,8 @@ class AnswerChecks:
                     if self._serves(peer, owner, (service, name)):
                         wrong[name] = Wrong.MISSING
                     else:
-                        behind_cut = True
-        return wrong, behind_cut
+                        behind_partition = True
+        return wrong, behind_partition
 
     def _unreachable(self, peer: int, found: Lookup, wrong: Mapping[str, Wrong]) -> list[bool]:
         up, service = self._truth.up(found.service), found.service
@@ -343,7 +351,7 @@ class AnswerChecks:
     def _serves(self, peer: int, owner: int, subject: Subject) -> bool:
         return self._reach.direct(peer, owner, beside=subject in self._truth.leased)
 
-    def _settle(self, peer: int, service: str, wrong: dict[str, Wrong]) -> None:
+    def _record_errors(self, peer: int, service: str, wrong: dict[str, Wrong]) -> None:
         services = self._open[peer]
         open_ = services.get(service)
         if open_ is None:

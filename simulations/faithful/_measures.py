@@ -78,7 +78,7 @@ class Measures:
             elif isinstance(event, MemberForgotten):
                 self.views.set_status(observer, self._number[event.name], UNKNOWN)
 
-    def begin(self, observer: int) -> None:
+    def add_running_peer(self, observer: int) -> None:
         """Add a peer that runs already when the measurement begins."""
         self.views.started(observer)
         for name, member in self._peers[observer].gossip.members.items():

@@ -56,7 +56,7 @@ def run_faithful(
     workload = Workload(world, scenario)
     writers = KeyWriters(world, scenario)
     with _few_collections():
-        measures = _settle(world, workload, scenario, progress)
+        measures = _warm_up(world, workload, scenario, progress)
     zero = world.now
     meter = Meter(world.mesh)
     sampler = Sampler(world, measures, meter, workload.calls, zero, scenario.duration)
@@ -64,8 +64,8 @@ def run_faithful(
         measures.answers, measures.accusations, world.mesh.fabric, lambda: world.now, zero
     )
     timeline = Timeline(world, scenario, zero, chapters)
-    workload.begin(zero + scenario.duration)
-    writers.begin(workload.quiet_from)
+    workload.schedule_until(zero + scenario.duration)
+    writers.schedule_until(workload.quiet_from)
     if progress is not None:
         _ProgressReporter(world.mesh, zero, scenario.duration, progress)
     with _few_collections():
@@ -99,11 +99,11 @@ def _few_collections() -> Iterator[None]:
         gc.unfreeze()
 
 
-def _settle(
+def _warm_up(
     world: World, workload: Workload, scenario: Scenario, progress: Watcher | None
 ) -> Measures:
     if scenario.start == "settled":
-        world.settle(scenario.peers)
+        world.add_converged_peers(scenario.peers)
         workload.prepare()
         world.await_converged()
         measures = world.measure(workload.callers)

@@ -33,7 +33,7 @@ from gossamer.simulations.scenario import (
     resolve,
 )
 
-from ._faults import Undo, add_rules, block, cut, disturbance, pause, silence, skew, slow
+from ._faults import Undo, add_rules, block, disturbance, partition, pause, silence, skew, slow
 from ._samples import HEAL, Chapters
 from ._world import World
 
@@ -101,7 +101,7 @@ class Timeline:
         entry = _TimelineEntry(self._seconds, "")
         chapter = self._chapters.turn(number, event_name(event.action))
         try:
-            undo = self._begin(number, event, entry)
+            undo = self._start_event(number, event, entry)
         except ScenarioError as error:
             # This depends on the peers that exist now, so no earlier check could find it.
             entry.what = f"{event_name(event.action)}: {error}"
@@ -130,15 +130,15 @@ class Timeline:
             each.entry.until = self._seconds
             each.undo()
 
-    def _begin(self, number: int, event: Event, entry: _TimelineEntry) -> Undo | None:
+    def _start_event(self, number: int, event: Event, entry: _TimelineEntry) -> Undo | None:
         action = event.action
         match action:
             case CutAction(groups=groups, one_way=one_way):
                 sides = self._same(number, groups)
-                entry.what = _cut_label(groups, sides, one_way=one_way)
+                entry.what = _partition_label(groups, sides, one_way=one_way)
                 numbers = [[self._number(name) for name in side] for side in sides]
                 self._check_hosts(numbers)
-                return cut(self._world, numbers, one_way=one_way)
+                return partition(self._world, numbers, one_way=one_way)
             case HealAction():
                 entry.what = "healed everything"
                 for key in [key for key, each in self._open.items() if each.heals]:
@@ -312,7 +312,9 @@ def _label(group: Group, found: Sequence[str]) -> str:
     return f"{', '.join(words)} ({len(found)} {'peer' if len(found) == 1 else 'peers'})"
 
 
-def _cut_label(groups: Sequence[Group], sides: Sequence[Sequence[str]], *, one_way: bool) -> str:
+def _partition_label(
+    groups: Sequence[Group], sides: Sequence[Sequence[str]], *, one_way: bool
+) -> str:
     labels = [_label(group, side) for group, side in zip(groups, sides, strict=True)]
     if one_way:
         return f"lost all that {labels[0]} sent to {labels[1]}"

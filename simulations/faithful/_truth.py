@@ -216,7 +216,7 @@ class Reachability:
         self._path = [[True]]
 
     @property
-    def cut(self) -> bool:
+    def is_partitioned(self) -> bool:
         """Whether there is any barrier."""
         return bool(self._barriers)
 

@@ -105,7 +105,7 @@ class Workload:
             for place in range(count):
                 self._register(chosen[place * len(chosen) // count], service.name, service.lease)
 
-    def begin(self, ends_at: float) -> None:
+    def schedule_until(self, ends_at: float) -> None:
         """Start the arrivals, which continue until `ends_at`; changes stop shortly before.
 
         Otherwise a change in the last milliseconds could prevent convergence at the end.
@@ -347,7 +347,7 @@ class KeyWriters:
         """A fingerprint of every write; empty if there are none."""
         return self._hash.digest() if self._plan.writes else b""
 
-    def begin(self, ends_at: float) -> None:
+    def schedule_until(self, ends_at: float) -> None:
         """Start the writes, which continue until `ends_at`."""
         self._ends_at = ends_at
         self._plan_next()

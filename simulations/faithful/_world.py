@@ -92,7 +92,7 @@ class World:
 
     # Setup
 
-    def settle(self, peers: int) -> None:
+    def add_converged_peers(self, peers: int) -> None:
         """Add `peers` peers that list one another, as if they had joined long ago."""
         self.peers = self.mesh.settle(peers, zone_of=self.zone, address_of=self._address)
         for number, peer in enumerate(self.peers):
@@ -138,7 +138,7 @@ class World:
         )
         for peer, present in enumerate(self.present):
             if present:
-                measures.begin(peer)
+                measures.add_running_peer(peer)
         return measures
 
     # Changes of processes

@@ -191,7 +191,7 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
         theory=theory(scenario, config, convergence, detection, sent),
         timeline=situation.happenings,
         series=Series(),
-        converged=not isfinite(situation.cut_at)
+        converged=not isfinite(situation.partitioned_at)
         and convergence.complete == convergence.changes
         and detection.detected == detection.crashes,
         digest=fingerprint.hexdigest(),

@@ -40,7 +40,7 @@ class Situation:
     crashed_at: NDArray[np.float64]
     dropped_at: NDArray[np.float64]
     """When the others removed the peer from their rings."""
-    cut_at: float
+    partitioned_at: float
     side: NDArray[np.int64]
     parted_at: float
     """When the sides of a cut have removed each other from their rings."""
@@ -65,7 +65,7 @@ class Situation:
     def reached(self, at: float, origin: int) -> Mask:
         """Return which peers run and are not cut off from `origin`."""
         there = self.running(at)
-        if at >= self.cut_at:
+        if at >= self.partitioned_at:
             there &= self.side == self.side[origin]
         return there
 
@@ -84,7 +84,7 @@ def read_situation(scenario: Scenario, config: GossipConfig) -> Situation:
         zones=zones,
         crashed_at=np.full(n, inf),
         dropped_at=np.full(n, inf),
-        cut_at=inf,
+        partitioned_at=inf,
         side=np.zeros(n, dtype=np.int64),
         parted_at=inf,
         happenings=[],
@@ -102,7 +102,7 @@ def read_situation(scenario: Scenario, config: GossipConfig) -> Situation:
                 _crash(situation, _places(chosen, place_of), at, config)
             case CutAction(groups=groups):
                 sides = resolve(groups, present, zone_of, rng)
-                _cut(situation, [_places(side, place_of) for side in sides], at, len(present))
+                _partition(situation, [_places(side, place_of) for side in sides], at, len(present))
                 shortest = config.suspicion_multiplier * max(1.0, log10(n))
                 situation.parted_at = at + (_UNTIL_SUSPECTED + shortest) * config.probe_interval
             case _:
@@ -125,7 +125,7 @@ def _refuse(scenario: Scenario, config: GossipConfig) -> None:
     ):
         if given:
             raise ScenarioError(f"the fast model does not cover {key}: {_INSTEAD}")
-    cuts = 0
+    partitions = 0
     for event in scenario.events:
         name = event_name(event.action)
         where = f"the fast model does not cover the event {name!r} at {event.at:g} s"
@@ -137,12 +137,12 @@ def _refuse(scenario: Scenario, config: GossipConfig) -> None:
             case CutAction(one_way=True):
                 raise ScenarioError(f"{where}, which is one-way: {_INSTEAD}")
             case CutAction():
-                cuts += event.times
+                partitions += event.times
                 if event.lasts is not None and event.at + event.lasts < scenario.duration:
                     raise ScenarioError(
                         f"{where}, which heals before the end: {_INSTEAD}, or let it last"
                     )
-                if cuts > 1:
+                if partitions > 1:
                     raise ScenarioError(f"{where}, as there are two: {_INSTEAD}")
             case _:
                 raise ScenarioError(f"{where}: {_INSTEAD}")
@@ -175,7 +175,7 @@ def _crash(situation: Situation, victims: Numbers, at: float, config: GossipConf
     situation.happenings.append(Happening(at=at, what=f"{len(victims)} peers crashed"))
 
 
-def _cut(situation: Situation, sides: list[Numbers], at: float, running: int) -> None:
+def _partition(situation: Situation, sides: list[Numbers], at: float, running: int) -> None:
     if sum(len(side) for side in sides) < running:
         raise ScenarioError(
             f"the fast model does not cover the event 'cut' at {at:g} s, which leaves peers on "
@@ -183,7 +183,7 @@ def _cut(situation: Situation, sides: list[Numbers], at: float, running: int) ->
         )
     for number, side in enumerate(sides, start=1):
         situation.side[side] = number
-    situation.cut_at = at
+    situation.partitioned_at = at
     counts = " from ".join(str(len(side)) for side in sides)
     situation.happenings.append(Happening(at=at, what=f"cut {counts} peers"))
 

@@ -139,7 +139,7 @@ _UNSETTLED = 8
 # response.
 _LEGS = 4
 # After this many probe intervals, a peer without the change counts as unreachable.
-_REPAIR_PERIODS = 64
+_ANTI_ENTROPY_PERIODS = 64
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -157,7 +157,7 @@ class RumorRule:
     rate: float
     """Other updates that a peer receives per second."""
     urgent: bool = True
-    repaired: bool = True
+    has_anti_entropy: bool = True
     """Whether peers without the update can find that out by the roots on acks."""
 
     @property
@@ -201,7 +201,7 @@ def membership_rule(config: GossipConfig, n: int, *, urgent: bool = True) -> Rum
     return replace(rule, urgent=urgent)
 
 
-def _rule(config: GossipConfig, limit: int, rate: float, repaired: bool) -> RumorRule:
+def _rule(config: GossipConfig, limit: int, rate: float, has_anti_entropy: bool) -> RumorRule:
     return RumorRule(
         arity=config.tree_arity,
         nodes=config.gossip_nodes,
@@ -211,7 +211,7 @@ def _rule(config: GossipConfig, limit: int, rate: float, repaired: bool) -> Rumo
         settle=config.settle,
         limit=limit,
         rate=rate,
-        repaired=repaired,
+        has_anti_entropy=has_anti_entropy,
     )
 
 
@@ -286,8 +286,8 @@ def spread(
         _forbid(block, reached)
         blocks.append(block)
         _relax(times, blocks, np.flatnonzero(np.isfinite(times)), fresh=1)
-    if rule.repaired and len(blocks) > 1:
-        _repair(rng, rule, journey, times, blocks, reached)
+    if rule.has_anti_entropy and len(blocks) > 1:
+        _run_anti_entropy(rng, rule, journey, times, blocks, reached)
     informed = np.isfinite(times)
     return Wave(times, float(counts[informed].mean()), float(remaining[informed].mean()))
 
@@ -389,7 +389,7 @@ def _relax(
         considered = blocks
 
 
-def _repair(
+def _run_anti_entropy(
     rng: np.random.Generator,
     rule: RumorRule,
     journey: Journey,
@@ -406,7 +406,7 @@ def _repair(
     n, interval = len(times), rule.probe_interval
     phases = rng.random(n) * interval
     quiet = exp(-rule.rate * rule.settle)
-    for period in range(_REPAIR_PERIODS):
+    for period in range(_ANTI_ENTROPY_PERIODS):
         begin = period * interval
         late = times > begin if reached is None else (times > begin) & reached
         lacking = np.flatnonzero(late)

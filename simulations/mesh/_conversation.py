@@ -68,7 +68,7 @@ class Conversation:
 
     # Called by the process
 
-    def begin(self, _: None) -> None:
+    def accept_stream(self, _: None) -> None:
         """Start the core's side of an inbound stream."""
         assert self.end is not None
         self._exchange = self._peer.gossip.accept(self.end.remote, self._peer.now)

@@ -158,7 +158,7 @@ class Inbox:
         self._spent += seconds
         return self._spent
 
-    def settle(self) -> None:
+    def queue_spent_time(self) -> None:
         """Queue the work that a command caused outside a turn."""
         if self._spent and not self._in_turn:
             spent, self._spent = self._spent, 0.0
@@ -219,12 +219,12 @@ class Inbox:
         self._stopped = False
         self._schedule_turn()
 
-    def take_all(self) -> None:
+    def process_all(self) -> None:
         """Process the whole queue immediately."""
         self._stopped = False
         self._end_series()
         while self._entries and not self._stopped:
-            self._take()
+            self._process_next()
 
     def clear(self) -> None:
         """Drop the whole queue, since the process has ended."""
@@ -279,9 +279,9 @@ class Inbox:
         if series != self._series:
             return
         self._in_turn = True
-        self._take()
+        self._process_next()
         while series == self._series and self._entries and self._is_free(self._entries[0]):
-            self._take()
+            self._process_next()
         self._in_turn = False
         spent, self._spent = self._spent, 0.0
         if series != self._series:
@@ -304,7 +304,7 @@ class Inbox:
             self._holds_core = False
             self._processor.free()
 
-    def _take(self) -> None:
+    def _process_next(self) -> None:
         kind, action, argument = self._entries.popleft()
         match kind:
             case _EntryKind.DATAGRAM:

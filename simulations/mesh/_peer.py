@@ -228,7 +228,7 @@ class SimulatedPeer:
             self._inbox.put_timer(self._check_deadline)
             self._inbox.go_on()
             return
-        self._inbox.take_all()
+        self._inbox.process_all()
         if self.state is ProcessState.RUNNING:
             self._tick()
 
@@ -250,7 +250,7 @@ class SimulatedPeer:
         """Undo `slow_down`, and process all waiting packets immediately."""
         self._inbox.each = 0.0
         if self.state is ProcessState.RUNNING and not self._inbox.takes_time:
-            self._inbox.take_all()
+            self._inbox.process_all()
 
     def charge(self, costs: Costs, processor: Processor) -> None:
         """Let all work take processor time from now on, on the cores of a host."""
@@ -324,9 +324,9 @@ class SimulatedPeer:
             return False
         conversation = self._conversations.answer(end)
         if waits:
-            self._inbox.put_stream(conversation.begin)
+            self._inbox.put_stream(conversation.accept_stream)
         else:
-            self._run(conversation.begin, None)
+            self._run(conversation.accept_stream, None)
         return True
 
     # ConversationOwner: called by conversations
@@ -357,7 +357,7 @@ class SimulatedPeer:
         """Send the core's output; call this after each command to the core or to a follower."""
         assert self._runner is not None
         self._set_alarm(self._runner.drain())
-        self._inbox.settle()
+        self._inbox.queue_spent_time()
 
     def _drain_input(self) -> None:
         assert self._runner is not None

@@ -211,14 +211,14 @@ class StreamEnd:
         if piece.sequence != self._expected:
             self._early[piece.sequence] = piece
             return True
-        self._take(piece)
+        self._deliver_piece(piece)
         self._catch_up()
         return True
 
     def _catch_up(self) -> None:
         # If a piece ends the stream, `_early` becomes empty.
         while self._expected in self._early:
-            self._take(self._early.pop(self._expected))
+            self._deliver_piece(self._early.pop(self._expected))
 
     def _syn(self, piece: _StreamPacket) -> bool:
         port = self._fabric.ports.get(self.local)
@@ -238,7 +238,7 @@ class StreamEnd:
             piece.lost(self._fabric)
         return True
 
-    def _take(self, piece: _StreamPacket) -> None:
+    def _deliver_piece(self, piece: _StreamPacket) -> None:
         self._expected += 1
         handler = self.handler
         if handler is None:

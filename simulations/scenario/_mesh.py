@@ -33,11 +33,11 @@ def take_mesh(
         document.pop(key, None)
     for key in (*_REPLACED, *_MERGED):
         if key in mesh:
-            _take(document, source, mesh, file, (key,))
+            _copy_values(document, source, mesh, file, (key,))
     for key in _MERGED_TABLES:
         for inner in mesh.get(key, ()):
             top.table(key)
-            _take(document.setdefault(key, {}), source, mesh[key], file, (key, inner))
+            _copy_values(document.setdefault(key, {}), source, mesh[key], file, (key, inner))
     # A zone that a parameter names becomes the zone of the mesh in the same place.
     places = {name: zone for name, zone in zip(own, zones, strict=False) if name not in zones}
     used = references(document)
@@ -46,7 +46,7 @@ def take_mesh(
     }
 
 
-def _take(
+def _copy_values(
     table: dict[str, Any],
     source: ValueSource,
     mesh: dict[str, Any],

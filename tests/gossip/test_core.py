@@ -56,7 +56,7 @@ def test_what_was_missed_is_repaired() -> None:
     link.passes = lambda source, target: source != a.address
     a.publish("k", b"v", link.now)
     link.settle()
-    a.inside.spread.queue(REGISTRY).clear()
+    a.inside.broadcaster.queue(REGISTRY).clear()
     link.passes = lambda source, target: True
     link.run(4)
     assert a.root == b.root

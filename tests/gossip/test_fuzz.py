@@ -205,7 +205,7 @@ def conversation(core: Gossip, rng: Random) -> Exchange:
     owners = ["p1", "p3"] if purpose == "fetch" else None
     for call in list(exchanges.under_way.values()):
         call.fail("given up", now)
-    assert exchanges.begin(purpose, address, now, owners=owners)  # type: ignore[arg-type]
+    assert exchanges.start_sync(purpose, address, now, owners=owners)  # type: ignore[arg-type]
     return core.calls.pop()
 
 

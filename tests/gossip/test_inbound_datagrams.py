@@ -202,10 +202,10 @@ def test_what_was_seen_lately_is_not_read_again() -> None:
     """The bytes of the last 2,048 to 4,095 updates are stored, to skip repeated ones."""
     bench = Bench(sender_datagrams=5001, sender_updates=5001, hearsay_members=5001)
     bench.meet("a")
-    bench.inside.listener._seen.clear()
+    bench.inside.inbound._seen.clear()
     for number in range(5000):
         bench.hear("a", updates=[about(f"m{number}").encode()])
-    seen = bench.inside.listener._seen | bench.inside.listener._seen_before
+    seen = bench.inside.inbound._seen | bench.inside.inbound._seen_before
     assert 2048 <= len(seen) < 4096
     assert about("m0").encode() not in seen
     assert all(about(f"m{number}").encode() in seen for number in range(5000 - 2048, 5000))
@@ -227,8 +227,8 @@ def test_who_is_dead_and_speaks_is_told_so_but_not_each_time() -> None:
     bench.hear("x", Ack(5, ROOT))
     assert [item.address for item in bench.sent()] == [address_of("x")]
     for number in range(1100):
-        bench.inside.listener._may_correct(f"n{number}", bench.now)
-    assert len(bench.inside.listener._corrected_at) == 1024
+        bench.inside.inbound._may_correct(f"n{number}", bench.now)
+    assert len(bench.inside.inbound._corrected_at) == 1024
 
 
 def test_a_life_that_is_over_is_told_of_the_later_one() -> None:

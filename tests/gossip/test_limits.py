@@ -25,7 +25,7 @@ from gossamer.gossip.state import operation_size
 def test_one_host_gets_half_of_the_places() -> None:
     """A host may take half of the free places, so that other hosts always find some."""
     places = FairSlots(64)
-    taken = [sum(places.take(host) for _ in range(100)) for host in "abcdefgh"]
+    taken = [sum(places.acquire(host) for _ in range(100)) for host in "abcdefgh"]
     assert taken == [32, 16, 8, 4, 2, 1, 1, 0]
     assert len(places) == 64
 
@@ -34,19 +34,19 @@ def test_one_host_gets_half_of_the_places() -> None:
 def test_few_places_are_shared_as_well(limit: int, first: int, second: int) -> None:
     """Of three places one host gets at most two."""
     places = FairSlots(limit)
-    assert sum(places.take("a") for _ in range(5)) == first
-    assert sum(places.take("b") for _ in range(5)) == second
+    assert sum(places.acquire("a") for _ in range(5)) == first
+    assert sum(places.acquire("b") for _ in range(5)) == second
 
 
 def test_a_place_that_is_given_back_is_free_again() -> None:
     """A returned place is free, and hosts without places use no memory."""
     places = FairSlots(3)
-    assert [places.take("a") for _ in range(3)] == [True, True, False]
-    places.free("a")
-    assert places.take("b")
-    assert not places.take("a")
-    places.free("a")
-    places.free("b")
+    assert [places.acquire("a") for _ in range(3)] == [True, True, False]
+    places.release("a")
+    assert places.acquire("b")
+    assert not places.acquire("a")
+    places.release("a")
+    places.release("b")
     assert len(places) == 0
     assert places.hosts == 0
 
@@ -118,11 +118,11 @@ def test_what_a_host_brings_in_many_exchanges_is_bounded(items: int, served: boo
         _hear(called, [PartEntries.KIND, [b"\x80"] * (count - 1)])  # the opening counts as one
         _hear(called, [Done.KIND])
     host = address_of("x")[0]
-    assert (bench.inside.exchanges.admission.enter(host, NOW) is None) == served
+    assert (bench.inside.exchanges.inbound_limits.enter(host, NOW) is None) == served
     assert bench.counts("refused_exchanges") == (int(not served),)
-    assert bench.inside.exchanges.admission.enter("10.8.8.8", NOW) is None
-    bench.inside.exchanges.admission.places.free("10.8.8.8")
-    assert bench.inside.exchanges.admission.enter(host, NOW + 10) is None
+    assert bench.inside.exchanges.inbound_limits.enter("10.8.8.8", NOW) is None
+    bench.inside.exchanges.inbound_limits.places.release("10.8.8.8")
+    assert bench.inside.exchanges.inbound_limits.enter(host, NOW + 10) is None
 
 
 def test_wants_of_what_does_not_exist_are_answered_by_nothing() -> None:

@@ -204,7 +204,7 @@ def test_heads_are_taken_by_the_side_that_asked(says: str) -> None:
     bench = Bench()
     for number in range(300):
         bench.context.store.open(f"owner-{number}", EPOCH)
-    bench.inside.exchanges.begin("heal", ("10.1.1.1", 1), bench.now)
+    bench.inside.exchanges.start_sync("heal", ("10.1.1.1", 1), bench.now)
     [call] = bench.calls()
     for name in ("hello", says):
         call.receive(seal.seal(recorded("frame")[name], EPOCH), bench.now)

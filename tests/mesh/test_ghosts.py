@@ -23,7 +23,9 @@ def test_invented_members_hide_no_death_and_keep_nobody_out() -> None:
     assert all(peer.gossip.members["p5"].status is Status.DEAD for peer in others)
     assert all(new.name in peer.gossip.members for peer in others)
     honest = [peer for peer in others if peer is not liar]
-    assert all(len(peer.gossip.inside.membership.introductions) <= 4096 + 64 for peer in honest)
+    assert all(
+        len(peer.gossip.inside.membership.unverified_members) <= 4096 + 64 for peer in honest
+    )
     assert all(peer.gossip.statistics()["refused_introductions"] > 0 for peer in honest)
     mesh.run_for(30.0)
     # The newcomer accepted the first updates that it received, and must probe those members.

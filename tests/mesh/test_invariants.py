@@ -61,7 +61,7 @@ def test_a_record_that_differs_under_one_root_is_found(mesh: Mesh) -> None:
 
 def test_two_roots_of_one_registry_are_found(mesh: Mesh) -> None:
     """A root that was not updated no longer matches the registry."""
-    peers_of(mesh)[0].gossip.inside.context.store.root ^= 1
+    peers_of(mesh)[0].gossip.inside.context.store.digest ^= 1
     with pytest.raises(AssertionError, match="other roots and equal registries"):
         check_roots(mesh, mesh.now)
 

@@ -18,7 +18,7 @@ def test_a_lie_that_comes_right_after_a_new_epoch_is_answered_later() -> None:
     told = decode_member_update(victim.gossip.own_update)
     for _ in range(2):
         lie = replace(told, status=Status.LEFT)
-        victim.gossip.inside.own_life.on_update(lie, mesh.now)
+        victim.gossip.inside.local_member.on_update(lie, mesh.now)
         victim.drain()
         mesh.run_for(0.1)
         told = decode_member_update(victim.gossip.own_update)

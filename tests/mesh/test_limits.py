@@ -46,7 +46,7 @@ class Storm:
         for name, (core, due) in list(self.waiting.items()):
             if due <= self.now:
                 del self.waiting[name]
-                assert core.inside.exchanges.begin("heal", self.one.address, self.now)
+                assert core.inside.exchanges.start_sync("heal", self.one.address, self.now)
                 call = core.calls.pop()
                 host = f"10.7.{len(name)}.{name}"
                 self.talks[name] = call, self.one.accept((host, 50_000), self.now)
@@ -186,7 +186,7 @@ def _slow(frames_apart: float, *, stalls_after: int = 1 << 30) -> tuple[Gossip, 
     for number in range(256):
         owner.publish(f"k{number}", bytes(VALUE_LIMIT - 100), NOW)
     now = NOW
-    assert other.inside.exchanges.begin("heal", owner.address, now)
+    assert other.inside.exchanges.start_sync("heal", owner.address, now)
     call, answer = other.calls.pop(), owner.accept(other.address, now)
     moved = 0
     while not call.finished:

@@ -32,7 +32,7 @@ def _are_apart(*meshes: list[SimulatedPeer]) -> bool:
 
 def _as_earlier_version(peer: SimulatedPeer) -> None:
     """Let a peer greet like versions without `Meeting.CAREFUL`: it accepts any mesh at a seed."""
-    border, seeds = peer.gossip.inside.border, peer.gossip.inside.seeds
+    border, seeds = peer.gossip.inside.admission, peer.gossip.inside.seeds
     greet = border.greet
 
     def greet_all(exchange: Any, name: str, now: float) -> Greeting:

@@ -208,7 +208,7 @@ def test_the_earlier_one_stays_if_a_refusal_is_its_first_news(seed: int, streams
         mesh.cut_one_way([original], [twin], kind=Kind.STREAM)
     deaf = mesh.cut_one_way([peers[0], peers[2]], [original], kind=Kind.UDP)
     for _ in range(2):  # at the first attempt, the member asks the twin
-        original.gossip.inside.exchanges.begin("repair", peers[2].address, mesh.now)
+        original.gossip.inside.exchanges.start_sync("repair", peers[2].address, mesh.now)
         original.drain()
         mesh.run_for(0.1)
     assert original.gossip.statistics()["refused_by_others"]

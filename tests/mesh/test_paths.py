@@ -243,11 +243,11 @@ def test_members_that_large_datagrams_do_not_reach_are_sent_smaller_ones() -> No
     one, other = mesh.settle(2)
     mesh.cut_one_way([one], [other], kind=Kind.UDP, above=1280)
     mesh.run_for(100.0)
-    assert one.gossip.inside.spread.narrow == {other.address}
-    assert not other.gossip.inside.spread.narrow
+    assert one.gossip.inside.broadcaster.narrow == {other.address}
+    assert not other.gossip.inside.broadcaster.narrow
     mesh.heal()
     mesh.run_for(30.0)
-    assert not one.gossip.inside.spread.narrow
+    assert not one.gossip.inside.broadcaster.narrow
 
 
 def _lose(mesh: Mesh, _: Random) -> None:

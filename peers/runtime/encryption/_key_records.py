@@ -155,5 +155,5 @@ class KeysOfOthers:
         except (Malformed, RecordUnknown):
             return None
         except Exception as error:  # noqa: BLE001 - one record must not keep others from their keys
-            self._poison.take(error, "keys", member.name, KEYS_RECORD, part.version)
+            self._poison.set_aside(error, "keys", member.name, KEYS_RECORD, part.version)
             return None

@@ -137,11 +137,11 @@ class Inbound:
         is_short = 2 * len(self._strangers) >= self._strangers.limit
         if not is_known:
             was_silent = account in self._was_valid
-            if (is_short and was_silent) or not self._strangers.take(account):
+            if (is_short and was_silent) or not self._strangers.acquire(account):
                 return None
-        if not self._places.take(account):
+        if not self._places.acquire(account):
             if not is_known:
-                self._strangers.free(account)
+                self._strangers.release(account)
             return None
         exchange = self._gossip.accept(sender, now)
         self._accounts[exchange] = account
@@ -154,10 +154,10 @@ class Inbound:
     def end(self, exchange: Exchange) -> bool:
         """Free the place of a stream that has ended; return False if it sent no valid frame."""
         self._update()
-        self._places.free(self._accounts.pop(exchange))
+        self._places.release(self._accounts.pop(exchange))
         account = self._silent.pop(exchange, None)
         if account is not None:
-            self._strangers.free(account)
+            self._strangers.release(account)
         was_silent = exchange.failed and not exchange.has_spoken
         if was_silent:
             host = exchange.address[0]
@@ -168,7 +168,7 @@ class Inbound:
     def _update(self) -> None:
         """Free the places for unknown hosts whose streams have sent a valid frame."""
         for exchange in [each for each in self._silent if each.has_spoken]:
-            self._strangers.free(self._silent.pop(exchange))
+            self._strangers.release(self._silent.pop(exchange))
             self._was_valid.keep(exchange.address[0], True)
 
     def _is_member(self, host: str, now: float) -> bool:

@@ -95,7 +95,7 @@ def each_member(
                 version=member.about.version,
             )
         except Exception as error:  # noqa: BLE001 - one member must not hide the others
-            poison.take(error, "members", member.name)
+            poison.set_aside(error, "members", member.name)
         else:
             yield other
 
@@ -103,8 +103,8 @@ def each_member(
 def _root(gossip: Gossip, member: Member) -> str | None:
     """Return the root hash of a member's records, if this peer knows it."""
     if member.agrees and member.status.living:
-        return gossip.root.hex()  # `member.root` may be older
-    return member.root.hex() or None
+        return gossip.root.hex()  # `member.digest` may be older
+    return member.digest.hex() or None
 
 
 DRIVER: tuple[Statistic, ...] = (

@@ -205,11 +205,11 @@ class SupervisedPoison(Quarantine):
         super().__init__(_log_for(peer), fatal=_OF_TASKS)
         self._supervisor = supervisor
 
-    def take(
+    def set_aside(
         self, error: Exception, by: str, owner: str = "", key: str = "", version: int = 0
     ) -> None:
-        """As `Quarantine.take`."""
-        super().take(error, by, owner, key, version)
+        """As `Quarantine.set_aside`."""
+        super().set_aside(error, by, owner, key, version)
         if not _is_bad_foreign(error):
             self._supervisor.note(by, error)
 

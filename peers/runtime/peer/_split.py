@@ -71,7 +71,7 @@ async def part(gossip: Gossip, life: Life, names: Sequence[str]) -> tuple[Parted
             )
         if partings.current is not None:
             raise Conflict("this peer is parting other members: try again in a few seconds")
-        parting = partings.begin(members, now)
+        parting = partings.start_split(members, now)
     while not parting.finished:
         if not life.is_running:
             raise Unavailable(

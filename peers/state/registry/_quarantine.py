@@ -84,7 +84,7 @@ class QuarantinedRecords:
 
     def _hide(self, error: Exception, subject: InstanceKey, entry: Entry, now: float) -> None:
         if not entry.records:
-            self._poison.take(error, _BY, key=instance_record_key(subject))
+            self._poison.set_aside(error, _BY, key=instance_record_key(subject))
             return
         for owner in (*entry.records, *(name for _, name in entry.waiting)):
             self._set_aside(error, owner, instance_record_key(subject))
@@ -135,12 +135,12 @@ class QuarantinedRecords:
         """Report an instance or a member that an answer omits because of an error."""
         if isinstance(subject, Instance):
             key = instance_record_key((subject.service, subject.id))
-            self._poison.take(error, by, subject.owner, key, self._version(subject.owner))
+            self._poison.set_aside(error, by, subject.owner, key, self._version(subject.owner))
         else:
-            self._poison.take(error, by, subject.name)
+            self._poison.set_aside(error, by, subject.name)
 
     def _set_aside(self, error: Exception, owner: str, key: str) -> None:
-        self._poison.take(error, _BY, owner, key, self._version(owner))
+        self._poison.set_aside(error, _BY, owner, key, self._version(owner))
         if self._exists(owner, key):
             self._degrade(owner, key)
 

@@ -275,7 +275,7 @@ class OwnRecordReconciler:
                 self._reconcile_instance(subject, now)
             except Exception as error:  # noqa: BLE001 - one instance must not end all peers
                 # Lookups do not depend on it.
-                self._poison.take(error, "registry", key=instance_record_key(subject))
+                self._poison.set_aside(error, "registry", key=instance_record_key(subject))
 
     def adopt(
         self,

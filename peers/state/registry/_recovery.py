@@ -110,7 +110,7 @@ class InstanceRecovery:
             except RecordTooLarge:
                 self._own.unpublished += 1
             except Exception as error:  # noqa: BLE001 - the other records must be restored
-                self._poison.take(error, "registry", key=key)
+                self._poison.set_aside(error, "registry", key=key)
         self._restore(now)
 
     def forget(self, now: float) -> None:

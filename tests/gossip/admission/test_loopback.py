@@ -43,7 +43,7 @@ def test_loopback_meets_loopback_alone(one: str, other: str, fits: bool) -> None
 def test_two_peers_that_tell_one_address_are_told_so(host: str) -> None:
     """Containers on two hosts often share an address, and meet through their hosts' addresses."""
     caller, called = _pair(host, host)
-    assert caller.inside.exchanges.begin("heal", ("10.0.0.7", 7940), NOW)
+    assert caller.inside.exchanges.start_sync("heal", ("10.0.0.7", 7940), NOW)
     converse(caller.calls.pop(), called.accept(("10.0.0.8", 50_000), NOW), NOW)
     for core, other in ((caller, "b"), (called, "a")):
         met = [event for event in core.events if isinstance(event, AddressShared)]

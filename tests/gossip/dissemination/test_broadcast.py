@@ -32,8 +32,8 @@ def _records_rumor(number: int, size: int = 60) -> bytes:
 def _fill(bench: Bench, kind: RumorClass, count: int) -> None:
     make = _members_rumor if kind is MEMBERSHIP else _records_rumor
     for number in range(count):
-        bench.context.root.changed_at = bench.now
-        bench.inside.spread.broadcast(kind, number, make(number), "p1", "", bench.now)
+        bench.context.digest.changed_at = bench.now
+        bench.inside.broadcaster.broadcast(kind, number, make(number), "p1", "", bench.now)
 
 
 def test_the_first_updates_leave_at_once() -> None:
@@ -83,7 +83,7 @@ def test_a_storm_in_one_class_does_not_starve_the_other(kind: RumorClass) -> Non
     for number in range(8):
         other = REGISTRY if kind is MEMBERSHIP else MEMBERSHIP
         payload = (_members_rumor if other is MEMBERSHIP else _records_rumor)(5000 + number)
-        bench.inside.spread.queue(other).add(Rumor(5000 + number, payload, "p1", ""))
+        bench.inside.broadcaster.queue(other).add(Rumor(5000 + number, payload, "p1", ""))
     bench.hear("p1", Ping(1, "me"))
     ack = bench.sent(Ack)[-1]
     kinds = [update[1] == 0 for update in ack.packet.updates]
@@ -108,7 +108,7 @@ def test_a_third_class_has_a_share_of_its_own() -> None:
     bench.meet(*OTHERS)
     for number in range(300):
         payload = b"\x85\x18\x63" + bytes(60)
-        bench.inside.spread.queue(UNKNOWN).add(Rumor(number, payload, "p1", ""))
+        bench.inside.broadcaster.queue(UNKNOWN).add(Rumor(number, payload, "p1", ""))
     bench.hear("p1", Ping(1, "me"))
     alone = bench.sent(Ack)[-1]
     _fill(bench, MEMBERSHIP, 300)
@@ -132,7 +132,7 @@ def test_updates_of_later_kinds_delay_no_others() -> None:
     bench.meet(*OTHERS)
     bench.run(1.0)
     bench.sent()
-    spread = bench.inside.spread
+    spread = bench.inside.broadcaster
     for number in range(40):
         payload = encode([200, "p1", 1, number, bytes(1100)])
         spread.broadcast(UNKNOWN, ("later", number), payload, "p1", "", bench.now)
@@ -148,7 +148,7 @@ def test_in_a_storm_members_updates_are_sent_less_often() -> None:
     """From 128 pending rumors on, each is sent fewer times than memberlist's formula says."""
     bench = Bench()
     bench.meet(*OTHERS)
-    spread = bench.inside.spread
+    spread = bench.inside.broadcaster
     spread.queue(MEMBERSHIP).clear()
     _fill(bench, MEMBERSHIP, 127)
     assert spread.sends(MEMBERSHIP) == 8
@@ -163,7 +163,7 @@ def test_what_has_become_an_accusation_leaves_no_empty_datagram() -> None:
     """
     bench = Bench()
     bench.meet(*OTHERS)
-    spread = bench.inside.spread
+    spread = bench.inside.broadcaster
     _fill(bench, MEMBERSHIP, 200)
     bench.run(0.5)
     bench.sent()
@@ -204,12 +204,12 @@ def test_queues_are_bounded_at_entry(kind: RumorClass) -> None:
     bench = Bench(queue_limit=50)
     bench.meet(*OTHERS)
     before = bench.counts("rumors_dropped")[0]
-    held = len(bench.inside.spread.queue(kind))
+    held = len(bench.inside.broadcaster.queue(kind))
     _fill(bench, kind, 50 - held)
-    assert len(bench.inside.spread.queue(kind)) == 50
+    assert len(bench.inside.broadcaster.queue(kind)) == 50
     assert bench.counts("rumors_dropped")[0] == before
     _fill(bench, kind, 60)
-    assert len(bench.inside.spread.queue(kind)) == 50
+    assert len(bench.inside.broadcaster.queue(kind)) == 50
     assert bench.counts("rumors_dropped")[0] > before
 
 
@@ -333,7 +333,7 @@ def test_a_head_is_passed_on_by_its_bytes() -> None:
     bench = Bench()
     bench.meet("a", "b")
     head = encode_head("o", EPOCH, 3)
-    bench.inside.spread.broadcast(REGISTRY, ("head", "o"), head, "o", "a", bench.now)
+    bench.inside.broadcaster.broadcast(REGISTRY, ("head", "o"), head, "o", "a", bench.now)
     bench.core.tick(bench.now)
     assert [item.packet.updates for item in bench.sent()] == [[head]]
 
@@ -358,7 +358,7 @@ def test_updates_that_pour_in_are_gathered_longer_each_time() -> None:
     """With an update every millisecond, gathering grows to 40 ms; a pause resets it."""
     bench = Bench()
     bench.meet("a", "b")
-    spread = bench.inside.spread
+    spread = bench.inside.broadcaster
     bench.run(1.0)
     flushes: dict[float, None] = {}
     for number in range(300):
@@ -384,7 +384,7 @@ def test_a_suspicion_among_many_waits_for_rounds() -> None:
     accused = OTHERS[:8]
     for name in accused:
         bench.hear("a", updates=[about(name, Status.SUSPECT).encode()])
-        assert len(bench.inside.spread.accusations) == (name == accused[7])
+        assert len(bench.inside.broadcaster.accusations) == (name == accused[7])
     bench.run(0.5)
     assert about(accused[7], Status.SUSPECT).encode() in bench.updates()
 
@@ -393,7 +393,7 @@ def test_a_narrow_address_gets_smaller_datagrams() -> None:
     """A member behind a narrow path gets at most 1,200 bytes per datagram; others get full ones."""
     bench = Bench()
     bench.meet("a", "b")
-    bench.inside.spread.narrow = frozenset({address_of("a")})
+    bench.inside.broadcaster.narrow = frozenset({address_of("a")})
     _fill(bench, REGISTRY, 60)
     bench.run(0.3)
     bench.hear("a", Ping(1, "me"))
@@ -409,17 +409,17 @@ def test_equal_roots_end_what_roots_tell() -> None:
     bench.meet("a", *OTHERS)
     bench.run(60.0)
     bench.sent()
-    queue = bench.inside.spread.queue(MEMBERSHIP)
-    records = bench.inside.spread.queue(REGISTRY)
+    queue = bench.inside.broadcaster.queue(MEMBERSHIP)
+    records = bench.inside.broadcaster.queue(REGISTRY)
     queue.clear()
     row = bench.core.members["a"]
-    bench.inside.spread.broadcast(MEMBERSHIP, 1, _members_rumor(1), "a", "", bench.now)
-    bench.inside.spread.broadcast(
-        MEMBERSHIP, 2, _members_rumor(2), "a", "", bench.now, in_root=False
+    bench.inside.broadcaster.broadcast(MEMBERSHIP, 1, _members_rumor(1), "a", "", bench.now)
+    bench.inside.broadcaster.broadcast(
+        MEMBERSHIP, 2, _members_rumor(2), "a", "", bench.now, in_digest=False
     )
-    bench.inside.spread.broadcast(REGISTRY, 3, _records_rumor(3), "a", "", bench.now)
+    bench.inside.broadcaster.broadcast(REGISTRY, 3, _records_rumor(3), "a", "", bench.now)
     before = bench.now
     for after, left in ((1.0, (2, 1)), (1.5, (2, 1)), (2.5, (2, 1)), (3.0, (2, 1)), (3.1, (1, 0))):
-        bench.inside.repair.on_root(row, bench.core.root, before + after)
+        bench.inside.anti_entropy.on_digest(row, bench.core.root, before + after)
         # No round runs here, so only the roots change the queues.
         assert (len(queue), len(records)) == left

@@ -18,7 +18,9 @@ def rumor(key: str, size: int = _SIZE) -> Rumor:
 
 def take(queue: RumorQueue, room: int = 10 * _COST, limit: int = 9) -> list[str]:
     """Return the keys of the rumors that the queue puts into `room` bytes."""
-    return [payload.rstrip(b".").decode() for payload in queue.take(room, limit, _OVERHEAD)]
+    return [
+        payload.rstrip(b".").decode() for payload in queue.fill_datagram(room, limit, _OVERHEAD)
+    ]
 
 
 def queue_of(*keys: str, limit: int = 100) -> RumorQueue:
@@ -111,7 +113,7 @@ def test_a_key_has_one_slot() -> None:
     queue.add(newer)
 
     assert len(queue) == 2
-    assert queue.take(50 + _OVERHEAD, 9, _OVERHEAD) == [newer.payload]
+    assert queue.fill_datagram(50 + _OVERHEAD, 9, _OVERHEAD) == [newer.payload]
 
 
 def test_discarding_forgets_one_key_only() -> None:
@@ -198,9 +200,9 @@ def test_sends_of_a_replaced_rumor_do_not_count() -> None:
 def test_quenching_forgets_what_showed_by_then() -> None:
     """`quench` drops rumors that roots showed before the given moment, and no others."""
     queue = RumorQueue(10)
-    for key, in_root_since in (("old", 1.0), ("at", 2.0), ("new", 3.0), ("never", inf)):
+    for key, in_digest_since in (("old", 1.0), ("at", 2.0), ("new", 3.0), ("never", inf)):
         kept = rumor(key)
-        kept.in_root_since = in_root_since
+        kept.in_digest_since = in_digest_since
         queue.add(kept)
     queue.quench(2.0)
     assert take(queue) == ["never", "new", "at"]

@@ -111,7 +111,7 @@ def test_what_is_kept_of_unknown_updates_is_bounded(monkeypatch: pytest.MonkeyPa
     """At the limit, the origin that was silent longest is dropped."""
     monkeypatch.setattr("gossamer.gossip.dissemination._broadcast._ORIGINS_LIMIT", 3)
     core = gossip("me")
-    unknown = UnknownUpdates(core.inside.context, core.inside.spread)
+    unknown = UnknownUpdates(core.inside.context, core.inside.broadcaster)
     for number in range(5):
         unknown.on_update(LaterUpdate(5, f"o{number}", EPOCH, 1), b"", "a", 1000.0)
         assert len(unknown) <= 3

@@ -26,7 +26,7 @@ class Clocks(Bench):
             self.core.tick(self.now, self._wall() + self.own)
             for sent in self.sent(Ping):
                 ping = sent.told(Ping)
-                if ping.wishes & PingFlags.CLOCK and ping.target in self.members:
+                if ping.flags & PingFlags.CLOCK and ping.target in self.members:
                     clock = round((self._wall() + self.members[ping.target]) * 1000)
                     ack = Ack(ping.sequence, self.core.root, clock=clock)
                     self.hear(ping.target, ack)
@@ -78,7 +78,7 @@ def test_the_first_contact_tells_how_far_the_own_time_was_off() -> None:
     Records published before then have the wrong time.
     """
     bench = Bench()
-    gate = bench.inside.gate
+    gate = bench.inside.handshake
     wall = bench.context.clock.wall(bench.now)
     gate.compare_clocks(Greeting(wall, wall - 90_000), "a", bench.now, newcomer=True)
     assert bench.events(TimeCorrected) == [TimeCorrected(-90.0)]

@@ -154,7 +154,7 @@ def test_a_relay_that_was_forgotten_meanwhile_harms_nobody() -> None:
     bench = Probing()
     bench.run(0.5)
     first = bench.relays()[0]
-    bench.inside.planner.remove(first)
+    bench.inside.probe_order.remove(first)
     bench.context.table.remove(first)
     bench.core.unreachable(address_of(first), bench.now)
     bench.hear(bench.target, Ack(bench.ping.sequence, ROOT))

@@ -408,7 +408,7 @@ def test_after_many_joins_and_leaves_the_state_is_bounded() -> None:
     assert bench.counts("member_tombstones")[0] <= 20_000
     assert bench.counts("timers")[0] < 600
     assert bench.counts("rumors_membership")[0] <= 2048
-    assert len(bench.inside.planner) < 600
+    assert len(bench.inside.probe_order) < 600
 
 
 @pytest.mark.long

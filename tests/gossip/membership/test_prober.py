@@ -350,7 +350,7 @@ def test_who_is_accused_is_told_so_first() -> None:
     accusation = about("a", Status.SUSPECT, accuser="b").encode()
     bench.hear("b", updates=[accusation])
     bench.sent()
-    bench.inside.spread.queue(MEMBERSHIP).clear()  # rounds no longer send it
+    bench.inside.broadcaster.queue(MEMBERSHIP).clear()  # rounds no longer send it
     bench.hear("a", Ping(5, "me"))
     [ack] = bench.sent(Ack)
     assert ack.packet.updates[0] == accusation

@@ -130,7 +130,7 @@ def test_suspects_can_be_left_to_their_turn(witnesses: bool) -> None:
     bench = Bench(witnesses=witnesses)
     bench.meet("a", "b", "c")
     bench.hear("b", updates=[about("a", Status.SUSPECT, accuser="b").encode()])
-    assert bench.inside.planner.hastened == ["a"] * witnesses
+    assert bench.inside.probe_order.hastened == ["a"] * witnesses
 
 
 @pytest.mark.parametrize(("longest", "waits", "told"), [(6, 24.0, True), (1, 4.0, False)])

@@ -7,8 +7,8 @@ from samples.forms import later_message
 
 from gossamer.gossip.envelope import Refused
 from gossamer.gossip.messages import (
+    DIGEST_SIZE,
     MARK_SIZE,
-    ROOT_SIZE,
     Ack,
     DatagramBody,
     Delta,
@@ -43,13 +43,13 @@ from gossamer.gossip.state import (
 )
 from gossamer.gossip.util import Malformed, array, decode, encode
 
-_ROOT = bytes(ROOT_SIZE)
+_ROOT = bytes(DIGEST_SIZE)
 _names = st.text(st.characters(min_codepoint=33, max_codepoint=126), min_size=1, max_size=128)
 _epochs = st.integers(0, EPOCH_LIMIT)
 # A delta leads to a later version, which must keep the limit too.
 _versions = st.integers(0, VERSION_LIMIT - 64)
 _sequences = st.integers(0, (1 << 32) - 1)
-_roots = st.binary(min_size=ROOT_SIZE, max_size=ROOT_SIZE)
+_roots = st.binary(min_size=DIGEST_SIZE, max_size=DIGEST_SIZE)
 _sources = st.none() | st.tuples(st.text(max_size=HOST_LIMIT // 4), st.integers(0, 65535))
 _paddings = st.binary(max_size=20)
 _messages: st.SearchStrategy[Message] = st.one_of(

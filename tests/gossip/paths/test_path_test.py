@@ -13,7 +13,7 @@ NOTHING = {UDP: Pass.NOTHING, TCP: Pass.NOTHING}
 
 
 def _begin(lost: dict[Transport, Pass] | None = None) -> PathTest:
-    return PathTest.begin(ROW, lost or NOTHING, 100.0)
+    return PathTest.for_member(ROW, lost or NOTHING, 100.0)
 
 
 def _run(

@@ -54,7 +54,7 @@ def test_a_renewal_without_an_answer_is_sent_three_times() -> None:
     assert len(told) == 3
     assert len({each.sequence for each in told}) == 1
     assert bench.counts("renewals_unanswered") == (1,)
-    assert len(bench.inside.renewals) == 0
+    assert len(bench.inside.heartbeat_forwarder) == 0
 
 
 @pytest.mark.parametrize("status", [Status.DEAD, Status.LEFT])
@@ -65,7 +65,7 @@ def test_who_is_gone_is_told_nothing(status: Status) -> None:
     bench.hear("b", updates=[about("a", status).encode()])
     bench.run(1)
     assert not bench.sent(Renew)
-    assert len(bench.inside.renewals) == 0
+    assert len(bench.inside.heartbeat_forwarder) == 0
 
 
 def test_the_most_urgent_heartbeat_takes_the_others_along() -> None:

@@ -51,14 +51,14 @@ def told(table: MemberTable, pieces: list[MemberUpdate]) -> MemberTable:
 def content(table: MemberTable) -> object:
     """Return the content of a table, without times and the order of arrival."""
     rows = {row.name: (row.rank, row.address, row.zone, row.nonce, row.tail) for row in table}
-    return rows, table.ring, table.root, set(table.dead), set(table.left)
+    return rows, table.ring, table.digest, set(table.dead), set(table.left)
 
 
 def check(table: MemberTable, own_name: str) -> None:
     """Compare a table's derived views with values computed from its rows."""
     living = [row for row in table if row.status.living]
     prints = [fingerprint(row.name, row.epoch, row.incarnation, row.nonce) for row in living]
-    assert table.root == reduce(xor, prints, 0)
+    assert table.digest == reduce(xor, prints, 0)
     assert table.ring == sorted({own_name, *(row.name for row in living)})
     assert table.living == len(table.ring)
     assert set(table.dead) == {row.name for row in table if row.status is Status.DEAD}
@@ -204,7 +204,7 @@ def test_the_root_does_not_tell_suspects_from_the_living() -> None:
         (0, Status.ALIVE), (0, Status.SUSPECT), (1, Status.ALIVE), (1, Status.DEAD),
     ):  # fmt: skip
         told(table, [MemberUpdate("b", 1, incarnation, status, ("10.0.0.1", 7940), "", 1)])
-        roots.append(table.root)
+        roots.append(table.digest)
 
     assert roots[0] == roots[1]
     assert len({roots[0], roots[2], roots[3]}) == 3

@@ -28,7 +28,7 @@ def check(store: OwnerStates) -> None:
     buckets = [0] * BUCKETS
     for owner, value in prints.items():
         buckets[bucket_of(owner)] ^= value
-    assert store.root == reduce(xor, prints.values(), 0)
+    assert store.digest == reduce(xor, prints.values(), 0)
     assert list(store.buckets) == buckets
 
 
@@ -83,12 +83,12 @@ def test_a_dropped_part_leaves_nothing() -> None:
     """Dropping a part restores the earlier root, and the owner can get a new part."""
     store = OwnerStates()
     store.append(store.open("other", 1), [("k", b"v")])
-    before = store.root, list(store.buckets)
+    before = store.digest, list(store.buckets)
     part = store.open("o", 3)
     store.append(part, [("k", b"v")])
 
     assert store.drop("o") is part
-    assert (store.root, list(store.buckets)) == before
+    assert (store.digest, list(store.buckets)) == before
     assert store.get("o") is None
     assert store.open("o", 4).head == (4, 0)
 
@@ -110,7 +110,7 @@ def test_a_merge_across_a_gap_leaves_the_root() -> None:
     store = OwnerStates()
     part = store.open("o", 3)
     store.append(part, [("k", b"v")])
-    before = store.root
+    before = store.digest
 
     assert store.merge(part, 2, [("k", b"w")]) is None
-    assert store.root == before
+    assert store.digest == before

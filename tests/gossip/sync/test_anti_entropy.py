@@ -12,7 +12,7 @@ OTHER_ROOT = b"\xff" * 16
 
 
 def _compared(bench: Bench, root: bytes) -> list[Exchange]:
-    bench.inside.repair.on_root(bench.core.members["a"], root, bench.now)
+    bench.inside.anti_entropy.on_digest(bench.core.members["a"], root, bench.now)
     return bench.calls("repair")
 
 
@@ -68,10 +68,10 @@ def test_under_constant_change_repair_comes_all_the_same() -> None:
     bench = Bench()
     bench.meet("a", "b")
     _settled(bench)
-    began = bench.context.root.changed_at = bench.now
+    began = bench.context.digest.changed_at = bench.now
     while not (calls := _compared(bench, OTHER_ROOT)):
         bench.now += 0.1
-        bench.context.root.changed_at = bench.now
+        bench.context.digest.changed_at = bench.now
         assert bench.now < began + 5
     assert calls
     assert bench.now - began == pytest.approx(4.0, abs=0.11)
@@ -94,7 +94,7 @@ def test_after_a_return_a_difference_is_looked_at_again_as_soon_as_it_counts() -
     That is one settling time after the change, without the usual random wait.
     """
     bench = _after_a_return()
-    changed, config = bench.context.root.changed_at, bench.context.config
+    changed, config = bench.context.digest.changed_at, bench.context.config
     bench.run(0.05)
     bench.sent()
     bench.context.timers.clear()  # other timers would send pings too
@@ -114,7 +114,7 @@ def test_a_member_agrees_or_not_as_it_told_last() -> None:
     bench.meet("a", "b")
     _settled(bench)
     row = bench.core.members["a"]
-    assert (row.root, row.agrees) == (bench.core.root, True)
+    assert (row.digest, row.agrees) == (bench.core.root, True)
 
     bench.core.publish("k", b"v", bench.now)
     _compared(bench, OTHER_ROOT)
@@ -122,4 +122,4 @@ def test_a_member_agrees_or_not_as_it_told_last() -> None:
 
     bench.now += 0.51
     _compared(bench, OTHER_ROOT)
-    assert (row.root, row.agrees) == (OTHER_ROOT, False)
+    assert (row.digest, row.agrees) == (OTHER_ROOT, False)

@@ -29,11 +29,11 @@ def test_outbound_exchanges_are_bounded() -> None:
     exchanges = bench.inside.exchanges
     for number in range(9):
         for _ in range(2):
-            exchanges.begin("heal", ("10.3.3.3", number + 1), bench.now)
+            exchanges.start_sync("heal", ("10.3.3.3", number + 1), bench.now)
     calls = bench.calls()
     assert len({call.address for call in calls}) == len(calls) == 6
     calls[0].fail("refused", bench.now)
-    assert exchanges.begin("heal", ("10.3.3.3", 9), bench.now)
+    assert exchanges.start_sync("heal", ("10.3.3.3", 9), bench.now)
 
 
 def test_inbound_exchanges_are_bounded() -> None:
@@ -42,7 +42,7 @@ def test_inbound_exchanges_are_bounded() -> None:
     served, refused = list[Exchange](), list[Exchange]()
     for number in range(5):
         caller = gossip(f"c{number}")
-        caller.inside.exchanges.begin("heal", bench.core.address, NOW)
+        caller.inside.exchanges.start_sync("heal", bench.core.address, NOW)
         [call] = caller.calls
         exchange = bench.core.accept(caller.address, bench.now)
         exchange.receive(call.outbox.pop(), bench.now)
@@ -67,6 +67,6 @@ def test_who_has_left_begins_nothing() -> None:
     bench = Bench()
     bench.meet("a")
     bench.core.leave(bench.now)
-    assert not bench.inside.exchanges.begin("heal", address_of("a"), bench.now)
+    assert not bench.inside.exchanges.start_sync("heal", address_of("a"), bench.now)
     bench.hear("a", updates=[encode_head("o", EPOCH, 1)])
     assert not bench.calls("fetch", "heal", "repair")

@@ -100,7 +100,7 @@ def test_after_one_exchange_both_hold_the_same(
     exchange(a, b, NOW, purpose)
 
     assert held(a) == held(b)
-    assert a.inside.context.store.root == b.inside.context.store.root
+    assert a.inside.context.store.digest == b.inside.context.store.digest
     for owner, keys in expected.items():
         part = a.parts.get(owner)
         assert set(part.records if part else ()) <= keys
@@ -122,7 +122,7 @@ def test_a_newer_life_wins_in_either_direction(older: int, newer: int, n: int, m
 
 def _asked(bench: Bench, address: Address) -> tuple[Any, Any]:
     """Return the heads and buckets that a core sends in its question after a greeting."""
-    bench.inside.exchanges.begin("heal", address, NOW)
+    bench.inside.exchanges.start_sync("heal", address, NOW)
     [call] = bench.calls()
     assert isinstance(call, SyncExchange)
     call.receive(SEAL.seal(encode([Hello.KIND, about("a").encode()]), EPOCH), NOW)
@@ -170,7 +170,7 @@ def test_equal_peers_exchange_no_parts() -> None:
         kinds.append(message[0])
         return frame
 
-    a.inside.exchanges.begin("repair", b.address, NOW)
+    a.inside.exchanges.start_sync("repair", b.address, NOW)
     converse(a.calls.pop(), b.accept(a.address, NOW), NOW, spoil=note)
     assert kinds == [Open.KIND, Hello.KIND, Ask.KIND, Done.KIND, Done.KIND]
 
@@ -188,7 +188,7 @@ def test_no_frame_exceeds_the_limit() -> None:
         return frame
 
     for _ in range(6):
-        a.inside.exchanges.begin("repair", b.address, NOW)
+        a.inside.exchanges.start_sync("repair", b.address, NOW)
         converse(a.calls.pop(), b.accept(a.address, NOW), NOW, spoil=measure)
     assert max(sizes) <= FRAME_LIMIT
     assert a.statistics()["refused_oversize"] == b.statistics()["refused_oversize"] == 0
@@ -340,7 +340,7 @@ def test_a_broken_stream_leaves_no_half_snapshot(data: st.DataObject) -> None:
             case _:
                 return rng.randbytes(rng.randrange(200))
 
-    a.inside.exchanges.begin("heal", b.address, NOW)
+    a.inside.exchanges.start_sync("heal", b.address, NOW)
     call, answer = a.calls.pop(), b.accept(a.address, NOW)
     converse(call, answer, NOW, spoil=spoil)
     for core in (a, b):
@@ -437,7 +437,7 @@ def test_a_recorded_conversation_fits_into_no_other() -> None:
 
     for core in (one, _keyed("one", 5), _keyed("three", 6)):
         known, root = set(core.members), core.root
-        core.inside.exchanges.begin("heal", ("10.5.5.5", 1), NOW)
+        core.inside.exchanges.start_sync("heal", ("10.5.5.5", 1), NOW)
         called = core.calls.pop()
         for frame in said["two"]:
             called.receive(frame, NOW)

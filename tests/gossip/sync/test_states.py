@@ -65,7 +65,7 @@ def _say(exchange: SyncExchange, kind: int) -> None:
 
 
 def _called(bench: Bench) -> SyncExchange:
-    assert bench.inside.exchanges.begin("heal", address_of("other"), NOW)
+    assert bench.inside.exchanges.start_sync("heal", address_of("other"), NOW)
     [call] = bench.calls()
     assert isinstance(call, SyncExchange)
     return call
@@ -153,7 +153,7 @@ def test_an_exchange_knows_who_is_there_once_it_believes_it() -> None:
     bench = Bench()
     bench.meet("a")
     row = bench.core.members["a"]
-    assert bench.inside.exchanges.begin("repair", row.address, NOW, row=row)
+    assert bench.inside.exchanges.start_sync("repair", row.address, NOW, row=row)
     [call] = bench.calls()
     assert isinstance(call, SyncExchange)
     assert (call.expected, call.peer) == ("a", None)

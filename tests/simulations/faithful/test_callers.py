@@ -44,7 +44,7 @@ def run(*events: Event, **changes: Any) -> SimulationReport:
 def prepared(scenario: Scenario) -> tuple[World, Services]:
     """Return a mesh with its services, before the scenario begins."""
     world = World(scenario, None)
-    world.settle(scenario.peers)
+    world.add_converged_peers(scenario.peers)
     services = Services(world, scenario)
     services.prepare()
     return world, services
@@ -129,7 +129,7 @@ def test_the_workload_leaves_named_services_alone() -> None:
     world, services = prepared(plan(workload=busy))
     assert len(world.truth.up("service-1")) == 8
 
-    services.begin(world.now + 10)
+    services.schedule_until(world.now + 10)
     world.mesh.run_for(10)
 
     assert world.truth.services() == ["shop"]

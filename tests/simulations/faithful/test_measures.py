@@ -29,7 +29,7 @@ def everybody(peers: int) -> list[bool]:
 def test_without_barriers_all_reach_all() -> None:
     """In a whole network, every peer reaches every peer, itself included."""
     reach = Reachability(3)
-    assert not reach.cut
+    assert not reach.is_partitioned
     assert reach.direct(0, 2)
     assert reach.path(2, 0)
     assert reach.linked(1, 1)
@@ -39,7 +39,7 @@ def test_a_cut_parts_both_ways_and_ends() -> None:
     """The sides cannot reach each other until the barrier is lifted, which works once."""
     reach = Reachability(4)
     barrier = reach.raise_barrier([[0, 1], [2, 3]])
-    assert reach.cut
+    assert reach.is_partitioned
     assert reach.direct(0, 1)
     assert not reach.direct(1, 2)
     assert not reach.path(3, 0)

@@ -16,7 +16,7 @@ def make(peers: int = 3) -> tuple[World, AnswerChecks]:
     """Return a measured mesh, with a latency of 50 ms one way."""
     scenario = Scenario(name="test", summary="", peers=peers, duration=10.0)
     world = World(scenario, ConstantLatency(LATENCY))
-    world.settle(peers)
+    world.add_converged_peers(peers)
     return world, world.measure().answers
 
 

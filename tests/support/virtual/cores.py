@@ -114,7 +114,7 @@ def context(name: str = "me", *, wall_ms: int | None = None, **config: Any) -> C
     """Return the context that one part of the protocol needs, to build that part alone."""
     me = Identity(name, EPOCH, sum(name.encode()), address_of(name), "")
     settings = GossipConfig(name=name, **config)
-    return Context.begin(settings, me, SEAL, random.Random(1), NOW, wall_ms=wall_ms)
+    return Context.create(settings, me, SEAL, random.Random(1), NOW, wall_ms=wall_ms)
 
 
 @dataclass
@@ -323,7 +323,7 @@ def open_exchange(
 
 def exchange(caller: Gossip, callee: Gossip, now: float, purpose: Any = "heal") -> int:
     """Have one core exchange state with another; return the number of bytes carried."""
-    assert caller.inside.exchanges.begin(purpose, callee.address, now)
+    assert caller.inside.exchanges.start_sync(purpose, callee.address, now)
     call = caller.calls.pop()
     return converse(call, callee.accept(caller.address, now), now)
 

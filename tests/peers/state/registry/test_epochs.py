@@ -27,7 +27,7 @@ class Raised:
     def raise_epoch(self) -> None:
         """Raise the owner's epoch, as it does when others have a later part under its name."""
         gossip = self.owner.gossip
-        gossip.inside.own_life.raise_epoch(gossip.epoch, self.mesh.now)
+        gossip.inside.local_member.raise_epoch(gossip.epoch, self.mesh.now)
         self.owner.drain()
 
     def seen(self) -> list[set[str]]:

@@ -5,44 +5,58 @@ theme: readthedocs
 extra_css: [website.css]
 nav:
   - Gossamer: index.md
-  - Run peers: guides/run/peers.md
-  - Register and look up instances: guides/run/instances.md
-  - The HTTP interface: reference/http.md
-  - A peer in your program: guides/embed/python.md
-  - A program beside a peer: guides/embed/attach.md
-  - A peer of another process: guides/embed/remote.md
-  - HTTP clients: guides/embed/clients.md
-  - Balance calls: guides/embed/balance.md
-  - Services that a peer registers: guides/run/sources.md
-  - Test your program: guides/embed/testing.md
-  - Rehearse a partition: guides/run/simulate.md
-  - Scenarios: reference/scenarios.md
-  - Health checks: guides/run/health.md
-  - Deploying: guides/run/deploy.md
-  - Running a mesh: guides/run/operations.md
-  - Gateways: guides/integrate/gateways.md
-  - Clients of Eureka: guides/integrate/eureka.md
-  - Clients of Consul: guides/integrate/consul.md
-  - Moving from Consul: guides/move/moving-from-consul.md
-  - Clients of Nacos: guides/integrate/nacos.md
-  - Moving from Nacos: guides/move/moving-from-nacos.md
-  - 从 Nacos 迁移: guides/move/moving-from-nacos.zh.md
-  - A first service mesh: start/service-mesh.md
-  - Envoy and gRPC: guides/integrate/xds.md
-  - Traffic rules: guides/integrate/traffic.md
-  - Services in DNS: guides/integrate/dns.md
-  - Keys and values: guides/run/kv.md
-  - History: guides/run/history.md
-  - See the mesh: guides/run/dashboard.md
-  - Metrics and alerts: guides/run/metrics.md
-  - Tokens and TLS: guides/run/security.md
-  - Encryption keys: guides/run/keys.md
-  - When things fail: explanation/failure-model.md
-  - How it works: explanation/how-it-works.md
-  - A tour of the code: explanation/tour.md
-  - Measurements: explanation/measurements.md
-  - Papers: explanation/literature.md
-  - Python reference: reference/reference.md
+  - Start:
+      - A first mesh: start/first-mesh.md
+      - A first service: start/first-service.md
+      - A first rehearsal: start/first-rehearsal.md
+      - A first service mesh: start/service-mesh.md
+  - Guides:
+      - Run:
+          - A deployment from start to end: guides/run/deploy.md
+          - Containers and Kubernetes: guides/run/containers.md
+          - My service is missing: guides/run/missing-service.md
+          - Run peers: guides/run/peers.md
+          - Register and look up instances: guides/run/instances.md
+          - Health checks: guides/run/health.md
+          - Services from files and containers: guides/run/sources.md
+          - Keys and values: guides/run/kv.md
+          - Upgrade and back up: guides/run/operations.md
+          - Tokens and TLS: guides/run/security.md
+          - Encryption keys: guides/run/keys.md
+          - See the mesh: guides/run/dashboard.md
+          - History: guides/run/history.md
+          - Metrics and alerts: guides/run/metrics.md
+          - Rehearse faults: guides/run/simulate.md
+      - Embed:
+          - A peer in your program: guides/embed/python.md
+          - A program beside a peer: guides/embed/attach.md
+          - A peer of another process: guides/embed/remote.md
+          - HTTP clients: guides/embed/clients.md
+          - Balance calls: guides/embed/balance.md
+          - Test your program: guides/embed/testing.md
+      - Integrate:
+          - DNS: guides/integrate/dns.md
+          - Gateways: guides/integrate/gateways.md
+          - Clients of Eureka: guides/integrate/eureka.md
+          - Clients of Consul: guides/integrate/consul.md
+          - Clients of Nacos: guides/integrate/nacos.md
+          - Envoy and gRPC: guides/integrate/xds.md
+          - Traffic rules: guides/integrate/traffic.md
+      - Move:
+          - From Consul: guides/move/moving-from-consul.md
+          - From Nacos: guides/move/moving-from-nacos.md
+          - 从 Nacos 迁移: guides/move/moving-from-nacos.zh.md
+  - Reference:
+      - HTTP: reference/http.md
+      - Python: reference/reference.md
+      - Scenarios: reference/scenarios.md
+      - Limits: reference/limits.md
+  - Explanation:
+      - How it works: explanation/how-it-works.md
+      - When things fail: explanation/failure-model.md
+      - Measurements: explanation/measurements.md
+      - Papers: explanation/literature.md
+      - A tour of the code: explanation/tour.md
 # Adds the README as home page, the table of all metrics, and the docstrings of public names.
 hooks: [tests/support/website.py]
 plugins:

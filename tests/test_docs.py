@@ -90,7 +90,7 @@ def test_programs_and_settings_in_the_pages_can_be_read(page: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("page", ["simulate.md", "scenarios.md"])
+@pytest.mark.parametrize("page", ["first-rehearsal.md", "scenarios.md"])
 def test_scenarios_in_the_pages_print_the_output_that_follows(
     page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,4 +1,4 @@
-"""The files of `deploy/` and its page in the manual: manifests, and all command lines in them."""
+"""The files of `deploy/` and their pages in the manual: manifests, and all command lines in them."""
 
 import json
 import re
@@ -17,7 +17,7 @@ COMPOSE: Final = DEPLOY / "compose.yaml"
 WORKLOADS: Final = ("StatefulSet", "DaemonSet", "Deployment")
 _CONTAINERFILE: Final = DEPLOY / "Containerfile"
 _MANIFESTS: Final = sorted((DEPLOY / "kubernetes").glob("*.yaml"))
-_PAGE: Final = manual_page("deploy.md")
+_PAGES: Final = (manual_page("deploy.md"), manual_page("containers.md"))
 
 Json = dict[str, Any]
 
@@ -50,9 +50,10 @@ def health_check() -> list[str]:
     return [str(word) for word in json.loads(found[1])]
 
 
-def blocks(language: str = "") -> list[str]:
-    """Return the page's code blocks in a language, or without one."""
-    return re.findall(rf"^```{language}\n(.*?)^```$", _PAGE.read_text(), re.DOTALL | re.MULTILINE)
+def blocks(language: str = "", page: Path = _PAGES[0]) -> list[str]:
+    """Return a page's code blocks in a language, or without one."""
+    found = re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
+    return [block for name, block in found if name == language]
 
 
 def shell_commands(script: str) -> Iterator[list[str]]:
@@ -77,8 +78,9 @@ def command_lines() -> Iterator[tuple[str, list[str]]]:
     for unit in UNITS:
         for line in re.findall(r"^ExecStart=(.*)$", unit.read_text(), re.MULTILINE):
             yield from ((unit.name, words) for words in shell_commands(line))
-    for block in blocks():
-        yield from ((_PAGE.name, words) for words in shell_commands(block))
+    for page in _PAGES:
+        for block in blocks(page=page):
+            yield from ((page.name, words) for words in shell_commands(block))
     yield _CONTAINERFILE.name, health_check()[1:]
     for start in re.findall(r"^CMD (\[.*\])$", _CONTAINERFILE.read_text(), re.MULTILINE):
         yield _CONTAINERFILE.name, json.loads(start)

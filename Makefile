@@ -8,7 +8,7 @@ BIN := $(VENV)/bin
 # Images with Python often set it, and Python then compiles all modules anew at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-all lint format docs \
+.PHONY: help demo test test-all lint format docs references \
 	long lowest newest interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
 
 define HELP
@@ -18,6 +18,7 @@ make test-all  mypy and all other tests: real processes, extras, large meshes
 make lint      ruff, the layers of imports, and mypy alone
 make format    let ruff repair and format the code
 make docs      build the website of the manual in build/docs
+make references  write the manual's pages of commands, settings and variables from the code
 
 More tests:
   long         only the tests of test-all that are marked `long`
@@ -69,6 +70,9 @@ format: $(VENV)/.installed-test
 docs: $(VENV)/.installed-docs
 	@$(BIN)/mkdocs build --strict --quiet --site-dir build/docs
 	@echo "build/docs/index.html is the home page"
+
+references: $(VENV)/.installed
+	@$(BIN)/python tests/support/references.py
 
 BY_FILE := --dist loadfile --no-loadscope-reorder
 # Tests with real peers wait most of the time, so more of them run at once than there are processors.

@@ -69,7 +69,7 @@ def test_commands_in_sentences_exist() -> None:
     for page, line in found:
         command: click.Command | None = main
         words = line.partition(" -- ")[0].split()
-        while isinstance(command, click.Group) and words:
+        while isinstance(command, click.Group) and words and words != ["--help"]:
             # `simulate` takes any other word as a scenario.
             known = command.get_command(context, words.pop(0))
             command = known or command.get_command(context, "SCENARIO")

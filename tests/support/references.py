@@ -1,0 +1,269 @@
+"""Writes the references of commands, settings and variables from the code: `make references`.
+
+The texts are those of `--help` and the docstrings of the settings' fields; change them there.
+The pages are committed, so that you can read them in the repository. They must not depend on the
+machine that writes them.
+"""
+
+import ast
+import inspect
+import json
+import os
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import MISSING, Field, fields
+from itertools import pairwise
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from gossamer import PeerConfig
+from gossamer.cli.entry_point import SECTIONS, main
+from gossamer.gossip import GossipConfig
+from gossamer.peers.model import DnsConfig, RegistryConfig
+from gossamer.peers.runtime.settings._config import _NOT_DNS_ANSWERS, _NOT_PROTOCOL
+from gossamer.peers.runtime.settings._variables import variable_for
+
+_DOCS: Final = Path(__file__).resolve().parents[2] / "docs"
+_NOTICE: Final = "<!-- `make references` writes this page from the code. Do not edit it. -->"
+_CONNECTION: Final = "Which peer to call"
+
+# Variables that no setting or option declares. A test looks for forgotten ones in the source.
+_OTHER_VARIABLES: Final = {
+    "GOSSAMER_TOKEN": "Your token for the peer, unless you give `--token-file`.",
+    "GOSSAMER_DEBUG": "If it is set, a command that fails also prints the traceback.",
+    "GOSSAMER_SERVICE": "`gossamer watch --exec` sets it for your command: the service's name.",
+    "NO_COLOR": "If it is set, messages and the log have no colours.",
+    "CONSUL_HTTP_TOKEN CONSUL_CACERT CONSUL_CLIENT_CERT CONSUL_CLIENT_KEY CONSUL_NAMESPACE": (
+        "How `gossamer import` calls Consul."
+    ),
+    "NACOS_USERNAME NACOS_PASSWORD": "How `gossamer import` logs in to Nacos.",
+    "KUBERNETES_SERVICE_HOST KUBERNETES_SERVICE_PORT": (
+        "The API server for `--kubernetes`; Kubernetes sets them."
+    ),
+    "NOTIFY_SOCKET LISTEN_FDS LISTEN_PID": (
+        "systemd sets them, to learn that a service is ready, and to pass sockets."
+    ),
+}
+
+_ABOUT_SETTINGS: Final = """\
+# Settings
+
+A setting is a key in the TOML file of `--config`, and an argument of `PeerConfig`.
+Most are also [options of `gossamer run`](commands.md#gossamer-run), with `-` for `_`, \
+and [variables](variables.md).
+The command line wins, then variables, then the file.
+Times are in seconds, or have a unit, as in `"500ms"`.
+
+## The peer
+
+These are the defaults of `PeerConfig`; `gossamer run` has its own for `name`, `bind` and `http`."""
+
+_ABOUT_VARIABLES: Final = """\
+# Environment variables
+
+## Settings of a peer
+
+`gossamer run`, `exec`, `sidecar` and `PeerConfig.from_env()` read each [setting](settings.md) \
+from a variable.
+The command line wins, then variables, then the file.
+
+| value | example |
+|---|---|
+| a list | `GOSSAMER_JOIN=10.0.0.7:7940,10.0.0.8:7940` |
+| yes or no | `GOSSAMER_KUBERNETES=true`; also `false`, `yes`, `no`, `on`, `off`, `1` and `0`, \
+in any letter case |
+| a table | `GOSSAMER_REGISTRY=instances=15000,durable=true`; other values of the file's table \
+stay |
+
+An empty variable counts as not set, and spaces and quotation marks around a value are removed.
+Unknown variables are ignored, such as `GOSSAMER_PORT`, which Kubernetes sets for a service called \
+`gossamer`.
+The variable for `http` is `GOSSAMER_HTTP_BIND`, because `GOSSAMER_HTTP` tells commands where a \
+running peer is.
+
+The peer of `exec` and `sidecar` serves no HTTP, and `exec` with a running peer ignores these \
+variables.
+Their command inherits all but `GOSSAMER_NAME`, `GOSSAMER_BIND`, `GOSSAMER_ADVERTISE` and \
+`GOSSAMER_DATA_DIR`, which only one peer can use."""
+
+
+def reference_pages() -> dict[Path, str]:
+    """Return the text that each generated page must have."""
+    pages = {"commands": _commands(), "settings": _settings(), "variables": _variables()}
+    return {
+        _DOCS / "reference" / f"{name}.md": "\n\n".join([next(blocks), _NOTICE, *blocks]) + "\n"
+        for name, blocks in pages.items()
+    }
+
+
+def _table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    cells = ([" ".join(cell.split()).replace("|", r"\|") for cell in row] for row in [heads, *rows])
+    head, *body = (f"| {' | '.join(row)} |" for row in cells)
+    return "\n".join([head, "|---" * len(heads) + "|", *body])
+
+
+def _markdown(text: str) -> str:
+    """Return a text of `--help` on one line, with code as code, and with links to pages."""
+    code = r"(?<!\w)'(\S[^']*)'(?!\w)|(?<![\w-])(--[a-z][\w-]*|[\w/.]*[<*][\w<=/.]*\w)"
+    text = re.sub(code, lambda found: f"`{found[1] or found[2]}`", " ".join(text.split()))
+    return re.sub(
+        r"docs/(\S+\.md)",
+        lambda found: f"[{Path(found[1]).name}]({os.path.relpath(found[1], 'reference')})",
+        text,
+    )
+
+
+class _HelpSections(click.HelpFormatter):
+    """Collects the lists of a command's help, by their headings."""
+
+    def __init__(self, context: click.Context) -> None:
+        super().__init__(width=200)
+        self.sections: dict[str, list[tuple[str, str]]] = {}
+        context.command.format_options(context, self)
+
+    def write_heading(self, heading: str) -> None:
+        self._rows = self.sections[heading] = []
+
+    def write_dl(self, rows: Iterable[tuple[str, str]], *_: Any, **__: Any) -> None:
+        self._rows += [row for row in rows if not row[0].endswith("--help")]
+
+
+def _contexts(names: Iterable[str], parent: click.Context | None = None) -> Iterator[click.Context]:
+    """Yield a context for each command, and for each command below it."""
+    parent = parent or click.Context(main, info_name="gossamer")
+    assert isinstance(parent.command, click.Group)
+    for name in names:
+        command = parent.command.get_command(parent, name)
+        assert command is not None
+        if not command.hidden:
+            yield (context := click.Context(command, parent, name))
+            if isinstance(command, click.Group):
+                yield from _contexts(command.list_commands(context), context)
+
+
+def _path(context: click.Context) -> str:
+    return f"{_path(context.parent)} {context.info_name}" if context.parent else "gossamer"
+
+
+def _options(heading: str, rows: Iterable[tuple[str, str]]) -> str:
+    # In code, GitHub needs a backslash before a bar, and MkDocs would show it.
+    cells = (("`" + "` or `".join(name.split("|")) + "`", _markdown(text)) for name, text in rows)
+    return _table((heading, "meaning"), cells)
+
+
+def _commands() -> Iterator[str]:
+    yield "# Commands"
+    yield "`--help` after a command prints the same text."
+    links = {
+        section: ", ".join(f"[{name}](#gossamer-{name})" for name in names)
+        for section, names in SECTIONS.items()
+    }
+    yield _table(("group", "commands"), links.items())
+    shared = _HelpSections(next(_contexts(["lookup"]))).sections[_CONNECTION]
+    yield f"## {_CONNECTION}"
+    yield _options("Options", shared)
+    for section, names in SECTIONS.items():
+        yield f"## {section}"
+        for context in _contexts(names):
+            yield from _command(context, shared)
+
+
+def _command(context: click.Context, shared: Collection[tuple[str, str]]) -> Iterator[str]:
+    yield f"### {_path(context)}"
+    usage = " ".join([_path(context), *context.command.collect_usage_pieces(context)])
+    yield f"```text\n{usage}\n```"
+    for paragraph in inspect.cleandoc(context.command.help or "").split("\n\n"):
+        # click does not wrap a paragraph that begins with a backspace.
+        is_code = paragraph.startswith("\b")
+        yield f"```text{paragraph[1:]}\n```" if is_code else _markdown(paragraph)
+    sections = _HelpSections(context).sections
+    for heading, rows in sections.items():
+        own = [row for row in rows if heading != _CONNECTION or row not in shared]
+        if own and heading != "Commands":
+            yield _options(heading, own)
+    if any(row in shared for row in sections.get(_CONNECTION, ())):
+        yield "It also takes the options that say [which peer to call](#which-peer-to-call)."
+
+
+def _docstrings(config: type) -> dict[str, str]:
+    """Return the text below each field of a class."""
+    # Public classes name a public module as theirs, so `inspect` does not find their source.
+    source = Path(vars(config)["__post_init__"].__code__.co_filename).read_text("utf-8")
+    (body,) = (
+        node.body
+        for node in ast.parse(source).body
+        if isinstance(node, ast.ClassDef) and node.name == config.__name__
+    )
+    return {
+        ast.unparse(field.target): ast.literal_eval(below.value)
+        for field, below in pairwise(body)
+        if isinstance(field, ast.AnnAssign) and isinstance(below, ast.Expr)
+    }
+
+
+def _default(setting: Field[Any]) -> str:
+    value = setting.default
+    if value in (MISSING, None, ()) or setting.name == "name":
+        return ""
+    shown = f"`{json.dumps(value)}`"
+    if setting in fields(GossipConfig):
+        for profile in ("local", "wan"):
+            other = getattr(GossipConfig.profile(profile, name="a"), setting.name)
+            shown += f"; {profile} `{json.dumps(other)}`" if other != value else ""
+    return shown
+
+
+def _fields(config: type, without: Collection[str] = ()) -> str:
+    texts = _docstrings(config)
+    shown = (each for each in fields(config) if each.name not in without)
+    rows = ((f"`{each.name}`", _default(each), texts[each.name]) for each in shown)
+    return _table(("setting", "default", "meaning"), rows)
+
+
+def _settings() -> Iterator[str]:
+    yield from _ABOUT_SETTINGS.split("\n\n")
+    yield _fields(PeerConfig)
+    yield "## The table `registry`"
+    yield _fields(RegistryConfig)
+    yield "## The table `dns_answers`"
+    yield _fields(DnsConfig, _NOT_DNS_ANSWERS)
+    yield "## The table `protocol`"
+    yield "Choose a `profile` first: `lan`, `local` or `wan`. The switches are for experiments."
+    yield _fields(GossipConfig, _NOT_PROTOCOL)
+
+
+def _variables() -> Iterator[str]:
+    yield from _ABOUT_VARIABLES.split("\n\n")
+    texts = {"config": "The file of `--config`.", **_docstrings(PeerConfig)}
+    del texts["serve"]  # each front has a variable of its own
+    rows = (
+        (f"`{variable_for(name)}`", re.split(r"[.:;]\s", text)[0].rstrip(".") + ".")
+        for name, text in texts.items()
+    )
+    yield _table(("variable", "meaning"), rows)
+    yield "## Defaults of options"
+    yield _table(("variable", "option", "meaning"), _option_variables())
+    yield "## Other variables"
+    others = (
+        ("`" + "`, `".join(names.split()) + "`", _OTHER_VARIABLES[names])
+        for names in _OTHER_VARIABLES
+    )
+    yield _table(("variable", "meaning"), others)
+
+
+def _option_variables() -> Iterator[tuple[str, str, str]]:
+    found: dict[str, tuple[str, str]] = {}
+    for context in _contexts(name for names in SECTIONS.values() for name in names):
+        for option in context.command.params:
+            if isinstance(option, click.Option):
+                text, _, default = (option.help or "").partition("[default: ")
+                if name := option.envvar or "".join(re.findall(r"^GOSSAMER_\w+", default)):
+                    found.setdefault(str(name), (f"`{option.opts[0]}`", _markdown(text)))
+    return ((f"`{name}`", *row) for name, row in found.items())
+
+
+if __name__ == "__main__":
+    for path, page in reference_pages().items():
+        path.write_text(page, "utf-8")

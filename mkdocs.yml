@@ -47,6 +47,9 @@ nav:
           - From Nacos: guides/move/moving-from-nacos.md
           - 从 Nacos 迁移: guides/move/moving-from-nacos.zh.md
   - Reference:
+      - Commands: reference/commands.md
+      - Settings: reference/settings.md
+      - Environment variables: reference/variables.md
       - HTTP: reference/http.md
       - Python: reference/reference.md
       - Scenarios: reference/scenarios.md
@@ -78,6 +81,8 @@ plugins:
 # Pages link to files of the repository, such as manifests, which are no part of the website;
 # a test of the repository looks after all links.
 validation:
+  nav:
+    omitted_files: warn
   links:
     not_found: info
     anchors: warn

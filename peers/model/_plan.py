@@ -1,4 +1,4 @@
-"""Health checks as a registration has them; the room `health` has the kinds, and runs them."""
+"""Plans of health checks, as a registration has them; the package `health` runs them."""
 
 from collections.abc import Callable
 from typing import (

@@ -1,4 +1,4 @@
-"""The agreement of the mesh in the last hour, with a sample every ten seconds."""
+"""Convergence: how well the mesh agreed in the last hour, with a sample every ten seconds."""
 
 from collections import deque
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""Writes the history of a peer from the events of its core, its registry and its key-value store.
+"""Records the history of a peer from the events of its core, its registry and its keys.
 
 Within a turn, the events of the core come first, and then the changes of lookups that they caused.
 

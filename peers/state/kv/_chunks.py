@@ -1,11 +1,11 @@
-"""Pieces: the bytes of large values, in records beside the record of the write.
+"""Chunks: the bytes of large values, in records beside the record of the write.
 
     key      "w", a line feed, and a digest of the value
     value    up to 32 KiB of the written value
 
 The write has only the digests. So it is small, and other small changes do not wait for it.
-Values share their equal pieces.
-Pieces are sent over streams, like all records that are too large for a datagram.
+Chunks are content-addressed, so values share their equal ones.
+Chunks are sent over streams, like all records that are too large for a datagram.
 """
 
 from collections.abc import Collection
@@ -21,22 +21,22 @@ DIGEST_BYTES = 16
 
 
 def split_into_chunks(value: bytes) -> dict[str, bytes]:
-    """Return the pieces of a value by their digests, in order; equal pieces occur once."""
+    """Return the chunks of a value by their digests, in order; equal chunks occur once."""
     return {_digest(each): each for each in _split(value)}
 
 
 def digests(value: bytes) -> tuple[str, ...]:
-    """Return the digests of a value's pieces, in order."""
+    """Return the digests of a value's chunks, in order."""
     return tuple(map(_digest, _split(value)))
 
 
 def chunk_key(digest: str) -> str:
-    """Return the key of a piece's record."""
+    """Return the key of a chunk's record."""
     return f"{CHUNKS}\n{digest}"
 
 
 def check_chunk(record: str, data: bytes) -> str:
-    """Return the digest of a piece; raises `RecordRefused` if it does not match the content."""
+    """Return the digest of a chunk; raises `RecordRefused` if it does not match the content."""
     _, _, digest = record.partition("\n")
     if len(data) > CHUNK_BYTES or digest != _digest(data):
         raise RecordRefused("the digest of a piece does not match its content")
@@ -44,7 +44,7 @@ def check_chunk(record: str, data: bytes) -> str:
 
 
 class ChunkStore:
-    """The pieces that this peer has, and the writes that need them."""
+    """The chunks that this peer has, and the writes that need them."""
 
     def __init__(self) -> None:
         self._data: dict[str, bytes] = {}
@@ -58,27 +58,27 @@ class ChunkStore:
         return self._data[digest]
 
     def add(self, digest: str, data: bytes) -> None:
-        """Add a piece."""
+        """Add a chunk."""
         self._data.setdefault(digest, data)
 
     def users(self, digest: str) -> Collection[str]:
-        """Return the record keys of the writes that need a piece."""
+        """Return the record keys of the writes that need a chunk."""
         return self._users.get(digest, {})
 
     def use(self, record: str, needed: tuple[str, ...]) -> None:
-        """Add a write as a user of these pieces."""
+        """Add a write as a user of these chunks."""
         for digest in needed:
             self._users.setdefault(digest, {})[record] = None
 
     def release(self, record: str, needed: tuple[str, ...]) -> None:
-        """Remove a write as a user of these pieces."""
+        """Remove a write as a user of these chunks."""
         for digest in set(needed):
             del self._users[digest][record]
             if not self._users[digest]:
                 del self._users[digest]
 
     def discard(self, digest: str) -> None:
-        """Remove a piece, unless a write needs it."""
+        """Remove a chunk, unless a write needs it."""
         if digest not in self._users:
             self._data.pop(digest, None)
 

@@ -1,4 +1,4 @@
-"""Notices: a peer tells the others that its disk has keys which the mesh may lack.
+"""Disk notices: a peer tells the others that its disk has keys which the mesh may lack.
 
 Copies from a disk are published only after a delay, since their writer may return first. So a
 peer that starts with copies has a notice in its part, from before it meets another peer until each

@@ -1,7 +1,8 @@
 """Ephemeral keys, which live as long as an instance.
 
-A write may name an instance. Readers get its value while lookups show this instance, of any
-status.
+They are like ZooKeeper's ephemeral nodes, with an instance in place of the session.
+
+A write may name an instance. Readers get its value while lookups show it, with any status.
 So on each side of a partition the keys agree with the lookups, and a key returns with its instance.
 An instance that was registered after the write is another one, even if it has the same names.
 
@@ -45,7 +46,7 @@ class InstanceRegistry(Protocol):
     def readiness(self) -> _Readiness: ...
 
     @property
-    def has_same_values(self) -> NoopDecisions: ...
+    def noops(self) -> NoopDecisions: ...
 
     def get(self, service: str, id: str, /) -> Instance: ...
 

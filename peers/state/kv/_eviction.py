@@ -37,7 +37,7 @@ class Core(Replication, Protocol):
 
 
 # History that can be evicted: each write of a key except its latest one, and also the latest one if
-# it has ended the key. The pieces of a large value go with the last write that needs them.
+# it has ended the key. The chunks of a large value go with the last write that needs them.
 
 # The bytes that a part counts for each record besides its key and value.
 _RECORD_COST = 6
@@ -131,7 +131,7 @@ class HistoryRecords:
         part.earlier, part.deletions = self.earlier.taken, self.deletions.taken
 
     def chunks(self, write: Write) -> Iterator[str]:
-        """Yield the records of the pieces that only this write needs."""
+        """Yield the records of the chunks that only this write needs."""
         for digest in dict.fromkeys(write.needs):
             if len(self._keyspace.chunks.users(digest)) <= 1:
                 yield chunk_key(digest)
@@ -148,7 +148,7 @@ class HistoryRecords:
 
 # The most deletions that are packed together: the log of a part has room for these changes.
 _PACKED_MOST = 400
-# The most bytes of packed deletions: below the limits of a record and of a piece of a snapshot.
+# The most bytes of packed deletions: below the limits of a record and of a chunk of a snapshot.
 _PACKED_BYTES = 40 * 1024
 # Deletions are packed when they are more than 1/20 of the records that the part can have.
 _SHARE = 20

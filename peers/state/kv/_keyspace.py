@@ -68,14 +68,14 @@ class Keyspace:
         self._ephemeral = ephemeral
         self._poison = poison
         self.chunks = ChunkStore()
-        """The pieces of large values."""
+        """The chunks of large values."""
         self.packed = PackedTombstones()
         """The keys of which only the deletion is kept."""
         self.writes_changed: Callable[[str, Writes, int], object] = lambda _key, _writes, _time: (
             None
         )
         """Called with the writes of a key when the latest one may have changed or ended."""
-        # By record key: writes that do not count yet, because pieces are missing.
+        # By record key: writes that do not count yet, because chunks are missing.
         self._incomplete: dict[str, Write] = {}
         # By prefix; dicts serve as ordered sets.
         self._subscriptions: dict[str, dict[KeySubscription, None]] = {}
@@ -87,7 +87,7 @@ class Keyspace:
         self._size = 0
         self.living_size = 0
         """The bytes of the values that readers get, with their keys."""
-        # The pieces of these values, each with the number of values that need it.
+        # The chunks of these values, each with the number of values that need it.
         self._living_chunks = Counter[str]()
         self.lost: Callable[[str, Write], object] | None = None
         """Called with the key and the write of each new conflict."""
@@ -228,7 +228,7 @@ class Keyspace:
         return None if write is None else write.data
 
     def set_incomplete(self, record: str, write: Write) -> None:
-        """Keep a write with the pieces that are here, until the missing ones arrive."""
+        """Keep a write with the chunks that are here, until the missing ones arrive."""
         self._incomplete[record] = write
         self.chunks.use(record, write.needs)
 
@@ -239,7 +239,7 @@ class Keyspace:
             self.chunks.release(record, write.needs)
 
     def completed(self) -> list[tuple[str, Write]]:
-        """Return the incomplete writes whose last piece has arrived, with their record keys."""
+        """Return the incomplete writes whose last chunk has arrived, with their record keys."""
         return [
             (record, write)
             for record, write in self._incomplete.items()
@@ -325,7 +325,7 @@ class Keyspace:
             if each.id > deletion.id or not (each.id == deletion.id or deletion.replaces(each))
         )
         if kept and kept[0].id < deletion.id:
-            # Use the known object, since pieces may be registered for it.
+            # Use the known object, since chunks may be registered for it.
             return next((each for each in writes if each.id == deletion.id), deletion), *kept
         return kept
 

@@ -1,4 +1,8 @@
-"""Pure functions that decide which writes of a key are kept, and which one readers get.
+"""The last-writer-wins merge of keys: which writes are kept, and which one readers get.
+
+A key is an LWW register, a state-based CRDT (Shapiro and others, 2011); a deletion is a tombstone.
+Unlike a plain LWW register, it also keeps earlier writes, and the concurrent ones that lost.
+These are like Dynamo's siblings, but readers need not resolve them. All functions here are pure.
 
 A key has its last ten writes, the latest first, and the latest one wins.
 For large values it has fewer: a write is kept while the later ones have less than 1 MiB together.
@@ -38,7 +42,7 @@ Writes = tuple[Write, ...]
 
 
 def merge(one: Writes, other: Writes) -> Writes:
-    """Return the writes that are kept from two lists."""
+    """Return the writes that are kept from two lists; the first is the last writer's, and wins."""
     if not other or one == other:
         return one
     found = {write.id: write for write in (*one, *other)}

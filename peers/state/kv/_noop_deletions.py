@@ -1,8 +1,8 @@
-"""Deletions of keys that had no value: they end earlier values that arrive later.
+"""No-op deletions, of keys that had no value: they end earlier values that arrive later.
 
-Such a deletion is a repeat (`NoopDecisions` in the registry), and no write: it is in no history, and
+Such a deletion is a no-op (`NoopDecisions`), and no write: it is in no history, and
 takes no room from other deletions. It becomes a write when an earlier value arrives.
-The repeat has the bytes of that write, so all peers that know it make the same record.
+The no-op has the bytes of that write, so all peers that know it make the same record.
 """
 
 from contextlib import suppress
@@ -23,7 +23,7 @@ from ._record_format import Write, read_deletion, record_key
 
 
 class NoopDeletions:
-    """Turns repeats into deletions when an earlier value contradicts them."""
+    """Turns no-ops into deletions when an earlier value contradicts them."""
 
     def __init__(
         self, mesh: Core, keyspace: Keyspace, placement: Placement, noops: NoopDecisions
@@ -43,7 +43,7 @@ class NoopDeletions:
         self._noops.note(kind, (one_name(key),), now, deletion.data)
 
     def check(self, key: str, write: Write, now: float) -> None:
-        """Delete a key if a repeat is later than a write; call it before readers get the write."""
+        """Delete a key if a no-op is later than a write; call it before readers get the write."""
         if not (self._keys or self._prefixes) or write.is_deletion:
             return  # the usual case
         noop = self._after(one_name(key), write.stamp, now)

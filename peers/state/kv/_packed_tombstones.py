@@ -1,4 +1,4 @@
-"""Packed deletions: many in one record, so that a peer can remember hundreds of thousands.
+"""Packed tombstones: many deletions in one record, so that a peer can keep hundreds of thousands.
 
     key      "d", a line feed, and a digest of the value
     value    form, and for each group: the bytes of a deletion, then pairs of stamp and key
@@ -22,7 +22,7 @@ from ._merge import END_REMEMBERED_MS
 from ._record_format import Write, read_deletion
 
 PACKED = "d"
-# Below the limits of a record and of a piece of a snapshot.
+# Below the limits of a record and of a chunk of a snapshot.
 BYTES_MOST = 40 * 1024
 _DIGEST_BYTES = 16
 

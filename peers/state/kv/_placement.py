@@ -1,14 +1,15 @@
 """Placement: which peer has which write in its part, so that no write depends on a single peer.
 
+It uses rendezvous hashing (Thaler and Ravishankar, 1998), but only when the writer is gone.
+
 A write stays in the part of the peer that made it, as long as that peer lives.
 When the peer has left, or has been dead for a minute, another one copies the record into its own
 part, with the same key and bytes.
-All peers order the living ones by a hash of their name and the write (rendezvous hashing), and the
-first one takes the record.
+All peers order the living ones by a hash of their name and the write, and the first one takes it.
 Each further peer waits a little longer, and takes it only if the peers before it have not: they may
 run an earlier version, or be full.
 If several living peers have a write, such as after a partition, all but the first withdraw it.
-A peer that has a write also has its pieces, even if other peers have the same pieces for an equal
+A peer that has a write also has its chunks, even if other peers have the same chunks for an equal
 value. So if a peer confirmed a write as durable, its own disk has the whole value.
 
 Earlier values and deletions are evicted when their peer has no room (`Eviction`).
@@ -158,7 +159,7 @@ class Placement:
             self._adopt(record, data, now, spare=0)
 
     def offer(self, chunk: str, data: bytes, now: float) -> None:
-        """Publish a piece for a limited time, since writes at other peers may need it."""
+        """Publish a chunk for a limited time, since writes at other peers may need it."""
         self.claim(chunk, data, now)
         self._later.set(chunk, now + _OFFERED_FOR)
 
@@ -246,12 +247,12 @@ class Placement:
             self._later.set(record, self._gone_since(holders, now) + STEP * self.place(record, now))
 
     def _claim_of(self, name: str, record: str) -> tuple[bool, bytes]:
-        """Return whether a peer has a write that needs a piece, and its weight in the order."""
+        """Return whether a peer has a write that needs a chunk, and its weight in the order."""
         users = self._keyspace.chunks.users(record.partition("\n")[2])
         return any(self.has_holder(each, name) for each in users), _weight(_bucket(record), name)
 
     def _chunks_of(self, record: str) -> list[str]:
-        """Return the record keys of the pieces that a write needs, if it is one that is kept."""
+        """Return the record keys of the chunks that a write needs, if it is one that is kept."""
         if family_of(record) != FAMILY:
             return []
         write = self._keyspace.find(*split_record_key(record))

@@ -10,12 +10,12 @@ same id are equal.
 The six items are frozen; a later version adds items behind them, and peers replicate records
 unchanged.
 A value above 4 KiB has the form 2: instead of its bytes, the record has their number and the
-concatenated digests of its pieces; see `_chunks.py`.
+concatenated digests of its chunks; see `_chunks.py`.
 The tail has four items; null items at its end are omitted:
 
-- the digest of a commit marker. Writes that were made together share a marker, which is a piece
+- the digest of a commit marker. Writes that were made together share a marker, which is a chunk
   that is published after them, and none of them counts before it arrives;
-- the causal context, see `make_context`;
+- the causal context: a version vector as in Dynamo, with stamps for counters (`make_context`);
 - the concatenated ids of known conflicts that must stay conflicts;
 - the instance that the key ends with, as SERVICE/ID, see `_ephemeral.py`.
 
@@ -170,13 +170,13 @@ class Write:
     data: bytes = field(compare=False, repr=False)
     """The value of its record."""
     size: int = field(compare=False)
-    """The bytes of the record, and of the pieces of a large value."""
+    """The bytes of the record, and of the chunks of a large value."""
     chunks: tuple[str, ...] = field(compare=False, default=())
-    """The digests of the pieces of a large value, in order."""
+    """The digests of the chunks of a large value, in order."""
     needs: tuple[str, ...] = field(compare=False, default=())
-    """The digests of all pieces that must arrive before it counts, the commit marker included."""
+    """The digests of all chunks that must arrive before it counts, the commit marker included."""
     content: tuple[bytes, ...] = field(compare=False, default=(), repr=False)
-    """The pieces of the value."""
+    """The chunks of the value."""
     context: bytes = field(compare=False, default=b"", repr=False)
     """The causal context: the writes that its writer had seen."""
     kept_conflicts: tuple[str, ...] = field(compare=False, default=())
@@ -230,7 +230,7 @@ def _join(content: tuple[bytes, ...]) -> bytes:
 
 
 def with_content(write: Write, content: Iterable[bytes]) -> Write:
-    """Return a write of a large value with the content of its pieces."""
+    """Return a write of a large value with the content of its chunks."""
     return replace(write, content=tuple(content))
 
 
@@ -308,7 +308,7 @@ def read_write(id: str, data: bytes) -> Write:
 
 
 def records_tied_to_namespace(record: str, data: bytes) -> list[str]:
-    """Return the record of a write and its pieces, if it ends with an instance in a namespace.
+    """Return the record of a write and its chunks, if it ends with an instance in a namespace.
 
     Versions before 0.1.0 refuse such a write. Raises the errors of `read_write`.
     """
@@ -353,7 +353,7 @@ class _Items(NamedTuple):
     by: str
     content_type: str
     value: bytes | _Large | None
-    """For a large value, its size and the digests of its pieces."""
+    """For a large value, its size and the digests of its chunks."""
     ttl_ms: int | None
     commit: bytes
     context: bytes

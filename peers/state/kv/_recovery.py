@@ -109,7 +109,7 @@ class WriteRecovery:
         # Records that the first request need not wait for.
         self._rest = deque[_Group]()
         self._absences = deque[_Absence]()
-        # By record key. The store gets a piece only together with a write that needs it.
+        # By record key. The store gets a chunk only together with a write that needs it.
         self._chunks: dict[str, bytes] = {}
         # Keys of the copies that the mesh may lack.
         self._unshared: list[str] = []
@@ -365,7 +365,7 @@ class WriteRecovery:
                     content = self._chunks[chunk]
                     self._keyspace.chunks.add(check_chunk(chunk, content), content)
             self._apply_write(key, write, now)
-        # Also an incomplete write: other peers may have its pieces, and only this one the write.
+        # Also an incomplete write: other peers may have its chunks, and only this one the write.
         if self._keyspace.wanted(record) is None:
             return
         if is_own:

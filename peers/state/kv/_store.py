@@ -317,7 +317,7 @@ class KeyValueStore:
         if had_value or shown(self._keyspace.history(wanted.key), self._mesh.clock.time(now)):
             self._writer.write([wanted], by, now)
         elif len(self._keyspace.spellings(key)) > 1:
-            self._writer.write([wanted], by, now)  # a repeat would end the other spellings too
+            self._writer.write([wanted], by, now)  # a no-op would end the other spellings too
         elif self._repeated is not None:
             self._repeated.note(wanted.key, self._writer.unpublished(wanted, by, now), now)
         return had_value
@@ -485,7 +485,7 @@ class KeyValueStore:
                 self._placement.check_soon(record, now)
 
     def _complete(self, now: float) -> None:
-        """Add the writes whose last piece has arrived, all in one turn."""
+        """Add the writes whose last chunk has arrived, all in one turn."""
         for record, write in self._keyspace.completed():
             self._apply_write(split_record_key(record)[0], write, now)
             self._placement.check_soon(record, now)

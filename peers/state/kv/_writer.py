@@ -98,7 +98,7 @@ class Writer:
         return Capacity(records + (records > 1), size)
 
     def write(self, drafts: Sequence[Draft], by: str | None, now: float) -> list[KeyValue]:
-        """Publish writes: first their pieces, then the writes, then their commit marker."""
+        """Publish writes: first their chunks, then the writes, then their commit marker."""
         me = self._mesh.name
         by = me if by is None else check_by(by)
         commit = f"{me}\n{self.stamps.next(0, now)}".encode() if len(drafts) > 1 else b""

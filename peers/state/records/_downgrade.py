@@ -1,4 +1,4 @@
-"""The records of the registry that earlier versions drop from their own part when they start."""
+"""Downgrades: the records that earlier versions drop from their own part when they start."""
 
 from contextlib import suppress
 

@@ -1,4 +1,4 @@
-"""The tail of an instance's record: the items behind the frozen ones.
+"""Extensions of an instance's record: its tail, the items behind the frozen ones.
 
 The tail is kept as received bytes, so that items of later versions are copied with the record.
 This version knows these items, in this order:

@@ -1,16 +1,16 @@
-"""Repeats: decisions that changed nothing where they were made, such as deleting a missing key.
+"""No-op decisions: they changed nothing where they were made, such as deleting a missing key.
 
-Another peer may have made an earlier change that has not arrived here, and the repeat must win.
+Another peer may have made an earlier change that has not arrived here, and the no-op must win.
 But services repeat such calls all the time, so a peer publishes nothing while the mesh is whole.
-It remembers the repeat with its time. If an earlier change that contradicts it arrives, the repeat
+It remembers the no-op with its time. If an earlier change that contradicts it arrives, the no-op
 becomes an ordinary change with that time: see `OwnerReminders`, and the key-value store.
 
-When a member is lost without evidence, the mesh may be cut. Then a peer shares its recent repeats
-as records, so that they outlive it, and no peer on its side shows the earlier change for a moment.
-Peers remember a shared repeat when its record is gone. The records use only spare room.
+When a member is lost without evidence, the mesh may be partitioned. Then a peer shares its recent
+no-ops as records: so they outlive it, and no peer on its side briefly shows the earlier change.
+Peers remember a shared no-op when its record is gone. The records use only spare room.
 
-A peer with a disk keeps its own repeats there, as such records but outside its part. So they
-outlive its process also in a cut that it has not noticed yet.
+A peer with a disk keeps its own no-ops there, as such records but outside its part. So they
+outlive its process also in a partition that it has not noticed yet.
 
     key      "a", the kind, and the names of the instance or the key, with line feeds between them
     value    form, stamp, and bytes that depend on the kind; these three items are frozen
@@ -50,16 +50,16 @@ from ._replication import Replication
 from ._stamps import corrected_stamp, written_at
 
 _ITEMS = 3
-# The most repeats in this peer's part, and the share of the part above which it has none.
+# The most no-ops in this peer's part, and the share of the part above which it has none.
 _SHARED_MOST = 1000
 _CROWDED = 3 / 4
-# In seconds: a peer notices a cut within this time.
+# In seconds: a peer notices a partition within this time.
 _RECENT = 180.0
 # In seconds after the last lost member is back: until then, all peers have read the records.
 _SETTLE = 60.0
 # In seconds. A service may report its status every second, and a member may be dead for a day.
 _REPORTS_EVERY = 30.0
-# In milliseconds. Other peers' stamps do not follow a repeat, and the mesh's time differs a little
+# In milliseconds. Other peers' stamps do not follow a no-op, and the mesh's time differs a little
 # between peers. So a change that seems only this much earlier wins, if it arrives promptly.
 _CLOCK_ERROR_MS = 100
 _PROMPT_MS = 1000
@@ -93,16 +93,16 @@ class NoopDecision(NamedTuple):
 
 
 class NoopDecisions:
-    """The latest repeat of each kind for each instance or key, and the family of shared ones."""
+    """The latest no-op of each kind for each instance or key, and the family of shared ones."""
 
     def __init__(self, mesh: Replication, config: RegistryConfig) -> None:
         self._mesh = mesh
         self._kept_ms = config.override_kept_for * 1000
         self.known = {kind: BoundedMap[Names, NoopDecision](config.instances) for kind in NoopKind}
-        """The repeats of all peers; read only."""
+        """The no-ops of all peers; read only."""
         self.arrived: dict[NoopKind, Callable[[Names, NoopDecision, float], object]] = {}
-        """By kind, the function that handles a repeat of another peer or an earlier life."""
-        # Own repeats that are not shared yet, each with the time until which it is recent.
+        """By kind, the function that handles a no-op of another peer or an earlier life."""
+        # Own no-ops that are not shared yet, each with the time until which it is recent.
         self._unshared = BoundedMap[tuple[NoopKind, Names], float](_SHARED_MOST)
         self._shared = BoundedMap[str, None](_SHARED_MOST)
         self._save: Callable[[bool], object] | None = None
@@ -130,14 +130,14 @@ class NoopDecisions:
             self._share(kind, names, now)
 
     def after(self, kind: NoopKind, names: Names, stamp: int, now: float) -> NoopDecision | None:
-        """Return the repeat that wins over a change with this stamp, if there is one."""
+        """Return the no-op that wins over a change with this stamp, if there is one."""
         noop = self.known[kind].get(names)
         if noop is None or noop.stamp <= stamp:
             return None
         made_ms = written_at(noop.stamp)
         age_ms = self._mesh.clock.time(now) - made_ms
         is_close = age_ms < _PROMPT_MS and made_ms - written_at(stamp) < _CLOCK_ERROR_MS
-        # A repeat from the future was made before the mesh's time was set back.
+        # A no-op from the future was made before the mesh's time was set back.
         if is_close or not -_PROMPT_MS < age_ms < self._kept_ms:
             del self.known[kind][names]
             self._changed(kind, names)
@@ -155,7 +155,7 @@ class NoopDecisions:
         return [(key, None if noop is None else _value(noop)) for key, noop in found]
 
     def restore(self, records: Mapping[str, bytes], now: float) -> dict[str, bytes]:
-        """Remember the repeats from this peer's disk; return the records that still count."""
+        """Remember the no-ops from this peer's disk; return the records that still count."""
         time_ms, made_ms = self._mesh.clock.time(now), {}
         for key, value in records.items():
             with suppress(RecordRefused, RecordUnknown):
@@ -173,7 +173,7 @@ class NoopDecisions:
         return counting
 
     def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
-        """Handle a shared repeat."""
+        """Handle a shared no-op."""
         if value is not None and owner != self._mesh.name:
             self._read(owner, key, value, now)
 
@@ -204,7 +204,7 @@ class NoopDecisions:
             self.deadline = now
 
     def tick(self, now: float) -> None:
-        """Share the recent repeats if the mesh may be cut, and withdraw them when it is whole."""
+        """Share the recent no-ops while the mesh may be partitioned; withdraw them afterwards."""
         if now < self.deadline:
             return
         self.deadline, is_partitioned = inf, self._may_be_partitioned()

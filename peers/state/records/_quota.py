@@ -1,4 +1,4 @@
-"""The limits of the registry, and the space that is left for each kind of record."""
+"""Quotas: how much of a peer's part each kind of record may use."""
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

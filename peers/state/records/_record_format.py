@@ -1,17 +1,17 @@
 """The record format: the keys of records, and the bytes of an instance's record.
 
-The record of an instance consists of three registers, and in each the higher stamp wins:
+The record of an instance consists of three last-writer-wins registers, each with its stamp:
 `stamp` belongs to the registration, `report_stamp` to the last status that the service reported,
 and `override_stamp` to the last decision on its override.
 They are separate for two reasons: a late status must not revive an instance that was deregistered
 meanwhile, and a repeated registration must not undo a status that it did not see.
 
-A peer that is not the owner writes its decision as an `RemoteOp` (_remote_op_format.py) into
+A peer that is not the owner writes its decision as a `RemoteOp` (in the registry) into
 its own part: `remove` ends registrations with a lower stamp, `status` and `clear` replace overrides
 with a lower stamp, and `report` replaces reports with a lower stamp.
 
 Frozen are: the first item, `FORM`, of every record; and in a record of form 1 the 14 items of an
-instance in their order here, the 7 items of an intervention, and the 4 items of an override within
+instance in their order here, the 7 items of a remote op, and the 4 items of an override within
 both.
 Every version reads them in the same way. A later version adds items behind them; these are kept as
 one byte string, the tail, and copied into every record that is made from this one.
@@ -229,7 +229,7 @@ class Record:
 
     @property
     def permanent(self) -> bool:
-        """Whether it stays until it is deregistered; see `_permanent.py`."""
+        """Whether it stays until it is deregistered; see registry/_permanent.py."""
         return self.ttl_ms is None and read_tail(self.tail).held_since > 0
 
     @property
@@ -283,14 +283,14 @@ def instance_record_key(subject: InstanceKey) -> str:
 
 
 def remote_op_record_key(subject: InstanceKey) -> str:
-    """Return the key of an intervention in its writer's part."""
+    """Return the key of a remote op in its writer's part."""
     return _key(REMOTE_OPS, subject)
 
 
 def report_key(subject: InstanceKey) -> str:
     """Return the key of a report in the part of a writer that does not own the instance.
 
-    It differs from the key of an intervention, so that an operator's decision and a service's
+    It differs from the key of a remote op, so that an operator's decision and a service's
     report can both be pending for the owner.
     """
     return _key(REPORTS, subject)
@@ -309,7 +309,7 @@ _first_of_equal = lru_cache(maxsize=4096)(str)
 # Cached, since a key is parsed again with each change of its record.
 @lru_cache(maxsize=1024)
 def parse_key(key: str) -> InstanceKey:
-    """Return the names in the key of an instance or an intervention; raises `RecordRefused`."""
+    """Return the names in the key of an instance or a remote op; raises `RecordRefused`."""
     family, _, names = key.partition("\n")
     service, separator, name = names.partition("\n")
     if not separator:

@@ -1,6 +1,6 @@
 """Carries out the calls of users: register, deregister, take over, set a status, report.
 
-A peer changes its own records directly; for another owner's instance it writes an intervention.
+A peer changes its own records directly; for another owner's instance it writes a remote op.
 Every action raises `RecordTooLarge` if there is no room, with nothing changed.
 """
 
@@ -85,7 +85,7 @@ class InstanceActions:
         inherited = self._own.inherited.get(subject)
         if inherited is not None and inherited.stamp > decision.stamp:
             decision = inherited
-        # An intervention with an earlier override may still be there, or on its way.
+        # A remote op with an earlier override may still be there, or on its way.
         if (void := self._tombstones.void_until(subject)) > decision.stamp:
             decision = Decision(void, None)
         replaced = None if entry is None else _replaced_permanent(entry, record, self._me)
@@ -228,7 +228,7 @@ class InstanceActions:
             known = max(entry.highest, self._own.repeated.get(subject, 0))
             stamp = min(stamp, max(known, self._tombstones.highest(subject)) + 2)
         others = [name for name in entry.records if name != self._me]
-        # Without an intervention, another owner's record would replace this one. And a heartbeat
+        # Without a remote op, another owner's record would replace this one. And a heartbeat
         # that arrives before this change would make another peer take the instance over.
         if others or entry.remote_ops or (mine is not None and (mine.leased or mine.permanent)):
             owner = self._last_to_adopt(entry, others)
@@ -237,7 +237,7 @@ class InstanceActions:
             # No other peer receives this stamp, so it need not be above theirs. A stamp from the
             # future would end later registrations.
             stamp = self._stamps.next(0, now)
-            if not seen:  # the service may be registered behind a cut too
+            if not seen:  # the service may be registered behind a partition too
                 self._tombstones.noops.note(NoopKind.REMOVE, subject, now)
         self._tombstones.note_removal(subject, stamp, None, now)
         self._own.withdraw(subject, now)

@@ -1,4 +1,7 @@
-"""Decides which record of each instance lookups show.
+"""Conflict resolution: which record of each instance lookups show, by last-writer-wins.
+
+Registration, status and override are LWW registers (Shapiro and others, 2011), ordered by stamps.
+Unlike in a plain LWW register, an owner's liveness counts before its stamp: see `Owner.rank`.
 
 The records of all owners compete, unless they were removed.
 A record counts while its owner is here. Without its owner, it counts until its lease ends, or as
@@ -128,7 +131,7 @@ class RegistryView:
             self.quarantined,
         )
         self.touched: dict[InstanceKey, None] = {}
-        """The changed instances; `OwnRecordReconciler.reconcile_changed` handles and removes them."""
+        """The changed instances; `OwnRecordReconciler` handles and removes them."""
         self.new_lives: dict[str, None] = {}
         """The owners with a new life since changes were last reported."""
 

@@ -1,4 +1,4 @@
-"""The entry of one instance: the records of all its owners, with interventions and reports.
+"""The entry of one instance: the records of all its owners, with remote ops and reports.
 
 All results depend only on these records, not on the order in which they arrived.
 """
@@ -84,7 +84,7 @@ class Owner:
         return member.epoch if member.nonce == self.nonce else self.epoch
 
     def rank(self, record: Record) -> Rank:
-        """Return the rank of this owner's record; lookups show the highest."""
+        """Return a record's rank for the last-writer-wins rule; lookups show the highest."""
         if not record.permanent:
             return self.standing is OwnerStatus.HERE, record.stamp, False, 0, self.name
         if self.is_verified:
@@ -150,7 +150,7 @@ def make_wait(
     return least
 
 
-# Nearly all entries have neither interventions nor waiting records, and share these empty objects.
+# Nearly all entries have neither remote ops nor waiting records, and share these empty objects.
 # Replace one by a new object before you add to it.
 _NO_REMOTE_OPS: dict[str, RemoteOp] = {}
 _NONE_WAITING: list[tuple[int, str]] = []
@@ -158,7 +158,7 @@ _NONE_WAITING: list[tuple[int, str]] = []
 
 @slotted
 class Entry:
-    """The records of one instance by owner, and its interventions and reports by writer."""
+    """The records of one instance by owner, and its remote ops and reports by writer."""
 
     # Nearly every instance has one owner, and a pair takes much less memory than a dict.
     _held: dict[str, Record] | tuple[str, Record] = field(default_factory=dict)
@@ -225,7 +225,7 @@ class Entry:
 
     @property
     def empty(self) -> bool:
-        """Whether there is no record, no intervention and no report."""
+        """Whether there is no record, no remote op and no report."""
         return not (self._held or self.remote_ops or self.reports)
 
     def removal_of(self, record: Record) -> tuple[str, RemoteOp] | None:
@@ -246,7 +246,7 @@ class Entry:
 
     @property
     def highest(self) -> int:
-        """The highest stamp in the records, interventions and reports."""
+        """The highest stamp in the records, remote ops and reports."""
         highest = 0
         for record in self.records.values():
             highest = max(highest, record.stamp, record.override_stamp, record.report_stamp)
@@ -258,14 +258,14 @@ class Entry:
     def decision(self, without: Collection[str] = ()) -> Decision:
         """Return the decision with the highest stamp, apart from those of the peers in `without`.
 
-        Of equal stamps, a decision in a record wins over one in an intervention; then the writer
+        Of equal stamps, a decision in a record wins over one in a remote op; then the writer
         wins whose name sorts last.
         A removal also ends the override, unless another service with the same id remains.
         That of an ended lease does not: the service may send its heartbeats to another owner.
         A registration after a removal begins without an override and keeps the stamp of the
         removal, so that older decisions stay void when the removal has been dropped.
         """
-        # A fast path, since nearly every instance has one owner and no interventions.
+        # A fast path, since nearly every instance has one owner and no remote ops.
         if not self.remote_ops and isinstance(self._held, tuple) and not without:
             record = self._held[1]
             return Decision(record.override_stamp, record.override)
@@ -284,7 +284,7 @@ class Entry:
     def report(self, place: Place, of: Record | None = None) -> StatusReport | None:
         """Return the latest report of the service at a place; `of` is the record that takes it.
 
-        Of equal stamps, a report in a record wins over one in an intervention; then the writer
+        Of equal stamps, a report in a record wins over one in a remote op; then the writer
         wins whose name sorts last.
         Returns None if there is no record, or if all records were removed.
         A removal does not compete here, because a registration after it counts as a later report.

@@ -1,5 +1,8 @@
 """Leases: those of this peer's own instances, and heartbeats that it forwards to other owners.
 
+As in Eureka and in Consul's TTL checks, a service renews its lease with heartbeats.
+Unlike in Eureka, a heartbeat goes only to the owner, and is not replicated to all peers.
+
 A lease ends when its time has passed since the last heartbeat.
 Only time in which this process runs counts: while the process is stopped, heartbeats queue up in
 its sockets.

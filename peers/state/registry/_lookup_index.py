@@ -1,4 +1,4 @@
-"""The answers to lookups, precomputed for each service, and suggestions for unknown names."""
+"""The lookup index: precomputed answers for each service, and suggestions for unknown names."""
 
 from bisect import bisect_left, insort
 from collections import Counter

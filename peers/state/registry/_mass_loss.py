@@ -1,7 +1,7 @@
 """After a mass loss: whether this peer may be cut off, and which losses an operator has accepted.
 
-`_self_preservation.py` decides which lost owners keep their instances in lookups; `PreservedInstances` lists
-these instances.
+`_self_preservation.py` decides which lost owners keep their instances in lookups;
+`PreservedInstances` lists these instances.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -190,7 +190,7 @@ class SuspectedPartition:
 # even if they declare the owner dead only later.
 # The record ends when the owner returns, since it may be lost again.
 #
-# An operator who accepts all losses also ends the suspicion of a cut. This is published as a
+# An operator who accepts all losses also ends the suspicion of a partition. This is published as a
 # record without an owner that has the time of the command, in the mesh's time. So it also covers
 # lost members that are not in the member table any more.
 
@@ -201,7 +201,7 @@ AcceptedServices = tuple[str, ...] | None
 
 
 class AcceptedLosses:
-    """The family of accepted losses; it informs self-preservation and the suspicion of a cut."""
+    """The family of accepted losses; it informs self-preservation and `SuspectedPartition`."""
 
     def __init__(
         self, mesh: Replication, preservation: SelfPreservation, partition: SuspectedPartition

@@ -1,4 +1,4 @@
-"""Makes the instance that lookups show: its record, with an override or its peer's maintenance."""
+"""Overrides and maintenance: applies them to a record, to make the instance that lookups show."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

@@ -4,13 +4,13 @@ All copies of a registration have its stamp. So a removal or a later registratio
 them, and lookups show the same instance whichever copy they choose (`Owner.rank`).
 The keeper is the owner that is here and has had its copy for the longest time. It runs the checks.
 
-- If there is no keeper, a peer copies the record into its own part. As for keys, all peers order
-  the living ones by a hash, and the later ones wait longer: those before them may run an earlier
+- If there is no keeper, a peer copies the record into its own part. All peers order the living ones
+  by rendezvous hashing, and the later ones wait longer: those before them may run an earlier
   version, be full, or be gone too. Lookups show the copy of the absent owner meanwhile.
 - If a part ends with the only copy, or only this peer's disk has one, the record stays in memory
   under the owner `NO_PEER`, until there is a keeper.
-- Other copies, as after a cut or a restart, take the keeper's results, and are withdrawn. A peer at
-  which the instance was registered again keeps its copy, since it has acknowledged that.
+- Other copies, as after a partition or a restart, take the keeper's results, and are withdrawn.
+  A peer at which the instance was registered again keeps its copy: it has acknowledged that.
 - A removal stays for two days (`ANY_PEER`). A disk that is older may have missed one, so its copies
   are dropped if the mesh ran on meanwhile: then the mesh has all that still exists.
 """
@@ -262,7 +262,9 @@ class PermanentInstances:
         if not self._has_read_all(now):
             self._vacant.set(subject, now + _SOON + _STEP * self._place(subject, now).bit_length())
             return
-        self._vacant.set(subject, now + _FULL_FOR)  # `settle` ends this, if the copy succeeds
+        self._vacant.set(
+            subject, now + _FULL_FOR
+        )  # `instance_changed` ends this, if the copy succeeds
         if mine is not None and not mine.permanent:
             return  # another service has the id here
         record = decided(theirs, entry.decision())

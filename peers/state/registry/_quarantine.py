@@ -1,4 +1,4 @@
-"""Sets aside records on which this peer's own code fails, so that one record cannot stop all peers.
+"""Quarantine for records on which this peer's code fails, so that none can stop all peers.
 
 A record that fails when it is read is taken out, and lookups show its instance without it.
 If an instance fails later, such as when its owner dies, all its records are taken out.

@@ -8,8 +8,8 @@ The core has joined when the records have arrived, but the view reads large part
 - Before that, it is ready if it shows the records from its disk, and stays so while it reads those
   of the mesh.
 - A later backlog does not end readiness. Answers have the reason `catching-up` if the backlog
-  follows a cut, or lasts. An ordinary burst is read in milliseconds and gives no reason, because
-  each change of the reasons wakes every watcher.
+  follows a partition, or lasts. An ordinary burst is read in milliseconds and gives no reason,
+  because each change of the reasons wakes every watcher.
 
 Other threads read answers at any time. So a reason begins before the registry commits its changes,
 and ends only after that.
@@ -23,7 +23,7 @@ from gossamer.peers.state.records import Replication
 
 from ._conflict_resolution import RegistryView
 
-# In seconds: how long after a cut its records may still arrive, and how long any backlog may last.
+# In seconds: how long after a partition its records may arrive, and how long a backlog may last.
 _AFTER_PARTITION = 10.0
 _LATE = 1.0
 # The codes of the reasons at whose end many records may arrive.
@@ -75,11 +75,11 @@ class Readiness:
         return self._arrived_at < inf
 
     def reconnected(self, now: float) -> None:
-        """Note that a cut has ended."""
+        """Note that a partition has ended."""
         self._apart_until = now + _AFTER_PARTITION
 
     def returned(self, member: Member, now: float) -> None:
-        """Note that a member answers again; a restart is no cut."""
+        """Note that a member answers again; a restart is no partition."""
         owner = self._view.owner(member.name)
         if owner is None or owner.read_epoch == member.epoch:
             self.reconnected(now)

@@ -1,4 +1,4 @@
-"""Keeps this peer's own records in line with the records of other peers.
+"""Reconciles this peer's own records with the records of other peers.
 
 For each own instance:
 - a removal with a higher stamp: the record is withdrawn, unless the service has registered or sent
@@ -227,7 +227,7 @@ class OwnRecordReconciler:
         self._reminders = OwnerReminders(mesh, view, tombstones, remote_ops, reports)
         self._notify = notify
         self.rivals = CompetingOwners(mesh.name, view, notify)
-        # Own instances with an override that the mesh has not confirmed; see `RegistryView.decision_for`.
+        # Own instances with an override that the mesh has not confirmed; see `decision_for`.
         self._unconfirmed: dict[InstanceKey, None] = {}
         self.expired = 0
         self.adopted = 0
@@ -249,7 +249,7 @@ class OwnRecordReconciler:
         self._reports.correct(ms, now)
 
     def review(self, owner: str, now: float) -> None:
-        """Check the pending interventions and reports for an owner whose state changed."""
+        """Check the pending remote ops and reports for an owner whose state changed."""
         self._remote_ops.review(owner, now)
         self._reports.review(owner, now)
         # A record that equals the disk's is not read again, so nothing else marks these.
@@ -257,7 +257,7 @@ class OwnRecordReconciler:
         self._unconfirmed.clear()
 
     def expire(self, now: float) -> None:
-        """End leases, and drop interventions that are not needed any more."""
+        """End leases, and drop remote ops that are not needed any more."""
         for subject in self._own.leases.pop_ended(now):
             if not self._poison.attempt("registry", self._end_lease, subject, now):
                 self._poison.attempt("registry", self._own.withdraw, subject, now)

@@ -1,7 +1,7 @@
 """Reads the records in owners' parts into the entries of instances.
 
 Each change of a part goes to the object that reads the record's family.
-The families of instances, of interventions and of reports are read here; other rooms bring theirs.
+The families of instances, of remote ops and of reports are read here; other packages bring theirs.
 """
 
 from bisect import bisect_left
@@ -323,9 +323,9 @@ class InstanceRecords:
 
 
 class RemoteOpRecords:
-    """A family of interventions: either reports, or all other kinds.
+    """A family of remote ops: either reports, or all other kinds.
 
-    A limit applies to the interventions on one instance: the latest ones count, and the others wait
+    A limit applies to the remote ops on one instance: the latest ones count, and the others wait
     until those are withdrawn.
     Removals have a limit of their own, so that no number of overrides can revive an instance.
     """
@@ -352,13 +352,13 @@ class RemoteOpRecords:
         self._queues: dict[tuple[InstanceKey, bool], list[tuple[int, str]]] = {}
         self._queued: dict[tuple[InstanceKey, str], tuple[int, bool]] = {}
         self.beyond = 0
-        """Interventions that had to wait, because too many peers wrote one on the instance."""
+        """Remote ops that had to wait, because too many peers wrote one on the instance."""
         self._tombstones = tombstones
         self._observe = observe
         self._touch = touch
 
     def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
-        """Replace a writer's intervention in the entry of its instance; None removes it."""
+        """Replace a writer's remote op in the entry of its instance; None removes it."""
         subject = parse_key(key)
         was_there = self._forget(owner, subject)
         try:
@@ -378,7 +378,7 @@ class RemoteOpRecords:
 
     @property
     def waiting(self) -> int:
-        """The number of waiting interventions."""
+        """The number of waiting remote ops."""
         return len(self._queued)
 
     def _admit(self, subject: InstanceKey, writer: str, remote_op: RemoteOp) -> None:
@@ -424,7 +424,7 @@ class RemoteOpRecords:
             del self._queues[subject, is_removal]
 
     def _of(self, entry: Entry) -> dict[str, RemoteOp]:
-        """Return the interventions of this family in an entry, for changes."""
+        """Return the remote ops of this family in an entry, for changes."""
         if self._reports:
             entry.reports = entry.reports or {}
             return entry.reports

@@ -1,4 +1,4 @@
-"""Restores the instances of this peer's earlier life, from its disk or from the mesh.
+"""Recovery: restores the instances of this peer's earlier life, from its disk or from the mesh.
 
 Leased instances are published again with the rest of their leases, counted from the last sign of
 the earlier life.

@@ -54,7 +54,7 @@ class Registry:
     people read, are in the mesh's time.
     `notify` is called when another peer ends an instance of this one, and when two services share
     an id.
-    `families` read the records of other rooms, by the first word of their keys.
+    `families` read the records of other packages, by the first word of their keys.
     `readiness_changed` is called when `readiness` changes its reasons; the core has no event then.
 
     Any thread may call `lookup`, `knows` and `services`, since they only read references that are

@@ -1,4 +1,4 @@
-"""The record format of an intervention: a decision on an instance by a peer that is not its owner.
+"""The record format of a remote op: an operation on an instance by a peer that is not its owner.
 
 A removal ends every registration with a lower stamp. If it names a place, it ends only the
 registrations at that place, since another service may use the same id.
@@ -35,7 +35,7 @@ _ITEMS = 7
 
 
 class RemoteOpKind(StrEnum):
-    """The change that an intervention asks for."""
+    """The change that a remote op asks for."""
 
     REMOVE = "remove"
     STATUS = "status"
@@ -93,12 +93,12 @@ def removal_tail(place: Place, *, lapsed_ms: int | None = None) -> bytes:
 
 
 def report_tail(status: str, output: str) -> bytes:
-    """Return the tail of an intervention that is a report."""
+    """Return the tail of a remote op that is a report."""
     return encode([status, output])
 
 
 def encode_remote_op(remote_op: RemoteOp) -> bytes:
-    """Return the bytes of an intervention."""
+    """Return the bytes of a remote op."""
     return join_tail(
         [
             FORM,
@@ -114,7 +114,7 @@ def encode_remote_op(remote_op: RemoteOp) -> bytes:
 
 
 def decode_remote_op(data: bytes) -> RemoteOp:
-    """Return an intervention, or raise `RecordRefused` or `RecordUnknown`."""
+    """Return a remote op, or raise `RecordRefused` or `RecordUnknown`."""
     items, tail = read_items(data, _ITEMS)
     try:
         remote_op = RemoteOp(

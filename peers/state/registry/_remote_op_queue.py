@@ -1,17 +1,20 @@
-"""Interventions that this peer writes for other owners, and keeps until they have adopted them.
+"""The queue of remote ops: this peer keeps its changes for other owners until they adopt them.
 
-An intervention is done when two conditions hold.
+This is like Dynamo's hinted handoff, but all peers see a remote op, and apply it at once.
+Metrics and the manual call it an intervention.
+
+A remote op is done when two conditions hold.
 First, its owner has had a chance to adopt it: this peer has the part of an owner that is alive or
 has left, or the owner began a later life.
-Second, no record of the instance that this peer sees is older than the intervention.
-This peer keeps an intervention for ten seconds after it is done, because its end may reach another
+Second, no record of the instance that this peer sees is older than the remote op.
+This peer keeps a remote op for ten seconds after it is done, because its end may reach another
 peer before the change that made it unnecessary.
-This peer drops an intervention that is not done after two days (`override_kept_for`).
+This peer drops a remote op that is not done after two days (`override_kept_for`).
 The time is that long because an owner may seem dead or unknown only as a result of a partition.
 When the partition heals, that owner must not revive an instance that was deregistered meanwhile.
 
 Peers keep the part of a writer that is gone for only an hour. So another peer copies the pending
-interventions into its own part, with their stamps and their age.
+remote ops into its own part, with their stamps and their age.
 """
 
 from collections.abc import Callable, Iterator
@@ -49,14 +52,14 @@ from ._tombstones import InstanceTombstones
 # In seconds. A lost change waits less than this for its repair.
 _SETTLE = 10.0
 # In seconds after a writer has gone. Each peer waits for a different time between these two, so
-# that usually only one of them copies its interventions.
+# that usually only one of them copies its remote ops.
 _INHERIT_FROM, _INHERIT_UNTIL = 5.0, 30.0
 
 
 class RemoteOpQueue:
-    """This peer's own interventions of one family: at most one for each instance, oldest first.
+    """This peer's own remote ops of one family: at most one for each instance, oldest first.
 
-    `key_of` returns the record key of an instance's intervention.
+    `key_of` returns the record key of an instance's remote op.
     """
 
     def __init__(
@@ -76,7 +79,7 @@ class RemoteOpQueue:
         self._settling: dict[InstanceKey, None] = {}
         self._kept_until: dict[InstanceKey, float] = {}
         self._ends: Deadlines[InstanceKey] = Deadlines()
-        # The stamps of the interventions that were written in an earlier life.
+        # The stamps of the remote ops that were written in an earlier life.
         self._resumed: dict[InstanceKey, int] = {}
         self._family = family_of(key_of(("", "")))
         self._gone_writers: Deadlines[str] = Deadlines()
@@ -100,7 +103,7 @@ class RemoteOpQueue:
         now: float,
         tail: bytes = b"",
     ) -> None:
-        """Write an intervention for `owner` to adopt.
+        """Write a remote op for `owner` to adopt.
 
         Raises `RecordTooLarge`; then nothing has changed.
         """
@@ -110,7 +113,7 @@ class RemoteOpQueue:
         self._write(subject, RemoteOp(stamp, kind, owner, epoch, override, written_ms, tail), now)
 
     def resume(self, subject: InstanceKey, value: bytes, now: float) -> None:
-        """Write an intervention of an earlier life again, unless there is a later one.
+        """Write a remote op of an earlier life again, unless there is a later one.
 
         Raises `RecordRefused` or `RecordUnknown` if it cannot be read, and `RecordTooLarge`.
         """
@@ -122,15 +125,15 @@ class RemoteOpQueue:
             self._resumed[subject] = remote_op.stamp
 
     def forget_resumed(self, now: float) -> None:
-        """Drop the interventions of an earlier life."""
+        """Drop the remote ops of an earlier life."""
         for subject, stamp in list(self._resumed.items()):
             if self._written[subject].stamp == stamp:
                 self._drop(subject, now)
 
     def correct(self, ms: int, now: float) -> None:
-        """Move the times of all interventions by `ms`, after a correction of the clock.
+        """Move the times of all remote ops by `ms`, after a correction of the clock.
 
-        The interventions of an earlier life have the mesh's time already.
+        The remote ops of an earlier life have the mesh's time already.
         """
         for subject, written in list(self._written.items()):
             if written.stamp == self._resumed.get(subject):
@@ -139,9 +142,9 @@ class RemoteOpQueue:
                 self._replace(subject, corrected_remote_op(written, ms), now)
 
     def review(self, owner: str, now: float) -> None:
-        """Check the interventions for an owner again, because the owner's state changed."""
+        """Check the remote ops for an owner again, because the owner's state changed."""
         if owner == self._mesh.name:
-            return  # it adopts them at once; `settle` checks each instance that changes
+            return  # it adopts them at once; `instance_changed` checks each instance that changes
         for subject in self._targets.get(owner, ()):
             self._check_adoption(subject, now)
         if self._view.is_here(owner) or self._view.owner(owner) is None:
@@ -151,7 +154,7 @@ class RemoteOpQueue:
             self._gone_writers.set(owner, now + _INHERIT_FROM + wait)
 
     def instance_changed(self, subject: InstanceKey, now: float) -> None:
-        """Check the intervention for an instance again, because the instance changed."""
+        """Check the remote op for an instance again, because the instance changed."""
         written = self._written.get(subject)
         if written is None:
             return
@@ -161,14 +164,14 @@ class RemoteOpQueue:
         self._check_adoption(subject, now)
 
     def expire(self, now: float) -> None:
-        """Drop the interventions that were done long enough ago, or have become too old."""
+        """Drop the remote ops that were done long enough ago, or have become too old."""
         while self._ends.next <= now:
             self._end(self._ends.pop(), now)
         for writer in self._gone_writers.pop_due(now):
             self._inherit(writer, now)
 
     def _inherit(self, writer: str, now: float) -> None:
-        """Copy the pending interventions of a writer that is gone, as far as there is room."""
+        """Copy the pending remote ops of a writer that is gone, as far as there is room."""
         gone = self._view.owner(writer)
         for key, value in [] if gone is None else list(gone.values.items()):
             if family_of(key) == self._family and len(self) < self._config.overrides:
@@ -177,7 +180,7 @@ class RemoteOpQueue:
                         self.resume(parse_key(key), value, now)
 
     def _is_orphan(self, subject: InstanceKey, remote_op: RemoteOp, now: float) -> bool:
-        """Whether an intervention is pending, and no peer that is here has it or a later one."""
+        """Whether a remote op is pending, and no peer that is here has it or a later one."""
         entry = self._view.entry(subject)
         age = (self._mesh.clock.time(now) - remote_op.written_ms) / 1000
         if entry is None or age >= self._config.override_kept_for:
@@ -275,7 +278,7 @@ def _place(*names: str) -> float:
 
 
 def _is_awaited(entry: Entry, remote_op: RemoteOp) -> bool:
-    """Whether there is a record that should adopt an intervention, and has not done so."""
+    """Whether there is a record that should adopt a remote op, and has not done so."""
     stamp, records = remote_op.stamp, entry.records.values()
     match remote_op.kind:
         case RemoteOpKind.REMOVE:
@@ -290,7 +293,7 @@ def _is_awaited(entry: Entry, remote_op: RemoteOp) -> bool:
 
 
 def corrected_remote_op(remote_op: RemoteOp, ms: int) -> RemoteOp:
-    """Return an intervention with its times moved by `ms`, after a correction of the clock."""
+    """Return a remote op with its times moved by `ms`, after a correction of the clock."""
     return replace(
         remote_op,
         stamp=corrected_stamp(remote_op.stamp, ms),
@@ -303,12 +306,12 @@ def corrected_remote_op(remote_op: RemoteOp, ms: int) -> RemoteOp:
 # informs the owner.
 _SPREAD = 2.0
 
-# The kind, stamp, override, owner and tail of an intervention.
+# The kind, stamp, override, owner and tail of a remote op.
 _Missing = tuple[RemoteOpKind, int, Override | None, str, bytes]
 
 
 class OwnerReminders:
-    """Informs owners of the removals, overrides and repeats that they lack; see `InstanceTombstones`."""
+    """Informs owners of the removals, overrides and no-ops that they lack; see _tombstones.py."""
 
     def __init__(
         self,
@@ -332,7 +335,7 @@ class OwnerReminders:
         return self._due.next
 
     def instance_changed(self, subject: InstanceKey, now: float) -> None:
-        """Check whether the owner of an instance lacks a removal, an override or a repeat."""
+        """Check whether the owner of an instance lacks a removal, an override or a no-op."""
         if not self._tombstones.has(subject) or subject in self._due:
             return  # the usual case
         if any(self._repeated(subject, now)) and (
@@ -343,7 +346,7 @@ class OwnerReminders:
             self._due.set(subject, now + _place(self._name, *subject) * _SPREAD)
 
     def expire(self, now: float) -> int:
-        """Write the interventions that are still missing; return how many found no room."""
+        """Write the remote ops that are still missing; return how many found no room."""
         failed = 0
         for subject in self._due.pop_due(now):
             lacking = self._lacking(subject, now)
@@ -357,7 +360,7 @@ class OwnerReminders:
         return failed
 
     def _repeated(self, subject: InstanceKey, now: float) -> Iterator[_Missing]:
-        """Yield the interventions for remembered decisions that the records lack."""
+        """Yield the remote ops for remembered decisions that the records lack."""
         entry = self._view.entry(subject)
         if entry is None:
             return
@@ -380,7 +383,7 @@ class OwnerReminders:
             yield RemoteOpKind.REPORT, report.stamp, None, owner, tail
 
     def _lacking(self, subject: InstanceKey, now: float) -> _Missing | None:
-        """Return the intervention for a removal or an override that an owner has lost."""
+        """Return the remote op for a removal or an override that an owner has lost."""
         entry = self._view.entry(subject)
         if entry is None:
             return None

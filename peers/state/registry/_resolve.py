@@ -1,4 +1,4 @@
-"""Finds the instance that a call names, or raises an error that names the nearest match."""
+"""Resolves the names in a call to an instance, or raises an error with the nearest match."""
 
 from collections.abc import Iterator
 

@@ -1,10 +1,10 @@
-"""Keeps instances hidden whose owner has returned from a cut, until its changes are here too.
+"""Returning owners: after a partition, their instances stay hidden until their changes are here.
 
 The update that a member lives is faster than the parts. Lookups would show its instances as they
-were before the cut, including those that have ended since.
+were before the partition, including those that have ended since.
 That update has the version of the member's part. While any member's part is behind its version,
 the instances that lookups did not show stay hidden: another peer's part may have their removal.
-Without changes in the cut, nothing waits. Peers of earlier versions send no version.
+Without changes in the partition, nothing waits. Peers of earlier versions send no version.
 """
 
 from math import inf

@@ -1,6 +1,8 @@
 """Self-preservation: a peer treats a mass loss as a network fault, for a limited time.
 
 While it does, lookups keep showing the instances of the lost peers.
+This follows Eureka's self-preservation mode. Eureka counts missing heartbeats, and then stops all
+expiry without a time limit. Here lost peers are counted, and only their instances are kept.
 
 A peer is missing if it was alive here, and was then declared dead without evidence.
 The threshold is at least two peers, and at least the configured share of the peers that were alive
@@ -138,7 +140,7 @@ class SelfPreservation:
         self._pending_at: float | None = None
 
     def keeps(self, name: str, service: str) -> bool:
-        """Whether lookups show a dead peer's instances of a service, as of the last `evaluate_losses`."""
+        """Whether lookups show a dead peer's instances of a service, as last evaluated."""
         missing = self._missing.get(name)
         return missing is not None and missing.kept and service not in missing.given_up
 

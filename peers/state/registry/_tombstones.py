@@ -10,10 +10,11 @@ It hides a record that has ended, and sends the owner what it lacks (`OwnerRemin
 A resumed record keeps its stamp, which is older than the life that publishes it.
 A record that the service has registered again has a later one.
 
-A lease may end on one side of a cut while the service sends its heartbeats to the other side.
+A lease may end on one side of a partition while the service sends its heartbeats to the other side.
 So the override of a withdrawn record still counts for other records of the same registration.
 
-It also applies `NoopDecisions` to instances: they count in lookups at once, and `OwnerReminders` sends them.
+It also applies `NoopDecisions` to instances: they count in lookups at once.
+`OwnerReminders` sends them.
 """
 
 from contextlib import suppress
@@ -144,7 +145,7 @@ class InstanceTombstones:
         )
 
     def is_noop_here(self, subject: InstanceKey) -> bool:
-        """Whether this peer has made a repeat for an instance."""
+        """Whether this peer has made a no-op for an instance."""
         found = self._clears.get(subject), self._reports.get(subject)
         return any(each is not None and each.peer == self._mesh.name for each in found)
 
@@ -171,7 +172,7 @@ class InstanceTombstones:
     def later_report(
         self, subject: InstanceKey, entry: Entry, record: Record, now: float
     ) -> StatusReport | None:
-        """Return the repeat that contradicts the last report of a record's service, if any."""
+        """Return the no-op that contradicts the last report of a record's service, if any."""
         place = record.place
         last = entry.report(place, record) if subject in self._reports else None
         if last is None:

@@ -115,8 +115,8 @@ class RegistryObjects:
         self.heartbeats = ForwardedHeartbeats(mesh, view, config.instances)
         self.actions = InstanceActions(
             mesh, view, stamps, self.own,
-            remote_ops=remote_ops, reports=reports, heartbeats=self.heartbeats, tombstones=tombstones,
-            limit=config.instances,
+            remote_ops=remote_ops, reports=reports, heartbeats=self.heartbeats,
+            tombstones=tombstones, limit=config.instances,
         )  # fmt: skip
         self.permanents = PermanentInstances(
             mesh, view, self.own, tombstones, config, notify=notify
@@ -134,8 +134,8 @@ class RegistryObjects:
         self.home = DefaultAddress(default_address, self.own)
         self.subscriptions = Subscriptions(view.services, poison)
         self.counting: tuple[HasCounters, ...] = (
-            self.own, self.actions, self.reconciler, view, self.recovery, self.losses, self.acceptances,
-            self.maintenances, self.subscriptions, tombstones.noops, self.permanents,
+            self.own, self.actions, self.reconciler, view, self.recovery, self.losses,
+            self.acceptances, self.maintenances, self.subscriptions, tombstones.noops, self.permanents,
         )  # fmt: skip
 
     def _on_noop(
@@ -293,7 +293,7 @@ def _update_preservation(event: Event, preservation: SelfPreservation, now: floa
 
 
 def _update_partition(event: Event, inside: RegistryObjects, now: float) -> None:
-    """Pass an event of a member to the suspicion of a cut."""
+    """Pass an event of a member to the suspicion of a partition."""
     match event:
         case MemberFailed(member, _, definite):
             inside.partition.failed(member.name, definite, now, inside.mesh.clock.time(now))

@@ -11,10 +11,10 @@ from virtual.planted import Planted, PlantedError, collecting
 from gossamer.gossip.util._quarantine import SET_ASIDE_LIMIT
 from gossamer.peers.model import Instance, Registration
 from gossamer.peers.state.records._record_format import Record, decode_record
-from gossamer.peers.state.registry._change_notifier import Changes
-from gossamer.peers.state.registry._conflict_resolution import View
+from gossamer.peers.state.registry._change_notifier import ChangeNotifier
+from gossamer.peers.state.registry._conflict_resolution import RegistryView
 from gossamer.peers.state.registry._entry import Owner
-from gossamer.peers.state.registry._lookup_index import Services
+from gossamer.peers.state.registry._lookup_index import LookupIndex
 from gossamer.peers.state.registry._mass_loss import SuspectedPartition
 from gossamer.peers.state.registry._overrides import show
 from gossamer.peers.state.registry._reconcile import OwnRecordReconciler
@@ -171,7 +171,7 @@ def test_a_registry_that_fails_as_a_whole_says_what_it_lacks() -> None:
     mesh = InstantMesh("a", "b", poison=poison)
     _publish(mesh, "bills", "one", 80)
     mesh["a"].registry.register(Registration(service="orders", id="bad", port=80), mesh.now)
-    with patch.object(View, "apply", side_effect=PlantedError("planted")):
+    with patch.object(RegistryView, "apply", side_effect=PlantedError("planted")):
         mesh.spread()
     assert [each.key for each in told] == ["i\norders\nbad"]
     assert (_codes(mesh, "orders"), _codes(mesh, "bills")) == (["set-aside"], [])
@@ -194,7 +194,7 @@ def test_many_records_that_come_at_once_are_shown_but_for_one() -> None:
         mesh["a"].registry.register(wanted, mesh.now)
     with (
         patch("gossamer.peers.state.registry._record_reader.decode_record", _decode),
-        patch.object(Services, "show_all", side_effect=PlantedError("planted")),
+        patch.object(LookupIndex, "show_all", side_effect=PlantedError("planted")),
     ):
         mesh.run(1)
     assert len(mesh["b"].ids()) == 3 * SLICE - 1
@@ -213,7 +213,7 @@ def test_the_records_of_a_new_life_are_read_whatever_becomes_of_the_rest() -> No
     mesh["a"].register("new")
 
     mesh["b"].stopped = False
-    with patch.object(Owner, "judge", side_effect=PlantedError("planted")):
+    with patch.object(Owner, "update_status", side_effect=PlantedError("planted")):
         mesh.run(2)
     assert told
     assert mesh["b"].ids() == ["new"]
@@ -235,7 +235,9 @@ def test_a_fault_in_one_instance_raises_in_no_call_for_another() -> None:
     poison, told = collecting()
     mesh = InstantMesh("a", "b", poison=poison)
     with patch.object(
-        OwnRecordReconciler, "_settle", _failing_for("bad", OwnRecordReconciler._settle)
+        OwnRecordReconciler,
+        "_reconcile_instance",
+        _failing_for("bad", OwnRecordReconciler._reconcile_instance),
     ):
         mesh["a"].register("bad")
         mesh["a"].register("good")
@@ -261,15 +263,15 @@ def test_a_service_without_an_answer_keeps_no_other_from_its_own() -> None:
     """`_freeze` makes the answers of one service after the other."""
     poison, told = collecting()
     mesh = InstantMesh("a", poison=poison)
-    freeze = Services._freeze
+    freeze = LookupIndex._freeze
 
-    def fail(services: Services, name: str) -> None:
+    def fail(services: LookupIndex, name: str) -> None:
         if name == "bills":
             raise PlantedError(name)
         freeze(services, name)
 
     registry = mesh["a"].registry
-    with patch.object(Services, "_freeze", fail):
+    with patch.object(LookupIndex, "_freeze", fail):
         registry.register(Registration(service="bills", port=80), mesh.now)
         mesh["a"].register("good")
     assert told
@@ -292,7 +294,9 @@ def test_a_subscriber_that_fails_keeps_no_other_from_the_news() -> None:
     assert [each.by for each in told] == ["watch"]
 
 
-@pytest.mark.parametrize(("part", "method"), [(SelfPreservation, "judge"), (Changes, "notify")])
+@pytest.mark.parametrize(
+    ("part", "method"), [(SelfPreservation, "evaluate_losses"), (ChangeNotifier, "notify")]
+)
 def test_calls_succeed_though_a_part_beside_the_instances_fails(part: type, method: str) -> None:
     """Self-preservation and the history only follow the instances."""
     poison, told = collecting()

@@ -77,8 +77,8 @@ MUTANTS = (
     Mutant(
         "of two decisions about an instance, the earlier one wins",
         "peers/state/registry/_entry.py",
-        "and rank > best_rank\n",
-        "and rank < best_rank\n",
+        "and rank > best_rank and writer",
+        "and rank < best_rank and writer",
     ),
     Mutant(
         "of two values of a key, the one that arrived last wins",

@@ -135,8 +135,8 @@ class RegistryObjects:
         self.subscriptions = Subscriptions(view.services, poison)
         self.counting: tuple[HasCounters, ...] = (
             self.own, self.actions, self.reconciler, view, self.recovery, self.losses,
-            self.acceptances, self.maintenances, self.subscriptions, tombstones.noops, self.permanents,
-        )  # fmt: skip
+            self.acceptances, self.maintenances, self.subscriptions, tombstones.noops,
+        self.permanents, )  # fmt: skip
 
     def _on_noop(
         self, kind: NoopKind, names: tuple[str, ...], repeat: NoopDecision, now: float

@@ -4,7 +4,7 @@ import pytest
 from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import encode
-from gossamer.peers.state.kv._chunks import cut
+from gossamer.peers.state.kv._chunks import split_into_chunks
 from gossamer.peers.state.kv._record_format import (
     _id_of,
     make_write,
@@ -48,8 +48,8 @@ def test_a_large_value_is_recorded_by_its_size_and_the_digests_of_its_pieces() -
     write = make_write(STAMP, base="", by="a", content_type="text/plain", value=value)
     assert write.data.hex() == LARGE
     again = read_write(write.id, bytes.fromhex(LARGE))
-    assert (again.chunks, again.size) == (tuple(cut(value)), 40_000 + len(write.data))
-    assert with_content(again, cut(value).values()).show("key").value == value
+    assert (again.chunks, again.size) == (tuple(split_into_chunks(value)), 40_000 + len(write.data))
+    assert with_content(again, split_into_chunks(value).values()).show("key").value == value
 
 
 def test_a_write_of_a_later_version_keeps_its_further_items() -> None:

@@ -15,7 +15,7 @@ from gossamer.peers.model import (
     Unavailable,
 )
 from gossamer.peers.state.kv import FAMILY
-from gossamer.peers.state.kv._chunks import CHUNK_BYTES, CHUNKS, chunk_key, cut
+from gossamer.peers.state.kv._chunks import CHUNK_BYTES, CHUNKS, chunk_key, split_into_chunks
 from gossamer.peers.state.kv._record_format import make_write, record_key
 from gossamer.peers.state.records import family_of
 
@@ -191,7 +191,7 @@ def test_a_value_with_a_damaged_piece_waits_for_a_sound_one(mesh: InstantMesh) -
     value = bytes(5000)
     stamp = int((UNIX + 1) * 1000) << 16
     write = make_write(stamp, base="", by="b", content_type="text/plain", value=value)
-    [(digest, chunk)] = cut(value).items()
+    [(digest, chunk)] = split_into_chunks(value).items()
     mesh["b"].gossip.publish(record_key("key", write.id), write.data, mesh.now)
     mesh["b"].gossip.publish(chunk_key(digest), chunk[1:], mesh.now)
     mesh.spread()

@@ -8,7 +8,11 @@ from hypothesis import given, strategies as st
 
 from gossamer.peers.model import ConfigError, Override, RegistryConfig
 from gossamer.peers.state.records import RecordRefused
-from gossamer.peers.state.records._record_format import Subject, remote_op_record_key, report_key
+from gossamer.peers.state.records._record_format import (
+    InstanceKey,
+    remote_op_record_key,
+    report_key,
+)
 from gossamer.peers.state.registry._entry import Entry, Owner
 from gossamer.peers.state.registry._record_reader import RemoteOpRecords
 from gossamer.peers.state.registry._remote_op_format import (
@@ -28,7 +32,7 @@ class Removals:
 
     stamps: list[int] = field(default_factory=list)
 
-    def note_removal(self, _subject: Subject, stamp: int, _place: object, _now: float) -> None:
+    def note_removal(self, _subject: InstanceKey, stamp: int, _place: object, _now: float) -> None:
         self.stamps.append(stamp)
 
 
@@ -36,7 +40,7 @@ class Desk:
     """Reads the interventions of any peers on one instance."""
 
     def __init__(self, limit: int, *, reports: bool = False) -> None:
-        self.entries: dict[Subject, Entry] = {}
+        self.entries: dict[InstanceKey, Entry] = {}
         self.owners: dict[str, Owner] = {}
         self.removals = Removals()
         self.key = (report_key if reports else remote_op_record_key)(SUBJECT)

@@ -195,11 +195,12 @@ def test_a_run_with_faults_is_the_same_under_every_hash_seed() -> None:
         "took = live_through(world, Random(11), 60)\n"
         "print(world.mesh.digest, took, sorted(world.done.items()))\n"
     )
-    support = str(Path(__file__).parents[1] / "support")
+    root = Path(__file__).parents[2]
+    paths = os.pathsep.join(str(root / each) for each in ("src", "tests/support"))
     said = {
         subprocess.run(
             [sys.executable, "-c", program],
-            env={**os.environ, "PYTHONHASHSEED": seed, "PYTHONPATH": support},
+            env={**os.environ, "PYTHONHASHSEED": seed, "PYTHONPATH": paths},
             capture_output=True,
             text=True,
             check=True,

@@ -1,4 +1,4 @@
-"""The files of `deploy/` and their pages in the manual: manifests, and all command lines in them."""
+"""The files of `deploy/` and their pages in the manual: manifests, and all command lines."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""The protocol without I/O: membership, failure detection, dissemination, replication, repair."""
+"""The protocol without I/O: SWIM membership, dissemination, replication and anti-entropy."""
 
 from typing import TYPE_CHECKING
 

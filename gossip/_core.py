@@ -1,4 +1,4 @@
-"""One peer's protocol without I/O: bytes and `now` in; bytes, events and a deadline out."""
+"""The core: one peer's protocol, sans-IO. Bytes and `now` in; bytes, events and a deadline out."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from random import Random
@@ -120,7 +120,7 @@ class Gossip:
 
     @property
     def root(self) -> bytes:
-        """A hash of all living members and parts: 16 bytes, equal at peers with the same state."""
+        """The digest of members and parts, equal after convergence; `root` in JSON."""
         return self._context.digest.value
 
     @property
@@ -410,7 +410,7 @@ class Gossip:
     def confirm(self, wanted: int, now: float) -> WriteAck:
         """Ask for confirmations that `wanted` other peers have all records published so far.
 
-        The receipt fills as they answer, without events; set `cancelled` to stop asking.
+        The write ack fills as they answer, without events; set `cancelled` to stop asking.
         """
         return self.inside.write_acks.ask(self.inside.local_state.part.version, wanted, now)
 

@@ -1,7 +1,7 @@
 """Inbound datagrams: checks each one, and dispatches its messages and updates.
 
 A datagram names the epoch of its sender and of its receiver.
-If either of them is over, the listener answers with the later one, and acts on nothing else.
+If either of them is over, this peer answers with the later one, and acts on nothing else.
 """
 
 from typing import assert_never
@@ -228,11 +228,11 @@ class InboundDatagrams:
                 self._responder.on_ping(message, sender, epoch, row, now)
             case Ack(sequence, digest):
                 self._prober.on_clock(message, source, now)
-                asker = self._pending_acks.asker(sequence)
-                if asker is not None:
+                handler = self._pending_acks.handler(sequence)
+                if handler is not None:
                     if message.source is not None:
                         self._signals.seen_from(source, message.source, now)
-                    asker.on_ack(sequence, source, epoch, now)
+                    handler.on_ack(sequence, source, epoch, now)
                 self._compare_digest(digest, row, now)
             case PingReq():
                 self._relays.on_ping_req(message, sender, epoch, now)
@@ -263,14 +263,16 @@ class InboundDatagrams:
         self, sequence: int, packet: DatagramBody, row: Member | None, sender: Address, now: float
     ) -> None:
         source = packet.source
-        asker = self._pending_acks.asker(sequence)
+        handler = self._pending_acks.handler(sequence)
         # Check that we asked: a replayed ping can make any peer send this answer.
-        asked = asker is not None and asker.on_not_me(sequence, source, sender, packet.epoch, now)
+        asked = handler is not None and handler.on_not_me(
+            sequence, source, sender, packet.epoch, now
+        )
         if asked and row is not None and row.status.living and self._may_correct(source, now):
             self._healing.reborn(row, now)
 
     def _compare_digest(self, digest: bytes, row: Member | None, now: float) -> None:
-        """Compare a living member's root with ours, and repair a difference."""
+        """Compare a living member's digest with ours, for anti-entropy."""
         if row is not None and row.status.living:
             self._anti_entropy.on_digest(row, digest, now)
 

@@ -1,4 +1,4 @@
-"""Limits the work that one host can cause, so that a flood of valid updates leaves time for others.
+"""Rate limits for each host, so that a flood of valid updates leaves time for others.
 
 A sender at a living member's address has its own account.
 All other senders of a host share one, because a process can send from any number of ports.

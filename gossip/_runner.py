@@ -90,7 +90,7 @@ class _EventBatch(list[Event]):
 class _FollowerGuard:
     """Calls followers so that an error in one affects neither the others nor the peer.
 
-    A follower whose tick fails is paused, and twice as long after each further failure.
+    A follower whose tick fails is paused, with exponential backoff.
     So is one that set an error aside but did not move its deadline.
     Otherwise it would be called again immediately, forever.
     """

@@ -1,4 +1,4 @@
-"""Shared by all rooms: progress reports, optional packages, and files that users write."""
+"""Shared by all packages: progress reports, optional extras, and files that users write."""
 
 from collections.abc import Callable
 from dataclasses import MISSING, dataclass, fields

@@ -1,4 +1,4 @@
-"""The border of a mesh: which peers this one admits to an exchange, and which meshes stay separate.
+"""The handshake of an exchange: admission of a newcomer, and which meshes stay separate.
 
 Each side of an exchange checks the other before it trusts any update from it.
 A peer that is not admitted receives the reason, and reports it to its operator.
@@ -36,7 +36,7 @@ from gossamer.gossip.util import BoundedMap
 from ._mesh_ids import MeshIds, are_strange
 from ._seeds import Seeds
 
-# The gate: checks of the other peer's name, address and epoch.
+# The handshake: checks of the other peer's name, address and epoch.
 
 # In seconds. A smaller correction of the time is not worth an event.
 _NOTICED = 1.0

@@ -1,4 +1,4 @@
-"""Which mesh may admit a peer that has not met any other one yet.
+"""Invitations: which mesh may admit a peer that has not met any other one yet.
 
 After a restart, the old mesh looks for the peer, even if its operator has moved it to another mesh.
 So a peer that has seeds other than itself only enters a mesh in which one of them is a member,

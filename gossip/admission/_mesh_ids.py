@@ -1,5 +1,7 @@
 """The ids of this peer's mesh, which keep meshes with the same cluster name apart.
 
+They do the job of etcd's cluster id, except that two meshes can merge.
+
 The process that begins a mesh gives it an id: its own nonce, which is random.
 Peers send these ids only in exchanges.
 When two meshes merge, the smaller id wins, and the members keep the other one as well.

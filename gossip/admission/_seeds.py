@@ -1,6 +1,6 @@
 """The seeds: the addresses through which this peer joins a mesh, and the result of each attempt.
 
-The peer tries all seeds again and again, at growing intervals, until one answers.
+The peer tries all seeds again and again, with backoff, until one answers.
 After that, it pings seeds at which it knows no living member, in the same way as dead members.
 An operator gives a seed as an address, or as something that resolves to addresses, such as a name.
 A name can resolve to other addresses later, or to none yet.

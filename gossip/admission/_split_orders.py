@@ -1,4 +1,4 @@
-"""Orders to part: an operator moves some members to a mesh of their own.
+"""Split orders (`gossamer part`): an operator moves some members to a mesh of their own.
 
 A peer obeys an order from any living member of its mesh.
 Orders arrive in a conversation over a stream, which refuses recorded frames.

@@ -1,4 +1,4 @@
-"""The objects that the components of one peer share; each component picks those that it uses."""
+"""The context that the components of one peer share: outbox, state digest, signals."""
 
 from collections.abc import Iterable
 from dataclasses import field
@@ -59,19 +59,19 @@ class Outbox:
         counters["bytes_sent"] += len(datagram)
 
 
-# The root: a fingerprint of a peer's whole state, equal at all peers of a converged mesh.
+# The digest: a fingerprint of a peer's whole state, equal at all peers of a converged mesh.
 
 
 class StateDigest:
-    """This peer's root, and the time of the last change that it covers."""
+    """This peer's digest, and the time of the last change that it covers."""
 
     def __init__(self, me: Identity, table: MemberTable, store: OwnerStates, now: float) -> None:
         self._me = me
         self._table = table
         self._store = store
         self.changed_at = now
-        """When the root last changed.  Roots that differ soon after that may only mean that updates
-        are still on their way."""
+        """When the digest last changed. Digests that differ soon after that may only mean that
+        updates are still on their way."""
         self._own_rank = (-1, -1)
         self._own_fingerprint = 0
 

@@ -1,4 +1,4 @@
-"""Conversations over a stream, sans-IO: frames in, frames out.
+"""Exchanges: conversations over a stream, sans-IO. Frames in, frames out.
 
 The core lists the conversations that it wants to begin (`Gossip.calls`), and accepts those of other
 peers (`Gossip.accept`). The driver opens the stream, puts a length of 4 bytes before each frame,
@@ -189,7 +189,7 @@ class Exchange:
 
 
 class ProbeExchange(Exchange):
-    """SWIM's last resort: ask over a stream whether a member is alive."""
+    """memberlist's TCP fallback: ask over a stream whether a member is alive."""
 
     def __init__(
         self,

@@ -107,7 +107,7 @@ _LIMIT = 64
 _ENOUGH = 4
 # A loss begins when more than half of the sample is missing, or at least `_LEAST` members and a
 # share of `_BEGINS`. It ends when less than `_ENDS` is missing; the gap between the two shares
-# keeps it from flapping in a mesh that is cut in half.
+# keeps it from flapping in a mesh that is partitioned into halves.
 _LEAST = 3
 _BEGINS = 0.4
 _ENDS = 0.25

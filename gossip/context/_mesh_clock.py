@@ -1,4 +1,7 @@
-"""The wall clock of this host, and the time of the mesh.
+"""The mesh clock: the median of the members' wall clocks.
+
+As in the Berkeley algorithm (Gusella, Zatti 1989), peers agree without a reference clock.
+Unlike there, no peer is the master, and no host's clock is set.
 
 Peers compare each other's stamps, so each peer corrects its wall clock: as soon as it knows three
 clocks, the mesh's time is the median of them, its own included.

@@ -1,7 +1,7 @@
-"""The pending questions, each with the component that awaits the answer.
+"""Pending acks: the sequence numbers that await an answer, each with its handler.
 
 Pings and leave notices have a number, and their answers (an ack, or "not me") repeat it.
-The component that asked checks everything else in an answer.
+The handler that asked checks everything else in an answer.
 It numbers and closes its own questions, and limits how many are open.
 """
 
@@ -40,27 +40,27 @@ class SequenceNumbers:
 
 
 class PendingAcks:
-    """The pending questions of one peer, each with its asker."""
+    """The pending questions of one peer, each with its handler."""
 
     def __init__(self) -> None:
-        self._askers: dict[int, AckHandler] = {}
+        self._handlers: dict[int, AckHandler] = {}
 
     def __len__(self) -> int:
-        return len(self._askers)
+        return len(self._handlers)
 
-    def open(self, sequence: int, asker: AckHandler) -> None:
-        """Deliver answers with this number to `asker`."""
-        self._askers[sequence] = asker
+    def open(self, sequence: int, handler: AckHandler) -> None:
+        """Deliver answers with this number to `handler`."""
+        self._handlers[sequence] = handler
 
-    def close(self, sequence: int, asker: AckHandler) -> None:
-        """Stop delivering answers with this number to `asker`."""
-        # By chance, a later question of another asker may have the same number.
-        if self._askers.get(sequence) is asker:
-            del self._askers[sequence]
+    def close(self, sequence: int, handler: AckHandler) -> None:
+        """Stop delivering answers with this number to `handler`."""
+        # By chance, a later question of another handler may have the same number.
+        if self._handlers.get(sequence) is handler:
+            del self._handlers[sequence]
 
-    def asker(self, sequence: int) -> AckHandler | None:
-        """Return the asker of a pending question; None if there is none with this number."""
-        return self._askers.get(sequence)
+    def handler(self, sequence: int) -> AckHandler | None:
+        """Return the handler of a pending question; None if there is none with this number."""
+        return self._handlers.get(sequence)
 
 
 # The outcome of a received update.

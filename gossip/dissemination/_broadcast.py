@@ -1,4 +1,8 @@
-"""How updates spread: immediately along a tree, then in gossip rounds and on other datagrams.
+"""Broadcast: updates spread at once along a tree, then in gossip rounds and by piggybacking.
+
+Piggybacking is SWIM's (section 4.1), and the rounds are memberlist's; neither has a tree.
+Plumtree (Leitao, Pereira, Rodrigues 2007) also backs a tree with gossip, but builds it with
+messages. Here each peer computes an update's tree from its list of members.
 
 A peer that learns of an update sends it to its children in the update's tree.
 It does so immediately, or, if it has just sent others, after at most `gather` seconds.
@@ -50,7 +54,7 @@ from ._rumors import (
 # So each update has its own tree, and no peer is always an inner node.
 #
 # If a datagram is lost, or peers disagree about who is alive, the tree misses some members. Rounds
-# and repair reach them.
+# and anti-entropy reach them.
 
 
 def children(
@@ -80,7 +84,7 @@ def _step(payload: bytes, n: int) -> int:
     return step
 
 
-# Updates that one flush can send; the rest spreads in rounds, or by repair.
+# Updates that one flush can send; the rest spreads in rounds, or by anti-entropy.
 _FRESH_LIMIT = 256
 # How many of these may be of kinds that this version does not understand.
 _FRESH_UNKNOWN = 16
@@ -95,8 +99,8 @@ _POURING = 2
 _SMALL_MESH = 128
 _LARGE_FANOUT = 2
 # This many waiting rumors are a storm. Each rumor then gets only as many sends as its first flush
-# has: with memberlist's limit, most datagrams would carry what all members know already. Repair
-# reaches the members that were missed.
+# has: with memberlist's limit, most datagrams would carry what all members know already.
+# Anti-entropy reaches the members that were missed.
 _STORM = 128
 # The longest pause between flushes, as a multiple of `gather`.
 _LONGEST_PAUSE = 8
@@ -188,7 +192,7 @@ class Broadcaster:
 
         If it is not `urgent`, it spreads only in rounds, to one member each, and on other
         datagrams.
-        `in_digest` says whether the root covers it.
+        `in_digest` says whether the digest covers it.
         """
         if self._table.living < 2:
             return  # no other member; exchanges will bring the state later
@@ -278,7 +282,7 @@ class Broadcaster:
         self._send_all(names, [rumor.payload for _, rumor in fresh])
 
     def quench(self, known_at: float) -> None:
-        """Drop rumors that the root covered at that time, because the others have them too."""
+        """Drop rumors that the digest covered at that time, because the others have them too."""
         for queue in self._queues():
             queue.quench(known_at)
 

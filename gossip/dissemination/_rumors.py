@@ -1,5 +1,8 @@
 """Rumors: the updates that a peer still passes on, and how often it sends each of them.
 
+This is rumor mongering with a counter (Demers and others 1987).
+It can miss a peer, so anti-entropy backs it (sync/_anti_entropy.py).
+
 Each peer sends a rumor at most `multiplier * ceil(log10(n + 1))` times, as memberlist does (SWIM,
 section 4.1, has lambda * log n).
 Rumors with the fewest sends go first; among these, the newest.
@@ -14,7 +17,7 @@ from math import ceil, inf, log10
 from gossamer.gossip.util import GossipConfig, Kind, Statistic, family, slotted
 
 # Below ten members, the tree alone would use up all sends. During a new partition all of these can
-# be lost, and roots do not show an accusation that only one peer knows.
+# be lost, and digests do not show an accusation that only one peer knows.
 _LEAST_FACTOR = 2
 # Stop filling a datagram after this many rumors in a row did not fit.
 _MISFITS = 8
@@ -36,7 +39,7 @@ class Rumor:
     received_from: str
     """The peer that sent it to us, and so does not need it."""
     in_digest_since: float = inf
-    """When the root began to cover it; infinity if the root does not."""
+    """When the digest began to cover it; infinity if the digest does not."""
     sends: int = 0
     rounds: int = 0
     """How many rounds chose their members for this rumor."""
@@ -79,7 +82,7 @@ class RumorQueue:
             del self._levels[rumor.sends][key]
 
     def quench(self, known_at: float) -> None:
-        """Drop the rumors that the root covered at that time, because the others have them too."""
+        """Drop the rumors that the digest covered at that time: the others have them too."""
         for key, rumor in list(self._slots.items()):
             if rumor.in_digest_since < known_at:
                 self.discard(key)
@@ -171,7 +174,7 @@ class RumorClass:
 
 
 def _as_membership(config: GossipConfig, living: int, storm: bool) -> int:
-    """As memberlist; in a storm only the first sends, because repair reaches the other peers."""
+    """As memberlist; in a storm only the first sends, because anti-entropy does the rest."""
     if storm:
         return config.tree_arity
     return transmissions(config.retransmit_multiplier, living)
@@ -184,7 +187,7 @@ def _as_registry(config: GossipConfig, living: int, storm: bool) -> int:
 
 
 def _as_unknown(config: GossipConfig, living: int, storm: bool) -> int:
-    """As memberlist, even in a storm, because no repair delivers them."""
+    """As memberlist, even in a storm, because anti-entropy does not deliver them."""
     return config.tree_arity + transmissions(config.retransmit_multiplier, living)
 
 

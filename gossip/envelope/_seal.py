@@ -1,4 +1,4 @@
-"""The envelope of every datagram and stream frame: header, tag, body.
+"""The seal: the envelope of every datagram and stream frame, with header, tag and body.
 
     offset  bytes  field
     0       2      magic

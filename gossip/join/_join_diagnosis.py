@@ -1,4 +1,4 @@
-"""Reports why a peer has met no other one: its seeds, and the problem with each.
+"""Join diagnosis: why a peer has met no other one, with the problem of each seed.
 
 The first line of the log comes soon, and each later one after twice the time.
 Before a line, the seeds that do not answer over TCP are pinged: a firewall may drop only TCP.

@@ -1,9 +1,9 @@
-"""Spreading the mesh ids: after two meshes merged, all members come to have the same ids.
+"""Mesh merge: after two meshes met, all members come to have the same mesh ids.
 
 Both sides of an exchange have the same ids after it.
 A peer that received new ids then contacts one random member, so that most learn them soon, and its
 successor in the order of names, so that none is left out.
-It does so a few times, at growing intervals, because two meshes need a while to learn of all
+It does so a few times, with backoff, because two meshes need a while to learn of all
 members.
 A member that was cut off at that time catches up, because each peer also contacts a random member
 now and then.

@@ -1,5 +1,7 @@
 """Healing a partition: how peers find members again that were declared dead.
 
+SWIM never contacts a dead member again. Serf tries to reconnect to failed ones, and so do we.
+
 In each period, a peer pings at most one member that was declared dead, or one seed at which it
 knows no living member. All peers together send about two pings per period to each of them.
 An answer leads to an exchange at once, so a partition heals by itself, at a bounded rate.
@@ -71,7 +73,7 @@ class PartitionHealing:
         self._inform_suspect()
         if self._health.score and not self._anti_entropy.comparing:
             # Poor local health slows accusations down, but must not slow down the
-            # repair of missed changes.
+            # anti-entropy for missed changes.
             self._anti_entropy.compare_with_random_member()
         if not absent:
             return
@@ -88,9 +90,9 @@ class PartitionHealing:
     def _inform_suspect(self) -> None:
         """Inform one suspect of its suspicion, even if other peers have done so before.
 
-        Roots do not cover suspicions, and during a partition the rumor of a suspicion may have used
-        up all its transmissions. Then, after the partition, a single peer would keep the suspicion
-        until it ended in a false death.
+        Digests do not cover suspicions, and during a partition the rumor of a suspicion may have
+        used up all its transmissions. Then, after the partition, a single peer would keep the
+        suspicion until it ended in a false death.
         """
         suspects = self._membership.suspicions.names
         if suspects and self._config.tell_suspects:

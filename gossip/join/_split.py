@@ -1,4 +1,4 @@
-"""Carries out `gossamer part`: some members leave the mesh, and form a new one.
+"""Splits a mesh (`gossamer part`): some members leave it, and form a new one.
 
 The peer that got the command is the coordinator.
 It calls each member repeatedly until the member has moved or the time is over.

@@ -1,4 +1,4 @@
-"""Reports wall clocks that are wrong: those of members, and this host's own.
+"""Clock skew: reports wall clocks that are wrong, those of members and this host's own.
 
 Each clock is reported once, and again when its error has changed by more than half or is gone.
 """

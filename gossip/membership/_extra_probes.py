@@ -1,4 +1,4 @@
-"""Probes out of turn, in addition to the regular one of each period.
+"""Extra probes, out of turn; SWIM has only the regular one of each period.
 
 A healthy mesh has none.
 When members fail, two questions are urgent:

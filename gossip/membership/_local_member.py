@@ -1,4 +1,4 @@
-"""How this peer announces itself, and how it answers updates about itself.
+"""The local member: how this peer announces itself, and refutes updates about itself.
 
 It refutes an accusation by raising its incarnation (SWIM, section 4.2).
 A higher incarnation is not enough if an earlier process used this name, or if somebody forged an
@@ -188,7 +188,7 @@ class LocalMember:
     def _is_altered(self, update: MemberUpdate) -> bool:
         """Whether an update about this process has content that this peer never sent.
 
-        The root does not cover that content, so peers that accepted it would never notice.
+        The digest does not cover that content, so peers that accepted it would never notice.
         """
         me = self._me
         if (update.address, update.zone) != (me.address, me.zone):

@@ -1,5 +1,7 @@
 """Merges updates about members into the member table, and acts on what changes.
 
+The order of updates is SWIM's (section 4.2), with an epoch in front for each restart.
+
 An update wins by its rank: epoch, then `left`, then incarnation, then status (`MemberUpdate.rank`).
 An update from an exchange is second-hand and may be old, so more care is needed.
 If it declares a member dead, this peer only suspects the member, which can then refute.
@@ -386,7 +388,7 @@ class Membership:
             self._events.append(MemberContested(row, rival))
 
     def _put(self, update: MemberUpdate, payload: bytes, now: float) -> Member:
-        """Write an update into the table. A suspicion leaves the root unchanged."""
+        """Write an update into the table. A suspicion leaves the digest unchanged."""
         table = self._table
         before = table.digest
         foreign = len(table.foreign)
@@ -404,7 +406,7 @@ class Membership:
         origin = update.accuser or update.name
         accused = update.status in (Status.SUSPECT, Status.DEAD)
         urgent = not accused or update.definite or self.suspicions.are_few
-        # The root covers who is alive, but not whether others died or left.
+        # The digest covers who is alive, but not whether others died or left.
         in_digest = update.status in (Status.ALIVE, Status.DEAD)
         self._broadcaster.broadcast(
             MEMBERSHIP,

@@ -1,4 +1,6 @@
-"""Two running processes with the same name: how each of them decides which one keeps it.
+"""Name conflicts: how two running processes with the same name decide which one keeps it.
+
+Serf lets the members vote. Here the two processes apply one rule, so no majority is needed.
 
 The process that started first keeps the name; if both started together, the one with the lower
 nonce.
@@ -224,7 +226,8 @@ class NameConflictResolver:
             self._note_rival(other, now)
             return
         if is_member:
-            # After a cut, the member that refuses may know only the later of the two processes.
+            # After a partition, the member that refuses may know only the later of the two
+            # processes.
             self._inquire(other, now, self._yield_if_later)
             return
         self._fall_silent(now)

@@ -1,5 +1,7 @@
 """Decides what a probe's outcome means: is the target alive, suspect, or dead?
 
+In SWIM, a failed probe always leads to a suspicion. Death on evidence is our addition.
+
 A target that answers, in any way, is alive.
 A target that stays silent becomes a suspect, and has time to refute (_suspicions.py).
 

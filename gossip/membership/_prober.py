@@ -1,10 +1,13 @@
 """Failure detection: SWIM's probes, with Lifeguard's nacks and local health.
 
+It follows Das, Gupta, Motivala 2002 (SWIM) and Dadgar, Phillips, Currey 2017 (Lifeguard).
+The probe by stream is memberlist's; evidence, extra probes and samples are our additions.
+
 Each period has one probe, in up to three steps:
 
 1. The prober pings the target.
 2. After the timeout it asks k relays to ping the target, and opens a stream to it.
-3. At the end of the period it judges the result (_probe_results.py).
+3. At the end of the period it evaluates the result (_probe_results.py).
 
 A relay that gets no answer sends a nack after 80 % of its time.
 If relays stay silent too, the prober concludes that it is slow itself, and becomes more patient.

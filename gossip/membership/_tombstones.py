@@ -1,5 +1,8 @@
 """Members that are gone: tombstones after they are forgotten, and removal by an operator.
 
+A tombstone keeps an old update from reviving a member.
+Demers and others 1987 call it a death certificate.
+
 An operator's removal announces that the member has left.
 That outranks a death, and peers of every version understand it; they also drop the member's
 registrations.

@@ -1,4 +1,6 @@
-"""Introductions: which unknown members this peer lists because others have reported them.
+"""Unverified members: which unknown members this peer lists because others have reported them.
+
+SWIM and memberlist list every member that they hear of.
 
 Any process in the mesh can report members that do not exist, thousands per second.
 So this peer lists only a few members without checking: `hearsay_members`, and one more for every

@@ -29,7 +29,7 @@ A peer reads the items that it knows. It treats those behind them as follows:
                                  entries of a later kind, and counts them as `unknown`
     records                      it stores and passes on further items, and also whole families
 
-A tail changes only together with the epoch or the incarnation of its member. The root covers only
+A tail changes only together with the epoch or the incarnation of its member. The digest covers only
 these two, and so it shows every change of a tail.
 To find out whether another peer understands something, read its capabilities
 (`Member.capabilities`).

@@ -64,9 +64,9 @@ class PingFlags(IntFlag):
 
 @slotted
 class Ping:
-    """[0, sequence, target, wishes, rival, padding]: is the peer named `target` there?
+    """[0, sequence, target, flags, rival, padding]: is the peer named `target` there?
 
-    An empty target means any peer. The items behind it may be missing, or null: wishes;
+    An empty target means any peer. The items behind it may be missing, or null: flags;
     [host, port] of another process that claims the target's name; and padding.
     """
 
@@ -88,11 +88,11 @@ class Ping:
 
 @slotted
 class Ack:
-    """[1, sequence, root, clock, source, padding]: I am here, and this is my root.
+    """[1, sequence, digest, clock, source, padding]: I am here, and this is my digest.
 
-    The items behind the root may be missing, or null: the sender's wall clock in Unix milliseconds,
-    if the ping asked for it; [host, port] from which the ping came, if that is not the address
-    that the sender has for the other peer; and padding.
+    The items behind the digest may be missing, or null: the sender's wall clock in Unix
+    milliseconds, if the ping asked for it; [host, port] from which the ping came, if that is not
+    the address that the sender has for the other peer; and padding.
     """
 
     KIND: ClassVar[int] = 1
@@ -132,7 +132,7 @@ class PingReq:
 
 @slotted
 class Nack:
-    """[3, sequence, root]: the relay has no answer yet; the root is the relay's."""
+    """[3, sequence, digest]: the relay has no answer yet; the digest is the relay's."""
 
     KIND: ClassVar[int] = 3
     sequence: int
@@ -169,7 +169,7 @@ class LeaveNotice:
 
 @slotted
 class Relayed:
-    """[6, sequence, root]: the relay got an answer; the root is the relay's."""
+    """[6, sequence, digest]: the relay got an answer; the digest is the relay's."""
 
     KIND: ClassVar[int] = 6
     sequence: int
@@ -280,7 +280,7 @@ def _padding(rest: list[object], place: int) -> bytes:
 def _digest(rest: list[object]) -> bytes:
     digest = blob(rest[0], DIGEST_SIZE)
     if len(digest) != DIGEST_SIZE:
-        raise Malformed("a root has another length")
+        raise Malformed("a digest has another length")
     return digest
 
 

@@ -48,9 +48,9 @@ _LOST_MOST = 20_000
 
 @slotted
 class StreamProbe:
-    """[0, sequence, name, speaker, wishes, padding]: are you this peer, and are you alive?
+    """[0, sequence, name, speaker, flags, padding]: are you this peer, and are you alive?
 
-    The items behind the name may be missing: the sender's name, the wishes of a ping, and padding.
+    The items behind the name may be missing: the sender's name, the flags of a ping, and padding.
     """
 
     KIND: ClassVar[int] = 0
@@ -298,7 +298,7 @@ class Denied:
 
 @slotted
 class Ask:
-    """[13, purpose, root, owners or null, heads or null, fingerprints or null]: the request."""
+    """[13, purpose, digest, owners or null, heads or null, fingerprints or null]: the request."""
 
     KIND: ClassVar[int] = 13
     purpose: int

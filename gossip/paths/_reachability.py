@@ -1,4 +1,4 @@
-"""Detects that members cannot reach each other at the addresses that they announce.
+"""Reachability: detects that members cannot reach each other at their announced addresses.
 
 Members ping each other about once per period, so a peer soon knows whether its own address works.
 If no ping arrives, although others answer this peer's pings or accuse it, the address is wrong:

@@ -1,4 +1,8 @@
-"""Replication of records: this peer's own part, replicas of all others, and confirmations."""
+"""Replication of records: the local state, replicas of all other owners, and write acks.
+
+As in Scuttlebutt (van Renesse and others 2008), each peer writes only its own state, its *part*.
+Unlike there, a change is pushed at once as a rumor, and anti-entropy only catches what was lost.
+"""
 
 from ._forwarded_heartbeats import HeartbeatForwarder as HeartbeatForwarder
 from ._local_state import LocalState as LocalState, RecordTooLarge as RecordTooLarge

@@ -1,4 +1,4 @@
-"""Renewals: forwards heartbeats to the peers that own the instances.
+"""Forwards heartbeats to the peers that own the instances.
 
 A service behind a load balancer sends its heartbeats to changing peers.
 They forward them to the owner, so the instance does not move, and no change is published.

@@ -1,4 +1,4 @@
-"""The part that this peer owns: writes records, and announces the changes.
+"""The local state, the part that this peer owns: writes records, and announces the changes.
 
 Changes are collected for a moment, and sent as deltas that fit into a datagram.
 If a change is too large for that, the peer announces only the new version (the head), and others

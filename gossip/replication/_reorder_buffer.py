@@ -1,4 +1,4 @@
-"""Changes that arrived too early: before an earlier change, or before their owner's new epoch."""
+"""The reorder buffer: changes that arrived before an earlier one, or before their epoch."""
 
 from collections.abc import Callable
 from dataclasses import field
@@ -71,7 +71,7 @@ class ReorderBuffer:
             self._signals.part_wanted(owner, last.source, now)
 
 
-# In seconds. If a change is dropped too early, a difference in the roots reveals it later.
+# In seconds. If a change is dropped too early, a difference in the digests reveals it later.
 _PATIENCE = 30.0
 # In probe intervals.
 _WARN_AFTER = 2

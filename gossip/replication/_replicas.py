@@ -324,7 +324,7 @@ class Replicas:
 
         Existing records are never dropped for new ones.
         Whatever rule chose the victims, some owners could use it to push out others, and parts that
-        come and go would keep changing the root.
+        come and go would keep changing the digest.
         """
         if growth <= 0 or owner == self._me.name:
             return True

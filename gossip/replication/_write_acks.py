@@ -1,4 +1,7 @@
-"""Receipts: confirmations that other peers have a change of this peer.
+"""Write acks: confirmations that other peers have a change of this peer.
+
+They are like the W of Dynamo (DeCandia and others 2007), but no quorum: the write is already made,
+and stays if too few confirm it.
 
 Rumors are not acknowledged.
 To know whether a change would survive this peer, a caller asks for a number of confirmations.
@@ -49,19 +52,19 @@ class WriteAcks:
         self._sequence = 0
 
     def __len__(self) -> int:
-        """Return how many receipts are incomplete."""
+        """Return how many write acks are incomplete."""
         return len(self._open)
 
     def ask(self, version: int, wanted: int, now: float) -> WriteAck:
-        """Return a receipt that fills as members answer; set `cancelled` to stop asking."""
-        receipt = WriteAck(version, wanted)
+        """Return a write ack that fills as members answer; set `cancelled` to stop asking."""
+        write_ack = WriteAck(version, wanted)
         self._sequence = (self._sequence + 1) & 0xFFFFFFFF
-        forgotten = self._open.keep(self._sequence, receipt)
+        forgotten = self._open.keep(self._sequence, write_ack)
         if forgotten is not None:
             forgotten[1].cancelled = True
             self._counters.add("receipts_given_up")
-        self._repeat(self._sequence, receipt, now)
-        return receipt
+        self._repeat(self._sequence, write_ack, now)
+        return write_ack
 
     def on_request(self, message: ReceiptRequest, source: str, epoch: int) -> ReceiptReply | None:
         """Return a confirmation if this peer has the version that `source` asks about."""
@@ -72,29 +75,29 @@ class WriteAcks:
 
     def on_reply(self, sequence: int, source: str) -> None:
         """Note that `source` has the version."""
-        receipt = self._open.get(sequence)
-        if receipt is not None and source in self._table.rows:
-            receipt.holders[source] = None
-            if receipt.complete:
+        write_ack = self._open.get(sequence)
+        if write_ack is not None and source in self._table.rows:
+            write_ack.holders[source] = None
+            if write_ack.complete:
                 del self._open[sequence]
 
-    def _repeat(self, sequence: int, receipt: WriteAck, now: float) -> None:
-        if receipt.complete or receipt.cancelled:
+    def _repeat(self, sequence: int, write_ack: WriteAck, now: float) -> None:
+        if write_ack.complete or write_ack.cancelled:
             self._open.pop(sequence, None)
             return
         names = [
             name
             for name in self._table.ring
-            if name != self._me.name and name not in receipt.holders
+            if name != self._me.name and name not in write_ack.holders
         ]
-        missing = receipt.wanted - len(receipt.holders)
+        missing = write_ack.wanted - len(write_ack.holders)
         # After a new epoch, versions start again at 1, and version 1 has all records.
-        version = min(receipt.version, self._store.parts[self._me.name].version)
+        version = min(write_ack.version, self._store.parts[self._me.name].version)
         for name in self._rng.sample(names, min(missing + 1, len(names), _ASKED_LIMIT)):
             row = self._table.rows[name]
             self._broadcaster.send(row.address, row.epoch, [ReceiptRequest(sequence, version)])
 
         def repeat(when: float) -> None:
-            self._repeat(sequence, receipt, when)
+            self._repeat(sequence, write_ack, when)
 
         self._timers.at(now + _REPEAT, repeat)

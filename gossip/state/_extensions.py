@@ -1,4 +1,4 @@
-"""The tail of an update about a member: the items behind its frozen ones.
+"""The extensions of an update about a member: its tail, the items behind the frozen ones.
 
 The tail is one array in a byte string, with these items:
 

@@ -93,9 +93,9 @@ class Member:
     rtt: float | None = None
     """The round-trip time of its last direct answer to a probe, in seconds."""
     digest: bytes = b""
-    """The last root that it sent while no changes were on their way; empty if none."""
+    """The last digest that it sent while no changes were on their way; empty if none."""
     agrees: bool = False
-    """Whether this peer's own root was the same at that time."""
+    """Whether this peer's own digest was the same at that time."""
     hearsay: bool = False
     """Whether this peer knows the member only from others, and received nothing from it."""
 

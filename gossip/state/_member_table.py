@@ -11,7 +11,7 @@ from ._member import Member, MemberUpdate, Status, decode_member_update
 
 @lru_cache(maxsize=4096)
 def fingerprint(name: str, epoch: int, incarnation: int, nonce: int) -> int:
-    """Return the 64-bit hash that a living member adds to the root.
+    """Return the 64-bit hash that a living member adds to the digest.
 
     The nonce distinguishes two processes that began with the same epoch. Without it, they could
     publish different records under the same version, and no comparison would show that.

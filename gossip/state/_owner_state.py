@@ -1,4 +1,7 @@
-"""An owner's part of the registry: its records, and the log that brings replicas up to date.
+"""An owner's state, called its *part*: its records, and the log that updates its replicas.
+
+This is a delta-state CRDT (Almeida, Shoker, Baquero 2018) with a single writer, versioned as in
+Scuttlebutt (van Renesse and others 2008). Unlike Scuttlebutt, it can delete a record.
 
 Only the owner writes its part; each operation increases the version by one.
 Replicas keep the larger (epoch, version). With one writer this order is total, so merging is
@@ -42,7 +45,7 @@ _OPERATION_COST = 6
 
 
 class Capacity(NamedTuple):
-    """Room in a part, free or used."""
+    """The capacity of a part, free or used."""
 
     records: int
     size: int
@@ -118,7 +121,7 @@ class OwnerState:
         self._families = {}
 
     def taken(self, family: str) -> Capacity:
-        """Return the room used by records whose keys begin with this word."""
+        """Return the capacity used by records whose keys begin with this word."""
         return (self._families or {}).get(family, _NOTHING)
 
     def accepts(self, key: str, value: bytes) -> bool:
@@ -239,7 +242,7 @@ class OwnerState:
 
 # The store: the parts of all owners, and fingerprints to compare all parts of two peers at once.
 #
-# The root is the XOR of the fingerprints of all parts. There are 1,024 buckets: a hash of the
+# The digest is the XOR of the fingerprints of all parts. There are 1,024 buckets: a hash of the
 # owner's name chooses the bucket of a part, and the XOR of its parts is the bucket's fingerprint.
 # An exchange sends these fingerprints to find the parts that differ: 8 kB for any number of owners.
 # Every change of a part updates them, so they are never computed from all parts.

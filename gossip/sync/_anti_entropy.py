@@ -1,9 +1,13 @@
-"""Repair: differing roots show that a peer missed a rumor.
+"""Anti-entropy: if the digests of two peers differ, they run a push-pull sync.
 
-Every ack carries the root of its sender.
-If it differs from this peer's root, and this peer's root has not changed for a while, one of the
-two has missed a rumor, and this peer exchanges its state with the sender.
-After a member returned, and at a newcomer, roots are also compared outside of probes.
+It backs the rumors, as in Demers and others 1987, who also compare checksums first.
+memberlist syncs its whole state on a timer; here a converged mesh needs no sync.
+
+Every ack carries the digest of its sender.
+If it differs from this peer's digest, and this peer's digest has not changed for a while, one of
+the two has missed a rumor, and this peer exchanges its state with the sender.
+After a member returned, and at a newcomer, digests are also compared outside of probes.
+In metrics, such an exchange has the purpose `repair`.
 """
 
 from collections import deque
@@ -88,8 +92,8 @@ class ContactPings:
         return True
 
 
-# Roots are compared with the probed members. Under constant change they never agree, so after this
-# number of settling times without agreement, a repair is due in any case.
+# Digests are compared with the probed members. Under constant change they never agree, so after
+# this number of settling times without agreement, a sync is due in any case.
 _UNSETTLED = 8
 # A peer stops sending a rumor when this number of random members in a row have it. If one member
 # in a hundred lacks it, this happens in 97 of 100 cases; that member then learns of the difference
@@ -98,12 +102,12 @@ _AGREED = 3
 # A rumor always has this number of rounds: without them, no other peer
 # might reach the last members.
 _TRAVEL_ROUNDS = 10
-# Repairs that change nothing are repeated at growing intervals, up to this: they cannot
+# Syncs that change nothing are repeated with backoff, up to this: they cannot
 # remove every difference.
 _FRUITLESS_WAIT = 60.0
 # How often to exchange state with a member that no datagram reaches, in probe intervals.
 _BY_STREAM_PERIODS = 4
-# After a member returned, roots are compared in addition to probes, which poor local
+# After a member returned, digests are compared in addition to probes, which poor local
 # health may have slowed during the partition: this many times after the last difference,
 # for at most this many seconds.
 _COMPARISONS = 3
@@ -113,7 +117,7 @@ _SECOND_LOOKS = (0.25, 0.8)
 
 
 class AntiEntropy:
-    """Compares roots, and begins an exchange if they stay different."""
+    """Compares digests, and begins an exchange if they stay different."""
 
     def __init__(
         self,
@@ -140,7 +144,7 @@ class AntiEntropy:
         self._fruitless = 0
         self._by_stream_from = now
         self._synced_at = now
-        # When this peer last saw equal roots.
+        # When this peer last saw equal digests.
         self._agreed: deque[float] = deque(maxlen=_AGREED)
         self._comparisons = 0
         self._comparing_until = now
@@ -152,11 +156,11 @@ class AntiEntropy:
 
     @property
     def comparing(self) -> bool:
-        """Whether roots are being compared in addition to probes."""
+        """Whether digests are being compared in addition to probes."""
         return self._comparisons > 0
 
     def came_back(self, now: float) -> None:
-        """Compare roots soon: a member that was declared dead is alive, and more may follow."""
+        """Compare digests soon: a member that was declared dead is alive, and more may follow."""
         if not self._comparisons:
             self._compare_later(now)
         self._comparisons = _COMPARISONS
@@ -174,7 +178,7 @@ class AntiEntropy:
             self.compare_with_random_member()
 
     def _compare_when_quiet(self, now: float) -> None:
-        """Compare roots as soon as pending updates have arrived, so that a difference counts."""
+        """Compare digests as soon as pending updates have arrived, so that a difference counts."""
         if self._awaiting_quiet:
             return
         self._awaiting_quiet = True
@@ -189,7 +193,7 @@ class AntiEntropy:
         self._timers.at(self._digest.changed_at + config.settle + jitter, look)
 
     def compare_with_random_member(self) -> None:
-        """Ask a random living member for its root."""
+        """Ask a random living member for its digest."""
         row = self._random_member()
         if row is not None:
             self._contacts.contact(row, [])
@@ -202,15 +206,15 @@ class AntiEntropy:
         return table.rows.get(name if name != self._me.name else table.ring[place - 1])
 
     def on_digest(self, row: Member, digest: bytes, now: float) -> None:
-        """Compare a living member's root with this peer's; repair a lasting difference."""
+        """Compare a living member's digest with this peer's; sync if a difference lasts."""
         if digest == self._digest.value:
             row.digest, row.agrees = digest, True
             self._counters.add("roots_equal")
             self._patient_since = now
-            # A peer without room for all records keeps another root, which no repair can change.
+            # A peer without room for all records keeps another digest, which no sync can change.
             if not self._replicas.full:
                 self._fruitless = 0
-            # A peer with an equal root has all updates that the root covers at this moment.
+            # A peer with an equal digest has all updates that the digest covers at this moment.
             self._agreed.append(now)
             if len(self._agreed) == _AGREED:
                 travelled = _TRAVEL_ROUNDS * self._config.gossip_interval
@@ -240,11 +244,12 @@ class AntiEntropy:
             self._sync_with(row, now)
 
     def by_stream(self, row: Member, now: float) -> None:
-        """Exchange state with a member that no datagram reaches, so it gets no rumors and roots."""
+        """Sync with a member that no datagram reaches, so it gets no rumors and digests."""
         if now >= self._by_stream_from:
             self._by_stream_from = now + _BY_STREAM_PERIODS * self._config.probe_interval
             if row.status is Status.SUSPECT:
-                # A repair sends members only if roots differ, and roots do not cover suspicions.
+                # Anti-entropy sends members only if digests differ, and digests do not cover
+                # suspicions.
                 self._exchanges.start_sync("heal", row.address, now, row=row)
             else:
                 self._sync_with(row, now)
@@ -257,15 +262,15 @@ class AntiEntropy:
         if exchange.purpose != "repair":
             return
         if reason is None:
-            # The next repair waits longer if this one changed nothing.
+            # The next sync waits longer if this one changed nothing.
             if self._digest.changed_at == self._synced_at:
                 self._fruitless = min(self._fruitless + 1, 10)
         elif exchange.retry_after is not None:
-            # The member had no free place.
+            # The member had no free slot.
             self._next_sync_at = now + exchange.retry_after
 
     def look_twice(self, now: float) -> None:
-        """Repair twice more, with random members, because this peer has just joined."""
+        """Sync twice more, with random members, because this peer has just joined."""
         for wait in _SECOND_LOOKS:
             jittered = wait * (0.75 + self._rng.random() / 2)
             self._timers.at(now + jittered, self._look_again)

@@ -2,7 +2,7 @@
 
 A peer learns from rumors and in exchanges that a part is newer than its replica. Usually it has
 fetched the part a moment later.
-If that fails, it asks other members, at growing intervals: first those that announced the part,
+If that fails, it asks other members, with backoff: first those that announced the part,
 then its owner, and then random ones, because a single path may be faulty.
 If a part is missing for 30 s, this peer's answers are degraded, until the part has arrived or its
 owner is gone.
@@ -20,7 +20,7 @@ from ._open_exchanges import Exchanges
 from ._push_pull import SyncExchange
 
 _FETCHED_AT_ONCE = 64
-# Limit for the owners whose parts are to be fetched from one peer; roots reveal the others later.
+# Limit for the owners whose parts are to be fetched from one peer; digests reveal the others later.
 _WANTED_LIMIT = 1024
 
 
@@ -48,7 +48,7 @@ class Fetches:
         """Fetch one owner's part from the peer that announced it."""
         row = self._table.get(source)
         if row is None or not row.status.living:
-            return  # a comparison of roots will reveal the difference
+            return  # a comparison of digests will reveal the difference
         wanted = self._wanted.setdefault(source, _Wanted())
         if len(wanted.owners) < _WANTED_LIMIT:
             wanted.owners[owner] = None
@@ -107,11 +107,11 @@ class Fetches:
 
 MISSING_AFTER = 30.0
 """Seconds after which a part that cannot be fetched makes this peer's answers degraded."""
-# Limit for the missing parts that are tracked; roots reveal the others.
+# Limit for the missing parts that are tracked; digests reveal the others.
 _LIMIT = 1024
 # Time between two checks, in seconds.
 _CHECK_EVERY = 1.0
-# The time between two attempts for one part doubles with each failure, up to this.
+# Backoff: the time between two attempts for one part doubles with each failure, up to this.
 _LONGEST_WAIT = 60.0
 _SOURCES_LIMIT = 8
 # Number of random members among which one that was not asked yet is chosen.

@@ -1,4 +1,4 @@
-"""The members in an exchange: each side lists all that it knows, and since when dead ones are gone.
+"""The member lists of an exchange: all members that a side knows, with the age of deaths.
 
 If one side lists a life of a member that is over at the other side, the other side answers with the
 later update.

@@ -1,4 +1,4 @@
-"""The exchanges of one peer, begun here or accepted: their limits, and how they end."""
+"""The open exchanges of one peer, begun here or accepted: their limits, and how they end."""
 
 from collections.abc import Mapping
 
@@ -10,28 +10,28 @@ from gossamer.gossip.util import FairSlots, Signal
 
 from ._push_pull import UNWELCOME, SyncContext, SyncExchange
 
-# Places for inbound exchanges: a few at a time, and a limited number of items from each host.
+# Slots for inbound exchanges: a few at a time, and a limited number of items from each host.
 
-# In milliseconds. A peer that finds no place may return after a random time in this range.
+# In milliseconds. A peer that finds no slot may return after a random time in this range.
 _BUSY_MS = (100, 400)
 # In seconds. A host that always sends as many items as allowed uses about 8 % of a core here.
 _BROUGHT_WINDOW = 10.0
 
 
 class InboundLimits:
-    """The places for inbound exchanges, and the number of items that each host sent recently."""
+    """The slots for inbound exchanges, and the number of items that each host sent recently."""
 
     def __init__(self, context: Context, now: float) -> None:
         self._config = context.config
         self._rng = context.rng
         self._counters = context.counters
-        self.places = FairSlots(context.config.inbound_exchanges)
+        self.slots = FairSlots(context.config.inbound_exchanges)
         # The number of items from each host that was served in this window.
         self._brought: dict[str, int] = {}
         self._brought_until = now
 
     def enter(self, host: str, now: float) -> int | None:
-        """Take a place for an inbound exchange; return None if there is one.
+        """Take a slot for an inbound exchange; return None if there is one.
 
         Otherwise, return the milliseconds after which the initiator may try again.
         """
@@ -39,14 +39,14 @@ class InboundLimits:
             self._brought_until = now + _BROUGHT_WINDOW
             self._brought.clear()
         too_much = self._brought.get(host, 0) >= self._config.host_items
-        if too_much or not self.places.acquire(host):
+        if too_much or not self.slots.acquire(host):
             self._counters.add("refused_exchanges")
             return self._rng.randint(*_BUSY_MS)
         return None
 
     def leave(self, host: str, brought: int) -> None:
-        """Free a place after an exchange in which the host sent `brought` items."""
-        self.places.release(host)
+        """Free a slot after an exchange in which the host sent `brought` items."""
+        self.slots.release(host)
         self._brought[host] = self._brought.get(host, 0) + brought
 
 
@@ -81,7 +81,7 @@ class Exchanges:
     @property
     def served(self) -> int:
         """The number of running exchanges that other peers began."""
-        return len(self.inbound_limits.places)
+        return len(self.inbound_limits.slots)
 
     @property
     def under_way(self) -> Mapping[Address, SyncExchange]:
@@ -126,7 +126,7 @@ class Exchanges:
 
     def accept(self, sender: Address, now: float) -> SyncExchange:
         """Return the responder's side of a stream that `sender` opened."""
-        # An initiator sends its first frame at once; a silent one would occupy a place for nothing.
+        # An initiator sends its first frame at once; a silent one would occupy a slot for nothing.
         deadline = now + min(_FIRST_FRAME, self._config.stream_timeout)
         return SyncExchange(
             self._context,
@@ -140,7 +140,7 @@ class Exchanges:
         )
 
     def closed(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
-        """Free the place of an exchange, and announce its end."""
+        """Free the slot of an exchange, and announce its end."""
         if exchange.has_place:
             exchange.has_place = False
             self.inbound_limits.leave(exchange.address[0], exchange.brought)

@@ -1,9 +1,11 @@
-"""The exchange of state: members, and the parts in which two peers differ.
+"""Push-pull sync: two peers exchange their members, and the parts in which they differ.
+
+It is memberlist's push/pull over TCP, except that only the parts that differ travel.
 
     initiator                                   responder
     OPEN    self                          -->
                                           <--   HELLO   self (or a refusal, or BUSY)
-    ASK     root, heads or buckets        -->
+    ASK     digest, heads or buckets        -->
                                           <--   MEMBERS if the members differ (or BUSY)
                                           <--   WANT and PARTS, if ASK had heads; else HEADS
     MEMBERS in return; PARTS that the
@@ -92,8 +94,8 @@ class SyncContext:
 T = TypeVar("T")
 
 # Limit for the merged parts that a peer passes on as rumors. Other members mostly have the changes
-# that a repair finds, and then a few rumors cost little. They lack them after a partition that was
-# too short for members to be declared dead, and exchanges alone would take seconds.
+# that anti-entropy finds, and then a few rumors cost little. They lack them after a partition that
+# was too short for members to be declared dead, and exchanges alone would take seconds.
 _RUMORS: dict[Purpose, int] = {"join": 256, "heal": 256, "repair": 16, "fetch": 0}
 _OPENING = 2.0
 UNWELCOME = "the initiator is not admitted"
@@ -127,7 +129,7 @@ def answer_probe(context: Context, probe: StreamProbe, now: float) -> StreamAck 
 class SyncExchange(Exchange):
     """One exchange of state; this peer is the responder if the purpose is `inbound`.
 
-    `enter` gives a host a place, or returns the milliseconds after which it may try again.
+    `enter` gives a host a slot, or returns the milliseconds after which it may try again.
     `closed` is called at the end.
     """
 
@@ -341,7 +343,7 @@ class SyncExchange(Exchange):
             return
         # ASK cannot be a recording, so the initiator gets the time for a whole exchange.
         self.deadline = now + self._config.stream_timeout
-        # A later version may have other purposes. They count as a repair, which
+        # A later version may have other purposes. They count as anti-entropy, which
         # covers every difference.
         purpose = _PURPOSES[frame.purpose] if frame.purpose < len(_PURPOSES) else "repair"
         self.owners = frame.owners

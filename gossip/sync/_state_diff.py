@@ -1,4 +1,7 @@
-"""The parts in an exchange: how two peers find the parts that differ, and send and merge them.
+"""The state diff of a sync: how two peers find the parts that differ, and send and merge them.
+
+The heads are a version vector, the digest of Scuttlebutt (van Renesse and others 2008).
+The buckets do the job of Dynamo's Merkle trees (DeCandia and others 2007), with a single level.
 
 They compare parts by their heads: owner, epoch and version of each part.
 A small mesh compares all heads at once. A large one first compares 1,024 bucket fingerprints

@@ -1,4 +1,4 @@
-"""The basis of all other rooms: settings, timers, bounded tables, strict CBOR."""
+"""Utilities of all other packages: settings, timers, bounded maps, strict CBOR."""
 
 from ._bounded_maps import BoundedMap as BoundedMap, FairSlots as FairSlots
 from ._cbor import (

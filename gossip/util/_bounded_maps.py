@@ -1,4 +1,4 @@
-"""Tables with a limit: a dict that drops its oldest entry, and places that hosts share fairly."""
+"""Bounded maps: a dict that drops its oldest entry, and slots that hosts share fairly."""
 
 from typing import TypeVar
 
@@ -28,16 +28,16 @@ class BoundedMap(dict[K, V]):
         return oldest, self.pop(oldest)
 
 
-# Fair shares: a host may take a place only while it has fewer places than are free.
+# Fair shares: a host may take a slot only while it has fewer slots than are free.
 #
-# So a single host gets at most half of all places, the next host half of the rest, and so on
+# So a single host gets at most half of all slots, the next host half of the rest, and so on
 # (dynamic thresholds, Choudhury and Hahne, IEEE/ACM Transactions on Networking 6(2), 1998, with a
-# factor of one). A new host finds a free place unless many hosts act together, and no setting has
-# to fix a number of places per host.
+# factor of one). A new host finds a free slot unless many hosts act together, and no setting has
+# to fix a number of slots per host.
 
 
 class FairSlots:
-    """A bounded number of places, each taken by a host."""
+    """A bounded number of slots, each taken by a host."""
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
@@ -49,11 +49,11 @@ class FairSlots:
 
     @property
     def hosts(self) -> int:
-        """The number of hosts that have a place."""
+        """The number of hosts that have a slot."""
         return len(self._held)
 
     def acquire(self, host: str) -> bool:
-        """Take a place for `host`; return False, and change nothing, if it has its share."""
+        """Take a slot for `host`; return False, and change nothing, if it has its share."""
         held = self._held.get(host, 0)
         if held >= self.limit - self._taken:
             return False
@@ -62,7 +62,7 @@ class FairSlots:
         return True
 
     def release(self, host: str) -> None:
-        """Free one of the places of `host`."""
+        """Free one of the slots of `host`."""
         held = self._held.pop(host) - 1
         if held:
             self._held[host] = held

@@ -117,7 +117,7 @@ class GossipConfig:
     """Number of children of a peer in a rumor's tree."""
 
     settle: float = 0.5
-    """A peer repairs a difference of roots if its own root has not changed for this time."""
+    """Anti-entropy syncs when digests differ and its own has not changed for this time."""
     stream_timeout: float = 10.0
     """Deadline for one exchange over a stream."""
     stream_rate: int = 256 * 1024

@@ -1,4 +1,4 @@
-"""Keeps a peer running when its own code fails on a record: the record is set aside.
+"""Quarantine: a record on which this peer's own code fails is set aside, and the peer runs on.
 
 Each record reaches all peers. If a bug in the code that reads it ended the process, one record
 would end all peers at once.

@@ -26,7 +26,7 @@ from ._harness import (
 )
 from ._models import two_way
 
-# Different roots are repaired only after this time, so never in an experiment.
+# Anti-entropy begins only after this time, so never in an experiment.
 _NEVER = 10**8
 
 SWIM_2002: dict[str, Any] = {
@@ -49,7 +49,7 @@ SWIM_2002: dict[str, Any] = {
 """Das, Gupta, Motivala 2002, section 5: a period of 2 s, one relay, updates on pings and acks.
 
 The settings switch off Gossamer's additions: immediate sends along trees, probes over streams,
-witnesses that probe immediately, isolation, the guard for suspended processes, repair by roots.
+witnesses that probe immediately, isolation, the guard for suspended processes, repair by digests.
 """
 
 # Trials

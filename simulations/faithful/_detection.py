@@ -12,9 +12,9 @@ class Accusations:
 
     A member is reachable if there is a path in both directions, also over other peers, since
     indirect probes use such paths.
-    A cut can cause a suspicion that spreads, or becomes a death, only after the cut. These count
-    as well, and also separately: an accusation was caused by a cut if the first accuser could not
-    reach the member at that time.
+    A partition can cause a suspicion that spreads, or becomes a death, only after the partition.
+    These count as well, and also separately: an accusation was caused by a partition if the first
+    accuser could not reach the member at that time.
     `touched` has the peers that an event ever paused, slowed, held or disturbed.
     """
 
@@ -31,7 +31,7 @@ class Accusations:
         self._deaths_at_healthy = 0
         self._suspicions_by_partition = 0
         self._deaths_by_partition = 0
-        # One byte for each pair of observer and member: 1 if a cut caused the accusation.
+        # One byte for each pair of observer and member: 1 if a partition caused the accusation.
         self._caused_by_partition: dict[int, bytearray] = {}
 
     def suspected(self, observer: int, subject: int, accuser: int) -> None:
@@ -53,7 +53,7 @@ class Accusations:
                 self._deaths_at_healthy += not self._touched[observer]
 
     def _note_cause(self, observer: int, subject: int, accuser: int) -> bool:
-        """Record and return whether a cut caused an accusation."""
+        """Record and return whether a partition caused an accusation."""
         theirs = self._caused_by_partition.get(accuser)
         by_partition = not self._reach.linked(observer, subject) or (
             theirs is not None and bool(theirs[subject])
@@ -65,7 +65,7 @@ class Accusations:
 
     @property
     def of_the_detector(self) -> tuple[int, int]:
-        """False suspicions and deaths so far, without those that a cut caused."""
+        """False suspicions and deaths so far, without those that a partition caused."""
         return (
             self._suspicions - self._suspicions_by_partition,
             self._deaths - self._deaths_by_partition,

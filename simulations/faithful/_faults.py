@@ -13,7 +13,7 @@ Undo = Callable[[], object]
 
 
 def partition(world: World, sides: Sequence[Sequence[int]], *, one_way: bool) -> Undo:
-    """Cut the sides off from one another; if `one_way`, only from the first to the second."""
+    """Partition the network between the sides; if `one_way`, only from the first to the second."""
     peers = [[world.peers[peer] for peer in side] for side in sides]
     guard = world.mesh.cut_one_way(*peers) if one_way else world.mesh.cut(*peers)
     barrier = world.reach.raise_barrier(sides, one_way=one_way)

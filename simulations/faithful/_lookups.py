@@ -25,7 +25,7 @@ from ._truth import Reachability, Subject, Truth
 #
 # An answer can be wrong about an instance in four ways. The instance is missing, although it runs
 # and the caller can reach it. Or it has ended, and is returned as verified, as unverified, or
-# behind a cut, where the caller's peer cannot detect the end.
+# behind a partition, where the caller's peer cannot detect the end.
 
 
 class Wrong(IntEnum):
@@ -72,9 +72,9 @@ class Tally:
     ) -> None:
         """Count a lookup with these kinds of errors.
 
-        `misses_behind_partition`: it missed an instance behind a cut.
-        `unreachable` has an item for each running instance behind a cut that it returned: whether
-        it was verified.
+        `misses_behind_partition`: it missed an instance behind a partition.
+        `unreachable` has an item for each running instance behind a partition that it returned:
+        whether it was verified.
         """
         self._made += 1
         self._missing_behind_cut += misses_behind_partition and not wrong
@@ -318,7 +318,7 @@ class AnswerChecks:
             return *whole, self._all.services[service], self.event.services[service]
         return whole
 
-    # Returns the errors of an answer by instance, and whether it misses any behind a cut.
+    # Returns the errors of an answer by instance, and whether it misses any behind a partition.
     def _find_errors(
         self, peer: int, service: str, found: Sequence[Instance]
     ) -> tuple[dict[str, Wrong], bool]:

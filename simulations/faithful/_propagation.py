@@ -10,12 +10,12 @@ from gossamer.simulations.report import Convergence, Curve, HealingTimes, Spread
 
 from ._truth import Reachability
 
-# The interval at which roots are compared after a cut, and so the precision of the result.
+# The interval at which digests are compared after a partition, and so the precision of the result.
 _CHECK_INTERVAL = 0.01
 
 
 class Heals:
-    """Measures the time from the end of the last cut until all running peers have equal roots."""
+    """Measures the time from the end of the last partition until all digests are equal."""
 
     def __init__(self, mesh: Mesh, peers: Sequence[SimulatedPeer], present: Sequence[bool]) -> None:
         self._mesh = mesh
@@ -28,13 +28,13 @@ class Heals:
         self._last_different = (0, 0)
 
     def healed(self) -> None:
-        """Start a measurement, because the last cut has ended."""
+        """Start a measurement, because the last partition has ended."""
         self._heals += 1
         self._under_way = self._heals
         self._mesh.clock.call_at(self._mesh.now, self._check, (self._heals, self._mesh.now))
 
     def parted(self) -> None:
-        """Abandon the current measurement, because there is a new cut."""
+        """Abandon the current measurement, because there is a new partition."""
         self._under_way = None
 
     def result(self) -> HealingTimes:
@@ -42,7 +42,7 @@ class Heals:
         return HealingTimes(heals=self._heals, equal_roots=Spread.of(self._took))
 
     def equal(self) -> bool:
-        """Return whether all running peers have equal roots."""
+        """Return whether all running peers have equal digests."""
         one, other = self._last_different
         if one != other and self._differ(one, other):
             return False

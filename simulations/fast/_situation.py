@@ -1,4 +1,4 @@
-"""Reads the events that this model covers: crashes, and cuts that last until the end."""
+"""The situation that this model covers: crashes, and partitions that last until the end."""
 
 from dataclasses import dataclass
 from math import inf, log10
@@ -24,7 +24,8 @@ Mask = NDArray[np.bool_]
 Numbers = NDArray[np.int64]
 
 _INSTEAD = "use --model faithful"
-# The sides of a cut declare each other dead after this many probe intervals and one suspicion.
+# The sides of a partition declare each other dead after this many probe intervals and one
+# suspicion.
 _UNTIL_SUSPECTED = 3
 
 
@@ -43,7 +44,7 @@ class Situation:
     partitioned_at: float
     side: NDArray[np.int64]
     parted_at: float
-    """When the sides of a cut have removed each other from their rings."""
+    """When the sides of a partition have removed each other from their rings."""
     happenings: list[Happening]
 
     @property

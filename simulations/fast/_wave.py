@@ -132,8 +132,8 @@ def _draw(rng: np.random.Generator, latency: Latency, shape: tuple[int, ...]) ->
 
 # From this many updates in one flush on there is no tree (gossip/dissemination/_broadcast.py).
 _BURST = 16
-# Roots that have differed for this many times `settle` are repaired even while they still change
-# (gossip/sync/_anti_entropy.py).
+# Digests that have differed for this many times `settle` lead to anti-entropy even while they still
+# change (gossip/sync/_anti_entropy.py).
 _UNSETTLED = 8
 # One-way delays of an exchange on a stream, after the ack that starts it: connect, accept, request,
 # response.
@@ -158,7 +158,7 @@ class RumorRule:
     """Other updates that a peer receives per second."""
     urgent: bool = True
     has_anti_entropy: bool = True
-    """Whether peers without the update can find that out by the roots on acks."""
+    """Whether peers without the update can find that out by the digests on acks."""
 
     @property
     def later(self) -> int:
@@ -397,10 +397,10 @@ def _run_anti_entropy(
     blocks: list[_Sends],
     reached: NDArray[np.bool_] | None,
 ) -> None:
-    """Spread the change by exchanges, which begin after an ack with another root.
+    """Spread the change by exchanges, which begin after an ack with another digest.
 
     Each step is one probe interval. A peer without the change begins an exchange at the first ack
-    of a peer that has it. A peer with the change begins one if its own root has not changed for
+    of a peer that has it. A peer with the change begins one if its own digest has not changed for
     `settle`.
     """
     n, interval = len(times), rule.probe_interval

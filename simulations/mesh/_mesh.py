@@ -235,13 +235,13 @@ class Mesh:
         return self.fabric.cut_one_way(_hosts(sources), _hosts(targets), kind=kind, above=above)
 
     def heal(self) -> None:
-        """Remove every cut."""
+        """Remove every partition."""
         self.fabric.heal()
 
     # Observations
 
     def converged(self, among: Iterable[SimulatedPeer] | None = None) -> bool:
-        """Whether the running peers, or those given, have equal roots."""
+        """Whether the running peers, or those given, have equal digests."""
         chosen = [peer for peer in self if peer.running] if among is None else among
         return len({peer.gossip.root for peer in chosen}) <= 1
 

@@ -1,4 +1,4 @@
-"""The results of a simulation; `Report.as_json` is the format of `report.json`.
+"""The results of a simulation; `SimulationReport.as_json` is the format of `report.json`.
 
 Times are seconds of virtual time, counted from the beginning of the scenario.
 A quantity that never occurred is None, not 0.

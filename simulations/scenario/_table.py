@@ -1,4 +1,4 @@
-"""Reads and checks single values of a scenario; each mistake has a message of one sentence."""
+"""Reads and checks the values of a scenario's TOML table; each mistake gets one sentence."""
 
 from __future__ import annotations
 

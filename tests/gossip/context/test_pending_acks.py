@@ -20,13 +20,13 @@ def test_an_answer_finds_its_asker_until_the_question_is_closed() -> None:
     questions.open(1, one)
     questions.open(2, other)
 
-    assert questions.asker(1) is one
-    assert questions.asker(2) is other
-    assert questions.asker(3) is None
+    assert questions.handler(1) is one
+    assert questions.handler(2) is other
+    assert questions.handler(3) is None
 
     questions.close(1, one)
     questions.close(3, one)
-    assert questions.asker(1) is None
+    assert questions.handler(1) is None
     assert len(questions) == 1
 
 
@@ -38,4 +38,4 @@ def test_of_two_questions_with_one_number_the_later_is_open() -> None:
     questions.open(1, other)
     questions.close(1, one)
 
-    assert questions.asker(1) is other
+    assert questions.handler(1) is other

@@ -97,11 +97,11 @@ def test_stores_agree_by_heads_alone() -> None:
     """Equal heads give equal roots, whether a replica got a snapshot or single operations."""
     one, other = OwnerStates(), OwnerStates()
     one.append(one.open("o", 3), [("k", b"1"), ("k", b"2")])
-    assert one.root != other.root
+    assert one.digest != other.digest
 
     other.replace(other.open("o", 1), 3, 2, {"k": b"2"})
 
-    assert one.root == other.root
+    assert one.digest == other.digest
     assert list(one.buckets) == list(other.buckets)
 
 

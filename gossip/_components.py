@@ -179,10 +179,10 @@ class Components:
         self.graceful_leave = GracefulLeave(
             context, self.broadcaster, is_meeting=lambda: bool(self.exchanges)
         )
-        self.partings = SplitCoordinator(context, self.handshake, mesh_ids, self.orders)
+        self.splits = SplitCoordinator(context, self.handshake, mesh_ids, self.orders)
         self.inbound = InboundDatagrams(
             context,
-            self.partings,
+            self.splits,
             self.broadcaster,
             self.membership,
             self.responder,

@@ -159,9 +159,9 @@ class Gossip:
         return self.inside.mesh_ids.present
 
     @property
-    def partings(self) -> SplitCoordinator:
+    def splits(self) -> SplitCoordinator:
         """The orders of this peer's operators to move members into a new mesh."""
-        return self.inside.partings
+        return self.inside.splits
 
     @property
     def seed_is_self(self) -> bool:

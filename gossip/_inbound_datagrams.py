@@ -53,7 +53,7 @@ class InboundDatagrams:
     def __init__(
         self,
         context: Context,
-        partings: SplitCoordinator,
+        splits: SplitCoordinator,
         broadcaster: Broadcaster,
         membership: Membership,
         responder: PingResponder,
@@ -75,7 +75,7 @@ class InboundDatagrams:
         self._refusals = context.refusals
         self._seal = context.seal
         self._outbox = context.outbox
-        self._partings = partings
+        self._splits = splits
         self._broadcaster = broadcaster
         self._membership = membership
         self._responder = responder
@@ -299,8 +299,8 @@ class InboundDatagrams:
     def _misdirected(self, packet: DatagramBody, epoch: int, sender: Address, now: float) -> None:
         """Handle a datagram for an earlier epoch of ours, or for another peer at this address."""
         self._counters.add("refused_epoch")
-        if self._partings.has_left(epoch):
-            farewell = self._partings.farewell(epoch, now)
+        if self._splits.has_left(epoch):
+            farewell = self._splits.farewell(epoch, now)
             if farewell is not None and self._may_correct(packet.source, now):
                 self._outbox.send(sender, packet.epoch, [], [farewell])
             return

@@ -24,7 +24,7 @@ def enter_new_mesh(before: Components, order: PartingOrdered, now: float) -> Com
     me = old.me
     mesh_ids.part(order.mesh_id, order.parted)
     me.say(born=me.born, marks=MemberFlags(0), rival=None)
-    me.epoch, me.incarnation, me.partings = me.epoch + 1, 0, me.partings + 1
+    me.epoch, me.incarnation, me.splits = me.epoch + 1, 0, me.splits + 1
     new = old.renewed(now)
     new.outbox.datagrams.extend(old.outbox.datagrams)
     new.events.extend(old.events)
@@ -33,7 +33,7 @@ def enter_new_mesh(before: Components, order: PartingOrdered, now: float) -> Com
     after = Components(new, mesh_ids, EarlierMesh(seeds=[*seeds]), now)
     after.seeds.companions.update(order.members.values())
     after.local_state.go_on(before.local_state, now)
-    after.partings.resume(before.partings, now)
+    after.splits.resume(before.splits, now)
     _forget_others(old, new, order, now)
     after.joining.go_on(now)
 

@@ -95,12 +95,12 @@ class _FollowerGuard:
     Otherwise it would be called again immediately, forever.
     """
 
-    __slots__ = ("_clock", "_gossip", "_poison", "_rests")
+    __slots__ = ("_clock", "_gossip", "_quarantine", "_rests")
 
-    def __init__(self, gossip: Gossip, poison: Quarantine, clock: Callable[[], float]) -> None:
+    def __init__(self, gossip: Gossip, quarantine: Quarantine, clock: Callable[[], float]) -> None:
         self._gossip = gossip
         self._clock = clock
-        self._poison = poison
+        self._quarantine = quarantine
         # By the follower's id: the end and the length of its pause.
         self._rests: dict[int, tuple[float, float]] = {}
 
@@ -112,9 +112,9 @@ class _FollowerGuard:
             try:
                 follower.handle_all(batch, now)
             except Exception as error:  # noqa: BLE001 - what others say must not end this peer
-                self._poison.check(error)
+                self._quarantine.check(error)
                 if not batch:
-                    self._poison.set_aside(error, _name(follower))
+                    self._quarantine.set_aside(error, _name(follower))
                     return
                 event, rest = batch[batch.at], batch[batch.at + 1 :]
                 if isinstance(event, PartChanged) and len(event.changes) > 1:
@@ -125,19 +125,19 @@ class _FollowerGuard:
                     batch, unexplained = _EventBatch(rest), None
             else:
                 if unexplained is not None:  # none of the single changes failed again
-                    self._poison.set_aside(unexplained, _name(follower))
+                    self._quarantine.set_aside(unexplained, _name(follower))
                 return
 
     def tick(self, follower: Follower, now: float) -> None:
         """Call a follower's tick if it is due."""
         if self.deadline(follower) > now:
             return
-        before = self._poison.count
+        before = self._quarantine.count
         try:
             follower.tick(now)
-            has_failed = self._poison.count > before and follower.deadline <= now
+            has_failed = self._quarantine.count > before and follower.deadline <= now
         except Exception as error:  # noqa: BLE001 - as above
-            self._poison.set_aside(error, _name(follower))
+            self._quarantine.set_aside(error, _name(follower))
             has_failed = True
         if has_failed:
             _, last = self._rests.get(id(follower), (0.0, _FIRST_REST / 2))
@@ -151,7 +151,7 @@ class _FollowerGuard:
         try:
             deadline = follower.deadline
         except Exception as error:  # noqa: BLE001 - as above
-            self._poison.set_aside(error, _name(follower))
+            self._quarantine.set_aside(error, _name(follower))
             return self._clock() + _FIRST_REST
         rest = self._rests.get(id(follower))
         return deadline if rest is None else max(deadline, rest[0])
@@ -160,13 +160,13 @@ class _FollowerGuard:
         if isinstance(event, PartChanged):
             part = self._gossip.parts.get(event.owner)
             version = 0 if part is None else part.version
-            self._poison.set_aside(
+            self._quarantine.set_aside(
                 error, _name(follower), event.owner, event.changes[0][0], version
             )
         else:
             member = getattr(event, "member", None)
             subject = getattr(event, "owner", "") if member is None else member.name
-            self._poison.set_aside(error, _name(follower), subject)
+            self._quarantine.set_aside(error, _name(follower), subject)
 
 
 def _name(follower: Follower) -> str:
@@ -179,7 +179,7 @@ class Runner:
     `send` and `call` carry out the core's requests.
     `clock` returns the core's monotonic time, and `wall` the Unix time.
 
-    Errors of followers go to `poison`.
+    Errors of followers go to `quarantine`.
     If it raises an error again, `drain` or `tick` raises it too, and the remaining followers miss
     the events of that turn.
     A driver must not continue after that.
@@ -199,10 +199,10 @@ class Runner:
         call: Callable[[Exchange], None],
         clock: Callable[[], float],
         wall: Callable[[], float] | None = None,
-        poison: Quarantine = STRICT,
+        quarantine: Quarantine = STRICT,
     ) -> None:
         self._gossip = gossip
-        self._guard = _FollowerGuard(gossip, poison, clock)
+        self._guard = _FollowerGuard(gossip, quarantine, clock)
         self._followers = followers
         self._send = send
         self._call = call

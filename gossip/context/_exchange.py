@@ -82,7 +82,7 @@ class Exchange:
         """The reason why this side refused the last frame, if that ended the conversation."""
         self._endpoint = endpoint
         # A conversation that began in another mesh is about the members of that mesh.
-        self._partings = endpoint.me.partings
+        self._splits = endpoint.me.splits
         self._gained = 0.0
         self._to_epoch = 0
         # The last bytes of the first frame of each side.
@@ -99,7 +99,7 @@ class Exchange:
         if self.finished:
             return
         endpoint = self._endpoint
-        if endpoint.me.partings != self._partings:
+        if endpoint.me.splits != self._splits:
             self.fail("this peer has another mesh", now)
             return
         endpoint.counters.add("frames_received")

@@ -30,7 +30,7 @@ class Identity:
     """Whether another process has the name, so that this peer publishes nothing."""
     former_below: int = EPOCH_LIMIT + 1
     """Only records with a lower epoch can be from an earlier life of this peer."""
-    partings: int = 0
+    splits: int = 0
     """How many times this process was moved to another mesh."""
     tail: bytes = OWN_TAIL
     """The items behind the frozen ones in its update; changes only with epoch or incarnation."""

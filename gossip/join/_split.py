@@ -240,18 +240,18 @@ class SplitCoordinator:
         """Move these members to a new mesh; the previous order must have finished."""
         wait = _FIRST + _FOR_EACH * len(members)
         order = Order(self._choose_id(members), dict(members), round(wait * 1000))
-        self.current = parting = SplitProgress(order, now + wait)
+        self.current = split = SplitProgress(order, now + wait)
         self._moving, self._stays = {}, False
         for name in members:
             row = self._table.get(name)
             if name == self._me.name:
-                self._timers.at(parting.begins_at, self._move_too)
+                self._timers.at(split.begins_at, self._move_too)
             elif row is not None and Capability.PARTS not in row.capabilities:
-                parting.troubles[name] = SplitFailure.VERSION
+                split.troubles[name] = SplitFailure.VERSION
             else:
                 self._moving[name] = _MovingMember()
         self._check(now)
-        return parting
+        return split
 
     def _choose_id(self, members: Iterable[str]) -> int:
         """Return the id of a mesh to which some of the members have moved already, or a new id.
@@ -266,18 +266,18 @@ class SplitCoordinator:
 
     def _check(self, now: float) -> None:
         """Call the members that are due, and check whether the order is complete."""
-        parting = self.current
-        if parting is None:
+        split = self.current
+        if split is None:
             return
         for name, each in self._moving.items():
             is_due = (
                 each.call is None and each.result is not CallResult.APART and now >= each.not_before
             )
             if is_due and self._open < _CALLS_AT_ONCE:
-                self._call(parting, name, each, now)
-        moves_too = self._me.name in parting.order.members and not self._stays
-        if now >= parting.begins_at + _PATIENCE or not (moves_too or self._expected):
-            self._finish(parting, now)
+                self._call(split, name, each, now)
+        moves_too = self._me.name in split.order.members and not self._stays
+        if now >= split.begins_at + _PATIENCE or not (moves_too or self._expected):
+            self._finish(split, now)
         else:
             self._timers.at(now + _CHECK_INTERVAL, self._check)
 
@@ -297,7 +297,7 @@ class SplitCoordinator:
         row = self._table.get(name)
         return row is not None and row.status.living
 
-    def _call(self, parting: SplitProgress, name: str, each: _MovingMember, now: float) -> None:
+    def _call(self, split: SplitProgress, name: str, each: _MovingMember, now: float) -> None:
         """Give a member the order, unless it has moved already."""
 
         def on_result(result: CallResult, seeds: Sequence[str], when: float) -> None:
@@ -305,62 +305,62 @@ class SplitCoordinator:
             each.call = None
             each.not_before = when + _RETRY_INTERVAL
             if result is CallResult.OBEYED:
-                each.not_before = max(each.not_before, parting.begins_at + _CHECK_INTERVAL)
-                parting.seeds[name] = tuple(seeds)
+                each.not_before = max(each.not_before, split.begins_at + _CHECK_INTERVAL)
+                split.seeds[name] = tuple(seeds)
             if result is not CallResult.NOTHING:
                 each.result = result
 
         self._open += 1
-        wait = max(0, round((parting.begins_at - now) * 1000))
+        wait = max(0, round((split.begins_at - now) * 1000))
         row = self._table.get(name)
         epoch = row.epoch if row is not None and row.status.living else None
         # After a merge, the member may not have all mesh ids yet. `JOINING` makes it identify
         # itself, instead of only denying a mesh that it has left before.
         meeting = Meeting(0) if epoch is None else Meeting.JOINING
         greeting = replace(self._handshake.greet(now), mesh_ids=self._mesh_ids.all, meeting=meeting)
-        order = replace(parting.order, wait=wait)
+        order = replace(split.order, wait=wait)
         each.call = SplitCall(self._endpoint, greeting, name, epoch, order, on_result, now + _CALL)
         self._calls.append(each.call)
 
     def _move_too(self, now: float) -> None:
         """Move as well, if all other members have confirmed the order."""
-        parting = self.current
-        assert parting is not None
-        if parting.troubles or any(e.result is CallResult.NOTHING for e in self._moving.values()):
+        split = self.current
+        assert split is not None
+        if split.troubles or any(e.result is CallResult.NOTHING for e in self._moving.values()):
             self._stays = True
             return
-        order = replace(parting.order, wait=0)
-        parting.seeds[self._me.name] = self._orders.seeds_to_others(order)
+        order = replace(split.order, wait=0)
+        split.seeds[self._me.name] = self._orders.seeds_to_others(order)
         self._orders.plan(order, self._me.name, self._mesh_ids.all, now)
 
     def _check_arrivals(self, now: float) -> None:
         """In the new mesh, check whether the members that confirmed the order have arrived."""
-        parting = self.current
-        assert parting is not None
+        split = self.current
+        assert split is not None
         for name, each in self._moving.items():
             if self._is_alive(name):
                 each.result = CallResult.APART
-        if now >= parting.begins_at + _PATIENCE or all(
+        if now >= split.begins_at + _PATIENCE or all(
             each.result is CallResult.APART for each in self._moving.values()
         ):
-            parting.parted[self._me.name] = None
-            self._finish(parting, now)
+            split.parted[self._me.name] = None
+            self._finish(split, now)
         else:
             self._timers.at(now + _CHECK_INTERVAL, self._check_arrivals)
 
-    def _finish(self, parting: SplitProgress, now: float) -> None:
+    def _finish(self, split: SplitProgress, now: float) -> None:
         for name, each in self._moving.items():
             if each.call is not None:
                 each.call.fail("given up", now)  # it must not move after it is reported
             if each.result is CallResult.APART:
-                parting.parted[name] = None
+                split.parted[name] = None
             else:
                 obeyed = each.result is CallResult.OBEYED
-                parting.troubles[name] = SplitFailure.UNDONE if obeyed else SplitFailure.UNREACHED
+                split.troubles[name] = SplitFailure.UNDONE if obeyed else SplitFailure.UNREACHED
         me = self._me.name
-        if me in parting.order.members and me not in parting.parted:
-            parting.troubles[me] = SplitFailure.STAYED if self._stays else SplitFailure.UNDONE
-        for name in parting.parted:
-            self.former.keep(name, (parting.order.mesh_id, parting.order.members[name]))
+        if me in split.order.members and me not in split.parted:
+            split.troubles[me] = SplitFailure.STAYED if self._stays else SplitFailure.UNDONE
+        for name in split.parted:
+            self.former.keep(name, (split.order.mesh_id, split.order.members[name]))
         self.current = None
-        parting.finished = True
+        split.finished = True

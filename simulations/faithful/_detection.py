@@ -7,7 +7,7 @@ from gossamer.simulations.report import Detection, FalseAccusations, Spread
 from ._truth import Reachability
 
 
-class Accusations:
+class AccusationCounter:
     """Counts suspicions and deaths of running members, at observers that could reach them.
 
     A member is reachable if there is a path in both directions, also over other peers, since
@@ -102,7 +102,7 @@ class _Crash:
         return waited
 
 
-class Crashes:
+class CrashTracker:
     """Follows each crash until all peers that ran, and could reach the crashed one, detect it."""
 
     def __init__(self, reach: Reachability, present: Sequence[bool]) -> None:

@@ -19,7 +19,7 @@ from gossamer.peers.state.registry import Registry
 from gossamer.simulations import FabricClock
 from gossamer.simulations.report import LookupTotals, ServiceLookups, Spread
 
-from ._truth import Reachability, Subject, Truth
+from ._truth import GroundTruth, Reachability, Subject
 
 # Totals of answers: of a whole run, of one event, or of one service.
 #
@@ -28,7 +28,7 @@ from ._truth import Reachability, Subject, Truth
 # behind a partition, where the caller's peer cannot detect the end.
 
 
-class Wrong(IntEnum):
+class WrongKind(IntEnum):
     """The kinds of wrong answers about an instance."""
 
     MISSING = 0
@@ -37,7 +37,7 @@ class Wrong(IntEnum):
     DEAD_BEHIND_CUT = 3
 
 
-class Tally:
+class LookupTally:
     """Counts lookups by their results, and collects the durations of wrong answers."""
 
     __slots__ = (
@@ -59,13 +59,13 @@ class Tally:
         self._missing_behind_cut = 0
         self._unreachable = 0
         self._unreachable_verified = 0
-        self._answers = [0] * len(Wrong)
+        self._answers = [0] * len(WrongKind)
         self._wrong_for = array("d")
         self._verified = array("d")
 
     def answered(
         self,
-        wrong: Collection[Wrong],
+        wrong: Collection[WrongKind],
         *,
         misses_behind_partition: bool,
         unreachable: Collection[bool],
@@ -84,7 +84,7 @@ class Tally:
             self._wrong += 1
             for kind in wrong:
                 self._answers[kind] += 1
-            self._dead += any(kind is not Wrong.MISSING for kind in wrong)
+            self._dead += any(kind is not WrongKind.MISSING for kind in wrong)
 
     def add_wrong_for(self, seconds: float) -> None:
         """Add the time for which one peer's answer about one instance was wrong."""
@@ -94,9 +94,9 @@ class Tally:
         """Add the time for which one peer returned an ended instance as verified."""
         self._verified.append(seconds)
 
-    def copy(self) -> Tally:
+    def copy(self) -> LookupTally:
         """Return an independent tally with the same counts."""
-        other = Tally()
+        other = LookupTally()
         for name in self.__slots__:
             value = getattr(self, name)
             setattr(other, name, value if isinstance(value, int) else value[:])
@@ -122,16 +122,16 @@ class Tally:
         )
 
 
-class Tallies:
+class LookupTallies:
     """A tally for all lookups, and one for each service that has callers."""
 
     __slots__ = ("services", "whole")
 
     def __init__(self, services: Iterable[str]) -> None:
-        self.whole = Tally()
-        self.services = {service: Tally() for service in services}
+        self.whole = LookupTally()
+        self.services = {service: LookupTally() for service in services}
 
-    def __iter__(self) -> Iterator[Tally]:
+    def __iter__(self) -> Iterator[LookupTally]:
         yield self.whole
         yield from self.services.values()
 
@@ -140,12 +140,12 @@ class WrongAnswer(NamedTuple):
     """A period in which one peer's answer about one instance is wrong."""
 
     since: float
-    kind: Wrong
+    kind: WrongKind
     kind_since: float
-    tallies: tuple[Tally, ...]
+    tallies: tuple[LookupTally, ...]
     """The tallies that get its duration at the end."""
 
-    def change_kind(self, kind: Wrong, now: float) -> WrongAnswer:
+    def change_kind(self, kind: WrongKind, now: float) -> WrongAnswer:
         """Continue with another kind of error."""
         self._end_kind(now)
         return self._replace(kind=kind, kind_since=now)
@@ -158,7 +158,7 @@ class WrongAnswer(NamedTuple):
                 tally.add_wrong_for(now - self.since)
 
     def _end_kind(self, now: float) -> None:
-        if self.kind is Wrong.DEAD_VERIFIED and now > self.kind_since:
+        if self.kind is WrongKind.DEAD_VERIFIED and now > self.kind_since:
             for tally in self.tallies:
                 tally.add_verified_for(now - self.kind_since)
 
@@ -186,7 +186,7 @@ class AnswerChecks:
 
     def __init__(
         self,
-        truth: Truth,
+        truth: GroundTruth,
         reach: Reachability,
         registries: Sequence[Registry | None],
         active: Sequence[bool],
@@ -206,7 +206,7 @@ class AnswerChecks:
         """The tallies for lookups and errors since the latest event."""
         # The current wrong answers of each peer, by service and instance.
         self._open: list[dict[str, dict[str, WrongAnswer]]] = [{} for _ in active]
-        self.wrong = [0] * len(Wrong)
+        self.wrong = [0] * len(WrongKind)
         """The number of (peer, instance) pairs that are wrong now, by kind."""
 
     @property
@@ -253,7 +253,7 @@ class AnswerChecks:
                 if shown is not None and found:
                     kind = self._ended(peer, shown)
             elif not found and self._serves(peer, owner, (service, name)):
-                kind = Wrong.MISSING
+                kind = WrongKind.MISSING
             open_ = self._open[peer].get(service, _NONE)
             before = open_.get(name)
             if kind is not (None if before is None else before.kind):
@@ -287,12 +287,12 @@ class AnswerChecks:
         """Return the totals for the callers of each service."""
         return self.results([self._all])[0][1]
 
-    def tallies(self) -> Tallies:
+    def tallies(self) -> LookupTallies:
         """Return new tallies; set them as `event`."""
-        return Tallies(self._callers)
+        return LookupTallies(self._callers)
 
     def results(
-        self, counted: Sequence[Tallies]
+        self, counted: Sequence[LookupTallies]
     ) -> list[tuple[LookupTotals, list[ServiceLookups]]]:
         """Return the totals of each item, and by service; errors that last count until now."""
         copies = {id(tally): tally.copy() for tallies in counted for tally in tallies}
@@ -312,7 +312,7 @@ class AnswerChecks:
             for tallies in counted
         ]
 
-    def _tallies_for(self, peer: int, service: str) -> tuple[Tally, ...]:
+    def _tallies_for(self, peer: int, service: str) -> tuple[LookupTally, ...]:
         whole = self._all.whole, self.event.whole
         if peer in self._callers.get(service, ()):
             return *whole, self._all.services[service], self.event.services[service]
@@ -321,7 +321,7 @@ class AnswerChecks:
     # Returns the errors of an answer by instance, and whether it misses any behind a partition.
     def _find_errors(
         self, peer: int, service: str, found: Sequence[Instance]
-    ) -> tuple[dict[str, Wrong], bool]:
+    ) -> tuple[dict[str, WrongKind], bool]:
         up = self._truth.up(service)
         wrong = {each.id: self._ended(peer, each) for each in found if each.id not in up}
         behind_partition = False
@@ -330,12 +330,12 @@ class AnswerChecks:
             for name, owner in up.items():
                 if name not in shown:
                     if self._serves(peer, owner, (service, name)):
-                        wrong[name] = Wrong.MISSING
+                        wrong[name] = WrongKind.MISSING
                     else:
                         behind_partition = True
         return wrong, behind_partition
 
-    def _unreachable(self, peer: int, found: Lookup, wrong: Mapping[str, Wrong]) -> list[bool]:
+    def _unreachable(self, peer: int, found: Lookup, wrong: Mapping[str, WrongKind]) -> list[bool]:
         up, service = self._truth.up(found.service), found.service
         return [
             each.verified
@@ -343,15 +343,15 @@ class AnswerChecks:
             if each.id not in wrong and not self._serves(peer, up[each.id], (service, each.id))
         ]
 
-    def _ended(self, peer: int, shown: Instance) -> Wrong:
+    def _ended(self, peer: int, shown: Instance) -> WrongKind:
         if not self._reach.direct(peer, self._number[shown.owner]):
-            return Wrong.DEAD_BEHIND_CUT
-        return Wrong.DEAD_VERIFIED if shown.verified else Wrong.DEAD_MARKED
+            return WrongKind.DEAD_BEHIND_CUT
+        return WrongKind.DEAD_VERIFIED if shown.verified else WrongKind.DEAD_MARKED
 
     def _serves(self, peer: int, owner: int, subject: Subject) -> bool:
         return self._reach.direct(peer, owner, beside=subject in self._truth.leased)
 
-    def _record_errors(self, peer: int, service: str, wrong: dict[str, Wrong]) -> None:
+    def _record_errors(self, peer: int, service: str, wrong: dict[str, WrongKind]) -> None:
         services = self._open[peer]
         open_ = services.get(service)
         if open_ is None:

@@ -16,10 +16,10 @@ from gossamer.gossip import (
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Mesh, SimulatedPeer
 
-from ._detection import Accusations, Crashes
+from ._detection import AccusationCounter, CrashTracker
 from ._lookups import AnswerChecks
-from ._propagation import Heals, Propagation
-from ._truth import DEAD, UNKNOWN, MemberViews, Reachability, Truth
+from ._propagation import HealingTimer, Propagation
+from ._truth import DEAD, UNKNOWN, GroundTruth, MemberViews, Reachability
 
 
 class Measures:
@@ -35,7 +35,7 @@ class Measures:
         active: Sequence[bool],
         touched: Sequence[bool],
         reach: Reachability,
-        truth: Truth,
+        truth: GroundTruth,
         callers: Mapping[str, Collection[int]],
     ) -> None:
         self._peers = peers
@@ -46,10 +46,10 @@ class Measures:
         self.views = MemberViews(len(present))
         self.changes = Propagation(reach, present)
         self.joins = Propagation(reach, present)
-        self.crashes = Crashes(reach, present)
-        self.accusations = Accusations(reach, present, touched)
-        self.heals = Heals(mesh, peers, present)
-        self.returns = Heals(mesh, peers, present)
+        self.crashes = CrashTracker(reach, present)
+        self.accusations = AccusationCounter(reach, present, touched)
+        self.heals = HealingTimer(mesh, peers, present)
+        self.returns = HealingTimer(mesh, peers, present)
         """As `heals`, from the latest start of a peer."""
         self.starts = 0
         self.answers = AnswerChecks(truth, reach, registries, active, number, self._clock, callers)

@@ -14,7 +14,7 @@ from ._truth import Reachability
 _CHECK_INTERVAL = 0.01
 
 
-class Heals:
+class HealingTimer:
     """Measures the time from the end of the last partition until all digests are equal."""
 
     def __init__(self, mesh: Mesh, peers: Sequence[SimulatedPeer], present: Sequence[bool]) -> None:

@@ -21,7 +21,7 @@ from gossamer.simulations.scenario import Scenario, peer_zones
 
 from ._measures import Measures
 from ._network_model import network_rules
-from ._samples import Chapters, Meter, Sampler
+from ._samples import EventPeriods, Sampler, TrafficMeter
 from ._theory import theory
 from ._timeline import Timeline
 from ._truth import peer_address
@@ -58,9 +58,9 @@ def run_faithful(
     with _few_collections():
         measures = _warm_up(world, workload, scenario, progress)
     zero = world.now
-    meter = Meter(world.mesh)
+    meter = TrafficMeter(world.mesh)
     sampler = Sampler(world, measures, meter, workload.calls, zero, scenario.duration)
-    chapters = Chapters(
+    chapters = EventPeriods(
         measures.answers, measures.accusations, world.mesh.fabric, lambda: world.now, zero
     )
     timeline = Timeline(world, scenario, zero, chapters)
@@ -147,10 +147,10 @@ def _report(
     workload: Workload,
     writers: KeyWriters,
     measures: Measures,
-    meter: Meter,
+    meter: TrafficMeter,
     sampler: Sampler,
     timeline: Timeline,
-    chapters: Chapters,
+    chapters: EventPeriods,
 ) -> Callable[[float, float], SimulationReport]:
     joins = measures.joins.result()
     together = scenario.start == "together"

@@ -13,8 +13,8 @@ from gossamer.simulations.report import EventTotals, ProcessorTime, Series, Traf
 from gossamer.simulations.scenario import Scenario
 
 from ._calls import Calls
-from ._detection import Accusations
-from ._lookups import AnswerChecks, Tallies, Wrong
+from ._detection import AccusationCounter
+from ._lookups import AnswerChecks, LookupTallies, WrongKind
 from ._measures import Measures
 from ._truth import ALIVE, DEAD, LEFT, SUSPECT
 from ._world import World
@@ -26,19 +26,19 @@ Counts = tuple[int, int, int, int]
 
 
 @dataclass(slots=True)
-class Chapter:
+class EventPeriod:
     """The totals from one event until the next, summed over its repetitions."""
 
     event: str
     at: float
-    tallies: Tallies
+    tallies: LookupTallies
     what: str = ""
     times: int = 0
     seconds: float = 0.0
     counts: Counts = (0, 0, 0, 0)
 
 
-class Chapters:
+class EventPeriods:
     """Assigns all measurements to the latest event.
 
     `zero` is the beginning of the scenario, on the mesh's clock.
@@ -47,7 +47,7 @@ class Chapters:
     def __init__(
         self,
         answers: AnswerChecks,
-        accusations: Accusations,
+        accusations: AccusationCounter,
         fabric: Fabric,
         now: Callable[[], float],
         zero: float,
@@ -57,18 +57,18 @@ class Chapters:
         self._fabric = fabric
         self._now = now
         self._zero = zero
-        self._chapters: dict[tuple[int, str], Chapter] = {}
-        self._latest = Chapter(START, 0.0, answers.tallies())
+        self._chapters: dict[tuple[int, str], EventPeriod] = {}
+        self._latest = EventPeriod(START, 0.0, answers.tallies())
         self._since = now()
         self._before = self._counts()
         self.turn(-1, START).what = "the beginning"
 
-    def turn(self, number: int, event: str) -> Chapter:
+    def turn(self, number: int, event: str) -> EventPeriod:
         """Begin or continue the chapter of an event, or of its end (`HEAL`), and return it."""
         self._close()
         chapter = self._chapters.get((number, event))
         if chapter is None:
-            chapter = Chapter(event, self._now() - self._zero, self._answers.tallies())
+            chapter = EventPeriod(event, self._now() - self._zero, self._answers.tallies())
             self._chapters[number, event] = chapter
         chapter.times += 1
         self._latest = chapter
@@ -114,7 +114,7 @@ class Chapters:
         )
 
 
-class Meter:
+class TrafficMeter:
     """Measures the traffic and processor time of a mesh, from the creation of this object."""
 
     def __init__(self, mesh: Mesh) -> None:
@@ -190,7 +190,7 @@ class Sampler:
         self,
         world: World,
         measures: Measures,
-        meter: Meter,
+        meter: TrafficMeter,
         calls: Calls,
         zero: float,
         duration: float,
@@ -239,10 +239,10 @@ class Sampler:
         series.roots.append(len(roots))
         answers = self._measures.answers
         series.wrong.append(answers.wrong_pairs)
-        series.wrong_missing.append(answers.wrong[Wrong.MISSING])
-        series.wrong_dead_verified.append(answers.wrong[Wrong.DEAD_VERIFIED])
-        series.wrong_dead_marked.append(answers.wrong[Wrong.DEAD_MARKED])
-        series.wrong_dead_behind_cut.append(answers.wrong[Wrong.DEAD_BEHIND_CUT])
+        series.wrong_missing.append(answers.wrong[WrongKind.MISSING])
+        series.wrong_dead_verified.append(answers.wrong[WrongKind.DEAD_VERIFIED])
+        series.wrong_dead_marked.append(answers.wrong[WrongKind.DEAD_MARKED])
+        series.wrong_dead_behind_cut.append(answers.wrong[WrongKind.DEAD_BEHIND_CUT])
         while len(self._bands) < len(world.peers):
             self._bands.append([])
         for peer, band in enumerate(self._bands):

@@ -34,7 +34,7 @@ from gossamer.simulations.scenario import (
 )
 
 from ._faults import Undo, add_rules, block, disturbance, partition, pause, silence, skew, slow
-from ._samples import HEAL, Chapters
+from ._samples import HEAL, EventPeriods
 from ._world import World
 
 # Longer lists of peers are shown as a number.
@@ -66,7 +66,9 @@ class Timeline:
     link is always the same link. For processes they are drawn again each time.
     """
 
-    def __init__(self, world: World, scenario: Scenario, zero: float, chapters: Chapters) -> None:
+    def __init__(
+        self, world: World, scenario: Scenario, zero: float, chapters: EventPeriods
+    ) -> None:
         self._world = world
         self._chapters = chapters
         self._scenario = scenario

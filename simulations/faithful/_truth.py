@@ -39,7 +39,7 @@ class Provider:
     up: bool = True
 
 
-class Truth:
+class GroundTruth:
     """The running instances of each peer, independent of the peers' records.
 
     An instance runs from its registration until its deregistration, or until its peer's process
@@ -185,7 +185,7 @@ class MemberViews:
 
 
 @dataclass(frozen=True, slots=True)
-class Barrier:
+class Partition:
     """No packet passes between the sides; if `one_way`, none passes from side 0 to side 1."""
 
     sides: dict[int, int]
@@ -203,7 +203,7 @@ class Reachability:
 
     def __init__(self, peers: int) -> None:
         self._peers = peers
-        self._barriers: list[Barrier] = []
+        self._barriers: list[Partition] = []
         # The number of reasons why each peer is unreachable, and why its streams are blocked.
         self._silences = [0] * peers
         # Those of a peer that do not concern the other programs of its host.
@@ -220,15 +220,15 @@ class Reachability:
         """Whether there is any barrier."""
         return bool(self._barriers)
 
-    def raise_barrier(self, groups: Sequence[Iterable[int]], *, one_way: bool = False) -> Barrier:
+    def raise_barrier(self, groups: Sequence[Iterable[int]], *, one_way: bool = False) -> Partition:
         """Separate the groups until `lift`."""
         sides = {peer: side for side, group in enumerate(groups) for peer in group}
-        barrier = Barrier(sides, one_way)
+        barrier = Partition(sides, one_way)
         self._barriers.append(barrier)
         self._classify()
         return barrier
 
-    def lift(self, barrier: Barrier) -> bool:
+    def lift(self, barrier: Partition) -> bool:
         """Remove a barrier; return whether it existed."""
         rest = [each for each in self._barriers if each is not barrier]
         if len(rest) == len(self._barriers):

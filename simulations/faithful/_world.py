@@ -18,7 +18,7 @@ from gossamer.simulations.scenario import (
 )
 
 from ._measures import Measures
-from ._truth import Reachability, Truth, peer_address
+from ._truth import GroundTruth, Reachability, peer_address
 
 T = TypeVar("T")
 
@@ -69,7 +69,7 @@ class World:
         """Whether each peer is present and not paused."""
         self.touched = [False] * capacity
         self.reach = Reachability(capacity)
-        self.truth = Truth()
+        self.truth = GroundTruth()
         self.measures: Measures | None = None
         self.restarted: Callable[[int], None] = lambda peer: None
         """Called with each peer that has restarted."""

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 from gossamer.gossip import GossipConfig
 
-from ._wave import Journey, Seconds, membership_rule, spread
+from ._wave import LatencyModel, Seconds, membership_rule, spread
 
 # Up to this number of peers, the place of each one in its list is drawn. In larger meshes, the
 # first few accusers, which alone matter, arrive as a Poisson process.
@@ -36,7 +36,7 @@ class CrashTimes:
 def detect(
     rng: np.random.Generator,
     config: GossipConfig,
-    journey: Journey,
+    journey: LatencyModel,
     victim: int,
     living: NDArray[np.bool_],
     *,

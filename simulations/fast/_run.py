@@ -31,7 +31,7 @@ from gossamer.simulations.scenario import CrashAction, CutAction, Scenario
 from ._detection import CrashTimes, detect
 from ._situation import Situation, read_config, read_situation
 from ._sizes import measure_sizes, traffic
-from ._wave import Journey, RumorRule, Seconds, registry_rule, spread
+from ._wave import LatencyModel, RumorRule, Seconds, registry_rule, spread
 
 # The changes of a scenario are alike, so only some are computed: this many peers in all, but at
 # least 3 changes and at most 200.
@@ -133,7 +133,7 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
     began, cpu = perf_counter(), process_time()
     config = read_config(scenario)
     situation = read_situation(scenario, config)
-    journey = Journey(scenario.network, situation.zones, situation.names)
+    journey = LatencyModel(scenario.network, situation.zones, situation.names)
     rng = np.random.default_rng(scenario.seed)
     fingerprint = blake2b(digest_size=16)
     found, crashes = _crashes(rng, scenario, config, situation, journey, progress)
@@ -216,7 +216,7 @@ def _crashes(
     scenario: Scenario,
     config: GossipConfig,
     situation: Situation,
-    journey: Journey,
+    journey: LatencyModel,
     progress: Watcher | None,
 ) -> tuple[list[tuple[float, CrashTimes]], int]:
     """Compute some crashes; return their times and detection, and the number of all crashes."""
@@ -245,7 +245,7 @@ def _change(
     rng: np.random.Generator,
     rule: RumorRule,
     situation: Situation,
-    journey: Journey,
+    journey: LatencyModel,
     at: float,
     end: float,
     changes: ChangeTimes,

@@ -54,7 +54,7 @@ Indices = NDArray[np.int64]
 _Z99 = 2.3263478740408408
 
 
-class Journey:
+class LatencyModel:
     """Draws latencies in seconds; a lost datagram has an infinite one.
 
     `zones` has the zone of each peer, as an index into `names`; None if there are no zones.
@@ -70,7 +70,7 @@ class Journey:
         ]
         self._zones = zones if self._paths else None
 
-    def among(self, peers: Indices) -> "Journey":
+    def among(self, peers: Indices) -> "LatencyModel":
         """Return the same network for some of the peers, in this order."""
         part = copy(self)
         part._zones = None if self._zones is None else self._zones[peers]
@@ -247,7 +247,7 @@ class _Sends:
 def spread(
     rng: np.random.Generator,
     rule: RumorRule,
-    journey: Journey,
+    journey: LatencyModel,
     origin: int,
     *,
     reached: NDArray[np.bool_] | None = None,
@@ -293,7 +293,13 @@ def spread(
 
 
 def _eager_sends(
-    rng: np.random.Generator, rule: RumorRule, journey: Journey, origin: int, n: int, *, waits: bool
+    rng: np.random.Generator,
+    rule: RumorRule,
+    journey: LatencyModel,
+    origin: int,
+    n: int,
+    *,
+    waits: bool,
 ) -> tuple[_Sends, NDArray[np.int64]]:
     """Draw and count the immediate sends, to the tree's children."""
     places = np.arange(n, dtype=np.int64)[:, None]
@@ -339,7 +345,7 @@ def _rides(
 def _round(
     rng: np.random.Generator,
     rule: RumorRule,
-    journey: Journey,
+    journey: LatencyModel,
     remaining: NDArray[np.int64],
     waits: Seconds,
     rides: Seconds,
@@ -392,7 +398,7 @@ def _relax(
 def _run_anti_entropy(
     rng: np.random.Generator,
     rule: RumorRule,
-    journey: Journey,
+    journey: LatencyModel,
     times: Seconds,
     blocks: list[_Sends],
     reached: NDArray[np.bool_] | None,

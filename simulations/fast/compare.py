@@ -19,7 +19,7 @@ from gossamer.simulations import ConstantLatency, Loss, Mesh, SimulatedPeer, Uni
 from gossamer.simulations.scenario import Latency, NetworkSettings
 
 from ._detection import detect
-from ._wave import Journey, registry_rule, spread
+from ._wave import LatencyModel, registry_rule, spread
 
 _WITHIN = 0.10
 _LOSS = 0.1
@@ -92,7 +92,7 @@ def faithful_spread(case: Case) -> list[list[float]]:
 def fast_spread(case: Case, *, repeats: int = 1) -> list[list[float]]:
     """Return the same as `faithful_spread`, from the fast model."""
     rule = registry_rule(GossipConfig(name="p0"), case.peers, 0.0)
-    journey = Journey(case.network, None, [])
+    journey = LatencyModel(case.network, None, [])
     found = []
     for seed in case.seeds:
         rng = np.random.default_rng(seed)
@@ -142,7 +142,7 @@ def faithful_detection(case: Case) -> list[tuple[float, float, float]]:
 def fast_detection(case: Case, *, repeats: int = 1) -> list[tuple[float, float, float]]:
     """Return the same as `faithful_detection`, from the fast model."""
     config = GossipConfig(name="p0")
-    journey = Journey(case.network, None, [])
+    journey = LatencyModel(case.network, None, [])
     found = []
     for seed in case.seeds:
         rng = np.random.default_rng(seed)

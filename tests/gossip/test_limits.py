@@ -121,7 +121,7 @@ def test_what_a_host_brings_in_many_exchanges_is_bounded(items: int, served: boo
     assert (bench.inside.exchanges.inbound_limits.enter(host, NOW) is None) == served
     assert bench.counts("refused_exchanges") == (int(not served),)
     assert bench.inside.exchanges.inbound_limits.enter("10.8.8.8", NOW) is None
-    bench.inside.exchanges.inbound_limits.places.release("10.8.8.8")
+    bench.inside.exchanges.inbound_limits.slots.release("10.8.8.8")
     assert bench.inside.exchanges.inbound_limits.enter(host, NOW + 10) is None
 
 

@@ -55,7 +55,7 @@ class Ticked:
 class Bench:
     """A runner, and a log of everything that it does."""
 
-    def __init__(self, poison: Quarantine = STRICT) -> None:
+    def __init__(self, quarantine: Quarantine = STRICT) -> None:
         self.core = Core()
         self.done: list[str] = []
         self.followers: list[Follower] = []
@@ -66,7 +66,7 @@ class Bench:
             send=self._send,
             call=self._call,
             clock=lambda: 7.0,
-            poison=poison,
+            quarantine=quarantine,
         )
 
     def _send(self, to: Address, data: bytes) -> None:

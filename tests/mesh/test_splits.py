@@ -55,7 +55,7 @@ def _join(peer: SimulatedPeer, other: SimulatedPeer) -> None:
 
 def _part(mesh: Mesh, asked: SimulatedPeer, members: Sequence[SimulatedPeer]) -> SplitProgress:
     """Order some members to part, through the peer `asked`, and wait for the result."""
-    parting = asked.gossip.partings.start_split(
+    parting = asked.gossip.splits.start_split(
         {each.name: each.address for each in members}, mesh.now
     )
     asked.drain()
@@ -156,7 +156,7 @@ def test_no_member_is_in_both_meshes_if_the_asked_peer_dies(after: float) -> Non
     """Each member has ids of only one mesh, and another peer can repeat the order."""
     mesh, one, other = _mistake(2)
     asked = one[1]
-    asked.gossip.partings.start_split({each.name: each.address for each in other}, mesh.now)
+    asked.gossip.splits.start_split({each.name: each.address for each in other}, mesh.now)
     asked.drain()
     mesh.run_for(after)
     asked.crash()

@@ -91,8 +91,8 @@ class KeysOfOthers:
     Until the member is forgotten, the mesh must not remove the key that it needs to return.
     """
 
-    def __init__(self, mesh: Gossip, poison: Quarantine) -> None:
-        self._poison = poison
+    def __init__(self, mesh: Gossip, quarantine: Quarantine) -> None:
+        self._quarantine = quarantine
         self._mesh = mesh
         self._last: dict[str, _Last] = {}
 
@@ -155,5 +155,5 @@ class KeysOfOthers:
         except (Malformed, RecordUnknown):
             return None
         except Exception as error:  # noqa: BLE001 - one record must not keep others from their keys
-            self._poison.set_aside(error, "keys", member.name, KEYS_RECORD, part.version)
+            self._quarantine.set_aside(error, "keys", member.name, KEYS_RECORD, part.version)
             return None

@@ -154,14 +154,14 @@ class Keys:
         save: Callable[[KeyRing, Decisions], None],
         now: float,
         file: str | None = None,
-        poison: Quarantine = STRICT,
+        quarantine: Quarantine = STRICT,
     ) -> None:
         self._gossip = gossip
         self._wall = wall
         self._file = file
         self._clock = HybridClock()
         self._held = HeldRing(gossip.name, seal, decisions, save)
-        self.heard = KeysOfOthers(gossip, poison)
+        self.heard = KeysOfOthers(gossip, quarantine)
         self._published: bytes | None = None
         self.refused = 0
         self._clock.observe(decisions.latest, round(wall() * 1000))

@@ -123,10 +123,10 @@ async def build_peer(
         gossip.join(resources.seeds.resolved, trio.current_time())
 
         supervisor = Supervisor(config.name, wall)
-        poison = SupervisedPoison(config.name, supervisor)
+        quarantine = SupervisedPoison(config.name, supervisor)
         keys: Keys | None = None
         if key_file is not None and seal is not None:
-            keys = _keys(key_file, gossip, seal, wall=wall, poison=poison)
+            keys = _keys(key_file, gossip, seal, wall=wall, quarantine=quarantine)
         mesh, began = restored or gossip, trio.current_time()
         rules = TrafficRules(gossip.name)
 
@@ -140,7 +140,7 @@ async def build_peer(
                 config=registry_config,
                 notify=dropped_conflicts(config.name),
                 warn=nearly_full(config.name),
-                poison=poison,
+                quarantine=quarantine,
             )
             store.follow(registry)
             historian.follow_keys(store)
@@ -161,7 +161,7 @@ async def build_peer(
             },
             notify=WithdrawalLog(config.name),
             readiness_changed=lambda: gossip.events.append(ConditionChanged()),
-            poison=poison,
+            quarantine=quarantine,
         )
         history = EventLog(life_id, wall())
         historian = HistoryRecorder(
@@ -194,7 +194,7 @@ async def build_peer(
             disk=disk,
             followers=followers,
             wall=wall,
-            poison=poison,
+            quarantine=quarantine,
             supervisor=supervisor,
             brake=brake,
         )
@@ -387,7 +387,7 @@ def _keys(
     seal: KeyedSeal,
     *,
     wall: Callable[[], float],
-    poison: Quarantine,
+    quarantine: Quarantine,
 ) -> Keys:
     from gossamer.peers.runtime.encryption import Keys
 
@@ -399,7 +399,7 @@ def _keys(
         save=file.save,
         now=trio.current_time(),
         file=str(file.path),
-        poison=poison,
+        quarantine=quarantine,
     )
 
 

@@ -198,7 +198,7 @@ class Driver:
     """Moves bytes, time and events between a core, its followers and an endpoint.
 
     Followers receive events and ticks in the order given.
-    An error of a follower goes to `poison`. If `poison` raises it again, the peer ends: the action
+    An error of a follower goes to `quarantine`. If `quarantine` raises it again, the peer ends: the action
     or task that caused the turn raises the error, and `serve` raises it too.
     """
 
@@ -210,7 +210,7 @@ class Driver:
         *,
         wall: Callable[[], float] = time.time,
         boot_time: Callable[[], float] | None = None,
-        poison: Quarantine = STRICT,
+        quarantine: Quarantine = STRICT,
         brake: Brake | None = None,
     ) -> None:
         """`boot_time` is a monotonic clock that goes on while the host sleeps."""
@@ -219,7 +219,7 @@ class Driver:
         self._ahead = 0.0
         if boot_time is not None:
             self._ahead = max(boot_time() - trio.current_time() for _ in range(3))
-        self._poison = poison
+        self._quarantine = quarantine
         self._brake = brake or Brake()
         self._gossip = gossip
         self._wall = wall
@@ -231,7 +231,7 @@ class Driver:
             call=self._start_call,
             clock=trio.current_time,
             wall=wall,
-            poison=poison,
+            quarantine=quarantine,
         )
         self._nursery: trio.Nursery | None = None
         self._failure: BaseException | None = None
@@ -299,7 +299,7 @@ class Driver:
     def metrics(self) -> Iterator[Metric]:
         """Return the numbers of streams by outcome, and of ticks."""
         yield from measured(DRIVER, self._counters)
-        yield from self._poison.metrics()
+        yield from self._quarantine.metrics()
 
     # After an interrupted turn, some followers have missed events. The caller of an action may go
     # on after the error, but this peer must not.

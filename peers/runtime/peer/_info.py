@@ -41,7 +41,7 @@ def each_member(
     zone: str | None,
     has_left: bool,
     began: float,
-    poison: Quarantine,
+    quarantine: Quarantine,
 ) -> Iterator[MemberInfo]:
     """Yield all members by name, with this peer, as users see them.
 
@@ -95,7 +95,7 @@ def each_member(
                 version=member.about.version,
             )
         except Exception as error:  # noqa: BLE001 - one member must not hide the others
-            poison.set_aside(error, "members", member.name)
+            quarantine.set_aside(error, "members", member.name)
         else:
             yield other
 

@@ -72,11 +72,11 @@ class Life:
         disk: DiskWriter | None = None,
         followers: Sequence[Follower],
         wall: Callable[[], float],
-        poison: Quarantine,
+        quarantine: Quarantine,
         supervisor: Supervisor,
         brake: Brake | None = None,
     ) -> None:
-        self.poison = poison
+        self.quarantine = quarantine
         self.supervisor = supervisor
         self._gossip = gossip
         self._endpoint = endpoint
@@ -88,7 +88,7 @@ class Life:
         self._lags: LagWatch = watch_lags()
         self._driver = Driver(
             gossip, endpoint, followers,
-            wall=wall, boot_time=self._lags.now, poison=poison, brake=brake,
+            wall=wall, boot_time=self._lags.now, quarantine=quarantine, brake=brake,
         )  # fmt: skip
         self._clock = trio.lowlevel.current_clock()
         self.began = trio.current_time()

@@ -98,7 +98,7 @@ def mesh_file(
             return  # the mesh of these seeds is not known yet, so keep the earlier one
         given = tuple(seeds())
         known = storage.mesh, storage.seeds, storage.parted
-        parted = gossip.partings.remembered
+        parted = gossip.splits.remembered
         if (gossip.mesh_ids, given, parted) == known:
             return
         storage.parted = parted

@@ -188,7 +188,7 @@ class Peer(Lookups, Actions):
             leaving=not self.is_running,
             uptime=self._life.uptime,
             now=self._life.now,
-            set_aside=self._life.poison.listed,
+            set_aside=self._life.quarantine.listed,
             nearly_full=self._kv.start().nearly_full,
             failing=self.supervisor.failing,
         )
@@ -204,7 +204,7 @@ class Peer(Lookups, Actions):
             zone=self.config.zone,
             has_left=self._life.has_departed,
             began=self._life.began,
-            poison=self._life.poison,
+            quarantine=self._life.quarantine,
         )
 
     def convergence(self) -> tuple[Sample, ...]:

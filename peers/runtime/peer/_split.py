@@ -55,10 +55,10 @@ async def part(gossip: Gossip, life: Life, names: Sequence[str]) -> tuple[Parted
     if isinstance(names, str) or not names or not all(type(each) is str for each in names):
         raise BadInput("members", 'members must be a list of names, as in ["staging-1"]')
     with life.acting(publishes=False) as now:
-        partings = gossip.partings
+        splits = gossip.splits
         members = {}
         for name in dict.fromkeys(names):
-            address = partings.address_of(name)
+            address = splits.address_of(name)
             if address is None:
                 meant = next((each for each in gossip.members if bare(each) == bare(name)), None)
                 raise NotFound(str(missing_member(name, meant)), field="members")
@@ -69,9 +69,9 @@ async def part(gossip: Gossip, life: Life, names: Sequence[str]) -> tuple[Parted
                 "these are all members of the mesh: name only the members that should leave it",
                 field="members",
             )
-        if partings.current is not None:
+        if splits.current is not None:
             raise Conflict("this peer is parting other members: try again in a few seconds")
-        parting = partings.start_split(members, now)
+        parting = splits.start_split(members, now)
     while not parting.finished:
         if not life.is_running:
             raise Unavailable(

@@ -54,7 +54,7 @@ class Keyspace:
     """The writes of each key, and the values that readers get."""
 
     def __init__(
-        self, first_index: int, ephemeral: EphemeralKeys, poison: Quarantine = STRICT
+        self, first_index: int, ephemeral: EphemeralKeys, quarantine: Quarantine = STRICT
     ) -> None:
         self._writes: dict[str, Writes] = {}
         self._shown: dict[str, Write] = {}
@@ -66,7 +66,7 @@ class Keyspace:
         # By key: the ids of its conflicts, each with the time at which this peer found it.
         self._conflicts: dict[str, dict[str, int]] = {}
         self._ephemeral = ephemeral
-        self._poison = poison
+        self._quarantine = quarantine
         self.chunks = ChunkStore()
         """The chunks of large values."""
         self.packed = PackedTombstones()
@@ -385,7 +385,7 @@ class Keyspace:
             self.conflicts_found += len(fresh)
             if self.lost is not None:
                 for each in fresh:
-                    self._poison.attempt("history", self.lost, self.name_of(key), each)
+                    self._quarantine.attempt("history", self.lost, self.name_of(key), each)
 
     def _count_dropped(self, key: str, gone: Writes, every: Writes, time_ms: int) -> None:
         found = self._conflicts.get(key, {})
@@ -425,7 +425,7 @@ class Keyspace:
             if name.startswith(prefix):
                 for each, told in product(list(group), changed):
                     if each.changed is not None:
-                        self._poison.attempt("watch", each.changed, told)
+                        self._quarantine.attempt("watch", each.changed, told)
 
     # Following
 

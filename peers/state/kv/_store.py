@@ -129,7 +129,7 @@ class KeyValueStore:
         config: RegistryConfig | None = None,
         notify: Callable[[int, str], object] = lambda _, __: None,
         warn: Callable[[str], object] = lambda _: None,
-        poison: Quarantine = STRICT,
+        quarantine: Quarantine = STRICT,
     ) -> None:
         """`notify` is called with the number of conflicts that were dropped early, and one key.
 
@@ -140,7 +140,7 @@ class KeyValueStore:
         self._config = config or RegistryConfig()
         self._ephemeral = EphemeralKeys()
         # The index starts at the time, so that an index of an earlier life is never valid.
-        self._keyspace = Keyspace(int(wall() * 1000), self._ephemeral, poison)
+        self._keyspace = Keyspace(int(wall() * 1000), self._ephemeral, quarantine)
         self._placement = Placement(mesh, self._keyspace, now, self._config.kv_bytes)
         self._writer = Writer(
             mesh, self._keyspace, self._placement, self._ephemeral, self._config, self.apply

@@ -245,9 +245,9 @@ class Subscription:
 class Subscriptions:
     """All open subscriptions, by service."""
 
-    def __init__(self, services: LookupIndex, poison: Quarantine = STRICT) -> None:
+    def __init__(self, services: LookupIndex, quarantine: Quarantine = STRICT) -> None:
         self._services = services
-        self._poison = poison
+        self._quarantine = quarantine
         # Dicts serve as ordered sets: subscribers are called in the order of their subscriptions.
         self._by_service: dict[str | None, dict[Subscription, None]] = {}
 
@@ -284,7 +284,7 @@ class Subscriptions:
     def _notify(self, key: str | None, service: str) -> None:
         for subscription in list(self._by_service.get(key, ())):
             if subscription.changed is not None:
-                self._poison.attempt("watch", subscription.changed, service)
+                self._quarantine.attempt("watch", subscription.changed, service)
 
     def counts(self) -> dict[str, int]:
         return {"subscriptions": len(self)}

@@ -75,7 +75,7 @@ class RegistryView:
         owners_limit: int,
         writers_limit: int,
         families: Mapping[str, Family] = MappingProxyType({}),
-        poison: Quarantine = STRICT,
+        quarantine: Quarantine = STRICT,
     ) -> None:
         self._mesh = mesh
         self._is_preserved = is_preserved
@@ -90,7 +90,7 @@ class RegistryView:
         self._expiries = Expiries(mesh.clock)
         self._tombstones = tombstones
         self._maintenances = maintenances
-        self._poison = poison
+        self._quarantine = quarantine
         self._instances = InstanceRecords(
             self._owners,
             self._entries,
@@ -115,10 +115,10 @@ class RegistryView:
             for family in (REMOTE_OPS, REPORTS)
         }
         # The index starts at the time, so that an index of an earlier life is never valid.
-        self.services = LookupIndex(int(wall() * 1000), poison)
+        self.services = LookupIndex(int(wall() * 1000), quarantine)
         self.variants = Variants()
         self.quarantined = QuarantinedRecords(
-            poison, mesh, self._owners, self._entries, self.services, show=self._show_entry
+            quarantine, mesh, self._owners, self._entries, self.services, show=self._show_entry
         )
         self._reading = RecordReader(
             {
@@ -127,7 +127,7 @@ class RegistryView:
                 **self._remote_ops,
                 MAINTENANCE: maintenances,
             },
-            poison,
+            quarantine,
             self.quarantined,
         )
         self.touched: dict[InstanceKey, None] = {}
@@ -292,7 +292,7 @@ class RegistryView:
 
     def _show_found(self, now: float) -> None:
         found, self._found = self._found, {}
-        if not self._poison.attempt("registry", self.services.show_all, found):
+        if not self._quarantine.attempt("registry", self.services.show_all, found):
             for subject in found:  # one by one, all but one can be shown
                 self._update(self.variants.spellings(subject), now)
 

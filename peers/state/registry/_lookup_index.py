@@ -253,9 +253,9 @@ class LookupIndex:
     Any thread may read `snapshots`: each is replaced as a whole.
     """
 
-    def __init__(self, index: int, poison: Quarantine = STRICT) -> None:
+    def __init__(self, index: int, quarantine: Quarantine = STRICT) -> None:
         """`index` is the first value of the index, which grows with each change."""
-        self._poison = poison
+        self._quarantine = quarantine
         self.index = index
         # Replaced as a whole, so that any thread may read them.
         self._reasons: tuple[Reason, ...] = ()
@@ -392,7 +392,7 @@ class LookupIndex:
         self._dirty.clear()
         for name in changed:
             self.index += 1
-            self._poison.attempt("registry", self._freeze, name)
+            self._quarantine.attempt("registry", self._freeze, name)
         return changed
 
     def kept(self) -> dict[str, int]:

@@ -37,7 +37,7 @@ class QuarantinedRecords:
 
     def __init__(
         self,
-        poison: Quarantine,
+        quarantine: Quarantine,
         mesh: Replication,
         owners: Mapping[str, Owner],
         entries: Mapping[InstanceKey, Entry],
@@ -45,7 +45,7 @@ class QuarantinedRecords:
         *,
         show: Callable[[InstanceKey, Entry, float], object],
     ) -> None:
-        self._poison = poison
+        self._quarantine = quarantine
         self._mesh = mesh
         self._owners = owners
         self._entries = entries
@@ -84,7 +84,7 @@ class QuarantinedRecords:
 
     def _hide(self, error: Exception, subject: InstanceKey, entry: Entry, now: float) -> None:
         if not entry.records:
-            self._poison.set_aside(error, _BY, key=instance_record_key(subject))
+            self._quarantine.set_aside(error, _BY, key=instance_record_key(subject))
             return
         for owner in (*entry.records, *(name for _, name in entry.waiting)):
             self._set_aside(error, owner, instance_record_key(subject))
@@ -98,7 +98,7 @@ class QuarantinedRecords:
 
         Records that do not exist any more are removed from the list.
         """
-        for each in self._poison.listed:
+        for each in self._quarantine.listed:
             if each.by == _BY and each.owner and each.key:
                 if self._exists(each.owner, each.key):
                     self._degrade(each.owner, each.key)
@@ -107,7 +107,7 @@ class QuarantinedRecords:
 
     def clear(self, owner: str, key: str) -> None:
         """Forget that a record failed, since it has changed or was withdrawn."""
-        self._poison.clear(owner, key)
+        self._quarantine.clear(owner, key)
         service = _service_of(key)
         records = self._missing.get(service, set())
         if (owner, key) in records:
@@ -135,12 +135,12 @@ class QuarantinedRecords:
         """Report an instance or a member that an answer omits because of an error."""
         if isinstance(subject, Instance):
             key = instance_record_key((subject.service, subject.id))
-            self._poison.set_aside(error, by, subject.owner, key, self._version(subject.owner))
+            self._quarantine.set_aside(error, by, subject.owner, key, self._version(subject.owner))
         else:
-            self._poison.set_aside(error, by, subject.name)
+            self._quarantine.set_aside(error, by, subject.name)
 
     def _set_aside(self, error: Exception, owner: str, key: str) -> None:
-        self._poison.set_aside(error, _BY, owner, key, self._version(owner))
+        self._quarantine.set_aside(error, _BY, owner, key, self._version(owner))
         if self._exists(owner, key):
             self._degrade(owner, key)
 

@@ -212,11 +212,11 @@ class OwnRecordReconciler:
         tombstones: InstanceTombstones,
         notify: Notify,
         place: Callable[[InstanceKey, Entry | None, float], object],
-        poison: Quarantine,
+        quarantine: Quarantine,
     ) -> None:
         """`place` handles each changed instance as well, in case it is permanent."""
         self._place = place
-        self._poison = poison
+        self._quarantine = quarantine
         self._me = mesh.name
         self._mesh = mesh
         self._clock = mesh.clock
@@ -259,8 +259,8 @@ class OwnRecordReconciler:
     def expire(self, now: float) -> None:
         """End leases, and drop remote ops that are not needed any more."""
         for subject in self._own.leases.pop_ended(now):
-            if not self._poison.attempt("registry", self._end_lease, subject, now):
-                self._poison.attempt("registry", self._own.withdraw, subject, now)
+            if not self._quarantine.attempt("registry", self._end_lease, subject, now):
+                self._quarantine.attempt("registry", self._own.withdraw, subject, now)
         self._remote_ops.expire(now)
         self._reports.expire(now)
         self._own.unpublished += self._reminders.expire(now)
@@ -275,7 +275,7 @@ class OwnRecordReconciler:
                 self._reconcile_instance(subject, now)
             except Exception as error:  # noqa: BLE001 - one instance must not end all peers
                 # Lookups do not depend on it.
-                self._poison.set_aside(error, "registry", key=instance_record_key(subject))
+                self._quarantine.set_aside(error, "registry", key=instance_record_key(subject))
 
     def adopt(
         self,

@@ -190,11 +190,11 @@ class RecordReader:
     def __init__(
         self,
         families: Mapping[str, Family],
-        poison: Quarantine,
+        quarantine: Quarantine,
         quarantined: QuarantinedRecords,
     ) -> None:
         self._families = families
-        self._poison = poison
+        self._quarantine = quarantine
         self._quarantined = quarantined
         self.refused = 0
         """Damaged records."""
@@ -204,7 +204,7 @@ class RecordReader:
     def read(self, owner: Owner, key: str, value: bytes | None, now: float) -> None:
         """Read the present value of a key in an owner's part, unless it was read before."""
         before = owner.values.get(key)
-        if self._poison.count and (value is None or value != before):
+        if self._quarantine.count and (value is None or value != before):
             self._quarantined.clear(owner.name, key)
         if value == before:
             return

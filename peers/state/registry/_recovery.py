@@ -59,11 +59,11 @@ class InstanceRecovery:
         *,
         remote_ops: RemoteOpQueue,
         reports: RemoteOpQueue,
-        poison: Quarantine,
+        quarantine: Quarantine,
         notify: Notify,
     ) -> None:
         self._notify = notify
-        self._poison = poison
+        self._quarantine = quarantine
         self._own = own
         self._reconciler = reconciler
         self._clock = clock
@@ -110,7 +110,7 @@ class InstanceRecovery:
             except RecordTooLarge:
                 self._own.unpublished += 1
             except Exception as error:  # noqa: BLE001 - the other records must be restored
-                self._poison.set_aside(error, "registry", key=key)
+                self._quarantine.set_aside(error, "registry", key=key)
         self._restore(now)
 
     def forget(self, now: float) -> None:

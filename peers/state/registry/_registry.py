@@ -72,7 +72,7 @@ class Registry:
         families: Mapping[str, Family] = MappingProxyType({}),
         notify: Notify = lambda _, __: None,
         readiness_changed: Callable[[], object] = lambda: None,
-        poison: Quarantine = STRICT,
+        quarantine: Quarantine = STRICT,
     ) -> None:
         self.config = config or RegistryConfig()
         self._zone = zone or None
@@ -86,7 +86,7 @@ class Registry:
             families=families,
             notify=notify,
             readiness_changed=readiness_changed,
-            poison=poison,
+            quarantine=quarantine,
         )
         self._view = inside.view
         # For fronts that fail on an instance that lookups return.
@@ -470,7 +470,7 @@ class Registry:
         for event in events:
             of_core = of_core or type(event) is not PartChanged
             handle_event(self._inside, event, now)
-        if self._inside.poison.count:
+        if self._inside.quarantine.count:
             self._view.quarantined.update()
         update_reasons(self._inside, now, of_core=of_core)
         self._commit(now)
@@ -503,7 +503,7 @@ class Registry:
         self._own.leases.advance(now)
 
     def _commit(self, now: float) -> None:
-        self._inside.poison.attempt("registry", self._preserve, now)
+        self._inside.quarantine.attempt("registry", self._preserve, now)
         self._inside.reconciler.reconcile_changed(now)
         if self.readiness.before_commit(now):
             update_reasons(self._inside, now, of_core=False)

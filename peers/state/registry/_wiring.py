@@ -73,9 +73,9 @@ class RegistryObjects:
         families: Mapping[str, Family],
         notify: Notify,
         readiness_changed: Callable[[], object],
-        poison: Quarantine,
+        quarantine: Quarantine,
     ) -> None:
-        self.poison = poison
+        self.quarantine = quarantine
         self.mesh = mesh
         self.zone = zone
         self.reasons = mesh.reasons
@@ -102,7 +102,7 @@ class RegistryObjects:
             owners_limit=config.owners_per_instance,
             writers_limit=config.writers_per_instance,
             families={**families, ACCEPTANCES: self.acceptances, NOOPS: tombstones.noops},
-            poison=poison,
+            quarantine=quarantine,
         )
         self.readiness = Readiness(mesh, view, readiness_changed)
         for kind in (NoopKind.CLEAR, NoopKind.REPORT, NoopKind.REMOVE):
@@ -123,16 +123,16 @@ class RegistryObjects:
         )
         self.reconciler = OwnRecordReconciler(
             mesh, view, self.own,
-            remote_ops=remote_ops, reports=reports, tombstones=tombstones, poison=poison,
+            remote_ops=remote_ops, reports=reports, tombstones=tombstones, quarantine=quarantine,
             notify=self.changes.wrap(notify), place=self.permanents.instance_changed,
         )  # fmt: skip
         self.finding = InstanceFinder(mesh.name, view, self.reconciler.rivals)
         self.recovery = InstanceRecovery(
             self.own, self.reconciler, mesh.clock, tombstones, config,
-            remote_ops=remote_ops, reports=reports, poison=poison, notify=notify,
+            remote_ops=remote_ops, reports=reports, quarantine=quarantine, notify=notify,
         )  # fmt: skip
         self.home = DefaultAddress(default_address, self.own)
-        self.subscriptions = Subscriptions(view.services, poison)
+        self.subscriptions = Subscriptions(view.services, quarantine)
         self.counting: tuple[HasCounters, ...] = (
             self.own, self.actions, self.reconciler, view, self.recovery, self.losses,
             self.acceptances, self.maintenances, self.subscriptions, tombstones.noops,
@@ -150,7 +150,7 @@ class RegistryObjects:
         """Notify the subscribers of these services, and the history."""
         self.losses.changed()
         self.subscriptions.notify(services)
-        self.poison.attempt("history", self.changes.notify, now)
+        self.quarantine.attempt("history", self.changes.notify, now)
 
 
 # The codes of the core's reasons for "many members do not answer".
@@ -199,7 +199,7 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             name = _member_of(event)
             if name is not None:
                 # Even if this fails, the view must update the member's instances.
-                inside.poison.attempt("registry", _update_losses, inside, event, name, now)
+                inside.quarantine.attempt("registry", _update_losses, inside, event, name, now)
                 inside.view.member_changed(name, now)
                 inside.reconciler.review(name, now)
 
@@ -232,7 +232,7 @@ def run_due(inside: RegistryObjects, now: float) -> None:
         inside.actions.take_over_unanswered,
         inside.permanents.tick,
     ):
-        inside.poison.attempt("registry", step, now)
+        inside.quarantine.attempt("registry", step, now)
 
 
 def _read_on(inside: RegistryObjects, now: float) -> None:

@@ -17,7 +17,7 @@ def test_places_are_few_and_come_back() -> None:
     assert peer.counters["refused_exchanges"] == 1
     admission.leave("h1", 0)
     admission.leave("h2", 0)
-    assert len(admission.places) == 0
+    assert len(admission.slots) == 0
     assert admission.enter("h1", NOW) is None
 
 

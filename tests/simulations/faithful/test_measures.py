@@ -2,7 +2,7 @@
 
 import pytest
 
-from gossamer.simulations.faithful._detection import Accusations, Crashes
+from gossamer.simulations.faithful._detection import AccusationCounter, CrashTracker
 from gossamer.simulations.faithful._propagation import Propagation
 from gossamer.simulations.faithful._theory import first_failed_probe, mean_latency, tree_depth
 from gossamer.simulations.faithful._truth import (
@@ -11,10 +11,10 @@ from gossamer.simulations.faithful._truth import (
     LEFT,
     SUSPECT,
     UNKNOWN,
+    GroundTruth,
     MemberViews,
     Provider,
     Reachability,
-    Truth,
 )
 from gossamer.simulations.scenario import Latency
 
@@ -202,7 +202,7 @@ def test_an_incomplete_change_counts_in_the_curve() -> None:
 
 def test_a_crash_is_detected_when_all_know() -> None:
     """The first and the last verdict are measured; a repeated verdict of one peer is ignored."""
-    crashes = Crashes(Reachability(3), everybody(3))
+    crashes = CrashTracker(Reachability(3), everybody(3))
     crashes.crashed(2, 10.0)
     crashes.failed(0, 2, 12.0)
     crashes.failed(0, 2, 13.0)
@@ -216,7 +216,7 @@ def test_a_crash_is_detected_when_all_know() -> None:
 
 def test_verdicts_on_the_living_detect_nothing() -> None:
     """Without a crash, nothing is detected."""
-    crashes = Crashes(Reachability(3), everybody(3))
+    crashes = CrashTracker(Reachability(3), everybody(3))
     crashes.failed(0, 1, 1.0)
     assert crashes.result().crashes == 0
     assert crashes.result().first.p50 is None
@@ -224,7 +224,7 @@ def test_verdicts_on_the_living_detect_nothing() -> None:
 
 def test_a_peer_that_returns_first_was_not_detected() -> None:
     """A restart before all peers know of the crash ends the measurement."""
-    crashes = Crashes(Reachability(3), everybody(3))
+    crashes = CrashTracker(Reachability(3), everybody(3))
     crashes.crashed(2, 0.0)
     crashes.failed(0, 2, 1.0)
     crashes.returned(2)
@@ -238,7 +238,7 @@ def test_only_those_who_could_know_are_asked() -> None:
     """Peers that are cut off, that crashed, or that had declared it dead before do not count."""
     reach = Reachability(5)
     reach.raise_barrier([[0], [1, 2, 3, 4]])
-    crashes = Crashes(reach, everybody(5))
+    crashes = CrashTracker(reach, everybody(5))
     crashes.crashed(4, 0.0, knew=[1])
     crashes.failed(2, 4, 3.0)
     crashes.stopped(3)
@@ -254,7 +254,7 @@ def test_an_accusation_is_false_when_the_subject_runs_and_is_reachable() -> None
     """Accusations of dead or unreachable peers are correct."""
     reach, present = Reachability(4), everybody(4)
     touched = [False] * 4
-    accusations = Accusations(reach, present, touched)
+    accusations = AccusationCounter(reach, present, touched)
     accusations.suspected(0, 1, 0)
     present[2] = False
     accusations.suspected(0, 2, 0)
@@ -269,7 +269,7 @@ def test_an_accusation_is_false_when_the_subject_runs_and_is_reachable() -> None
 def test_healthy_is_whom_no_event_touched() -> None:
     """Deaths of healthy subjects are counted separately, and so are those at healthy observers."""
     touched = [False, True, False]
-    accusations = Accusations(Reachability(3), everybody(3), touched)
+    accusations = AccusationCounter(Reachability(3), everybody(3), touched)
     accusations.failed(0, 1, 2)
     accusations.failed(1, 0, 1)
     accusations.failed(2, 0, 2)
@@ -282,7 +282,7 @@ def test_healthy_is_whom_no_event_touched() -> None:
 def test_what_a_cut_began_is_told_apart() -> None:
     """A verdict after a partition counts for it if the partition caused the suspicion."""
     reach = Reachability(4)
-    accusations = Accusations(reach, everybody(4), [False] * 4)
+    accusations = AccusationCounter(reach, everybody(4), [False] * 4)
     barrier = reach.raise_barrier([[0, 1], [2, 3]])
     accusations.suspected(0, 2, 0)
     reach.lift(barrier)
@@ -347,7 +347,7 @@ def test_a_letter_tells_what_the_others_hold(held: list[int], letter: str) -> No
 
 def test_truth_knows_who_is_to_be_found() -> None:
     """An instance out of service runs, but should not be found; a removed one is gone."""
-    truth = Truth()
+    truth = GroundTruth()
     one, other = Provider("s", "s-1", 0, 80), Provider("s", "s-2", 1, 80)
     truth.put(one)
     truth.put(other)

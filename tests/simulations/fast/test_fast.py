@@ -21,7 +21,7 @@ from gossamer.simulations.fast import run_fast
 from gossamer.simulations.fast._detection import detect
 from gossamer.simulations.fast._run import ChangeTimes
 from gossamer.simulations.fast._sizes import measure_sizes
-from gossamer.simulations.fast._wave import Journey, Wave, registry_rule, spread, tree_children
+from gossamer.simulations.fast._wave import LatencyModel, Wave, registry_rule, spread, tree_children
 from gossamer.simulations.fast.compare import (
     Case,
     CurveRow,
@@ -62,7 +62,7 @@ def wave(
     origin: int = 0,
 ) -> Wave:
     """Simulate one change among `n` peers."""
-    journey = Journey(network or NetworkSettings(), None, [])
+    journey = LatencyModel(network or NetworkSettings(), None, [])
     return spread(np.random.default_rng(seed), registry_rule(CONFIG, n, rate), journey, origin, n=n)
 
 
@@ -156,7 +156,7 @@ def test_the_dead_pass_nothing_on() -> None:
     found = spread(
         rng,
         registry_rule(CONFIG, n, 0.0),
-        Journey(NetworkSettings(), None, []),
+        LatencyModel(NetworkSettings(), None, []),
         0,
         reached=living,
         n=n,
@@ -203,7 +203,7 @@ def test_a_recent_flush_holds_a_change_back_once() -> None:
     found = spread(
         np.random.default_rng(1),
         rule,
-        Journey(NetworkSettings(), None, []),
+        LatencyModel(NetworkSettings(), None, []),
         0,
         flushed=flushed,
         n=1000,
@@ -221,7 +221,7 @@ def test_latencies_are_the_scenarios(kind: str) -> None:
             latency, middle = Latency(kind="uniform", low_ms=2.0, high_ms=6.0), 0.004
         case _:
             latency, middle = Latency(kind="lognormal", low_ms=5.0, high_ms=50.0), 0.005
-    journey = Journey(NetworkSettings(latency=latency), None, [])
+    journey = LatencyModel(NetworkSettings(latency=latency), None, [])
     peers = np.arange(40_000)
     drawn = journey.draw(np.random.default_rng(1), peers, peers[::-1].copy())
     assert np.median(drawn) == pytest.approx(middle, rel=0.03)
@@ -294,7 +294,7 @@ def test_sizes_are_the_encoders() -> None:
 def test_confirmation_makes_a_verdict_early() -> None:
     """Without witnesses and further accusers, a suspicion lasts up to six times as long."""
     rng = np.random.default_rng(1)
-    journey = Journey(NetworkSettings(), None, [])
+    journey = LatencyModel(NetworkSettings(), None, [])
     alone = np.array([False, True, False, False, False])
     found = detect(rng, CONFIG, journey, 0, alone)
     assert found.first - found.suspected == pytest.approx(24.0)

@@ -47,7 +47,7 @@ class InstantPeer:
             now=mesh.now,
             config=mesh.config,
             warn=self.warned.append,
-            poison=mesh.poison,
+            quarantine=mesh.quarantine,
         )
         self.registry = Registry(
             self.gossip,
@@ -56,7 +56,7 @@ class InstantPeer:
             default_address=host,
             families={**dict.fromkeys(KEY_VALUES, self.kv), **mesh.families},
             notify=lambda told, _: self.told.append(told),
-            poison=mesh.poison,
+            quarantine=mesh.quarantine,
         )
         self.kv.follow(self.registry)
         self.followers: list[Follower] = [self.registry, self.kv]
@@ -67,7 +67,7 @@ class InstantPeer:
             call=partial(mesh.carry, self),
             clock=lambda: mesh.now,
             wall=self.wall,
-            poison=mesh.poison,
+            quarantine=mesh.quarantine,
         )
 
     def wall(self) -> float:
@@ -102,11 +102,11 @@ class InstantMesh:
         *names: str,
         config: RegistryConfig | None = None,
         families: Mapping[str, Family] | None = None,
-        poison: Quarantine = STRICT,
+        quarantine: Quarantine = STRICT,
         protocol: Mapping[str, object] | None = None,
     ) -> None:
         """Start peers; `protocol` has settings for their cores."""
-        self.poison = poison
+        self.quarantine = quarantine
         self.protocol = protocol or {}
         self.now = 0.0
         self.rng = random.Random(7)

@@ -17,7 +17,7 @@ from gossamer.peers.runtime.peer._driver import HOSTS_LIMIT, HURRY, INBOUND_LIMI
 STRANGERS = INBOUND_LIMIT - INBOUND_LIMIT // 4
 PATIENCE = 2.0
 # The attributes that an exchange reads when it begins.
-_ENDPOINT = SimpleNamespace(me=SimpleNamespace(partings=0))
+_ENDPOINT = SimpleNamespace(me=SimpleNamespace(splits=0))
 
 
 @pytest.fixture(autouse=True)

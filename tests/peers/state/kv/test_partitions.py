@@ -40,8 +40,8 @@ def test_10_000_keys_that_both_sides_wrote_are_equal_5_s_after_the_cut() -> None
 
 def test_followers_that_fail_keep_no_peer_from_a_value() -> None:
     """Values arrive although a watch of keys and the history fail."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", "b", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", "b", quarantine=quarantine)
     mesh.cut("a", "b")
     mesh.run(30.0)
     for name in "ab":

@@ -76,8 +76,8 @@ def test_a_fault_anywhere_in_the_registry_harms_no_other_instance(name: str) -> 
     """Each function that runs when a peer receives a change fails once, one at a time."""
     tried: set[str] = set()
     while True:
-        poison, told = collecting()
-        mesh = InstantMesh("a", "b", "c", poison=poison)
+        quarantine, told = collecting()
+        mesh = InstantMesh("a", "b", "c", quarantine=quarantine)
         mesh["a"].register("old", port=80, ttl=20)
         mesh["c"].register("good")
         b = mesh["b"]
@@ -129,8 +129,8 @@ def _publish(mesh: InstantMesh, service: str, id: str, port: int) -> None:
 
 def test_a_record_that_is_set_aside_degrades_its_service_alone() -> None:
     """A service is degraded until the record changes or is gone, even if it is the only one."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", "b", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", "b", quarantine=quarantine)
     _publish(mesh, "orders", "good", 80)
     _publish(mesh, "bills", "one", 80)
     _publish(mesh, "orders", "bad", BAD)
@@ -151,24 +151,24 @@ def test_a_record_that_is_set_aside_degrades_its_service_alone() -> None:
     assert mesh["b"].ids() == ["bad", "good"]
     assert _codes(mesh, "orders") == _codes(mesh, "mails") == []
     assert mesh["b"].registry.reasons == ()
-    assert poison.listed == ()
+    assert quarantine.listed == ()
 
 
 def test_services_stay_degraded_beyond_the_records_that_are_listed() -> None:
     """The list has a limit. Whether answers are degraded does not depend on it."""
-    poison, _ = collecting()
-    mesh = InstantMesh("a", "b", poison=poison)
+    quarantine, _ = collecting()
+    mesh = InstantMesh("a", "b", quarantine=quarantine)
     _publish(mesh, "orders", "first", BAD)
     for number in range(SET_ASIDE_LIMIT):
         _publish(mesh, "bills", f"{number}", BAD)
-    assert len(poison.listed) == SET_ASIDE_LIMIT
+    assert len(quarantine.listed) == SET_ASIDE_LIMIT
     assert _codes(mesh, "orders") == _codes(mesh, "bills") == ["set-aside"]
 
 
 def test_a_registry_that_fails_as_a_whole_says_what_it_lacks() -> None:
     """The service is degraded until the record is gone, even if the registry never read it."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", "b", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", "b", quarantine=quarantine)
     _publish(mesh, "bills", "one", 80)
     mesh["a"].registry.register(Registration(service="orders", id="bad", port=80), mesh.now)
     with patch.object(RegistryView, "apply", side_effect=PlantedError("planted")):
@@ -178,7 +178,7 @@ def test_a_registry_that_fails_as_a_whole_says_what_it_lacks() -> None:
 
     mesh["a"].registry.deregister("orders", "bad", mesh.now)
     mesh.spread()
-    assert (_codes(mesh, "orders"), poison.listed) == ([], ())
+    assert (_codes(mesh, "orders"), quarantine.listed) == ([], ())
 
 
 def test_many_records_that_come_at_once_are_shown_but_for_one() -> None:
@@ -186,8 +186,8 @@ def test_many_records_that_come_at_once_are_shown_but_for_one() -> None:
 
     If that fails, they are listed one by one.
     """
-    poison, told = collecting()
-    mesh = InstantMesh("a", "b", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", "b", quarantine=quarantine)
     for number in range(3 * SLICE):
         port = BAD if number == SLICE else 80
         wanted = Registration(service="orders", id=str(number), port=port)
@@ -204,8 +204,8 @@ def test_many_records_that_come_at_once_are_shown_but_for_one() -> None:
 
 def test_the_records_of_a_new_life_are_read_whatever_becomes_of_the_rest() -> None:
     """The records are read even if the peer fails to judge their owner."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", "b", "c", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", "b", "c", quarantine=quarantine)
     mesh["a"].register("old")
     mesh.kill("a")
     mesh["b"].stopped = True
@@ -232,8 +232,8 @@ def _failing_for(id: str, call: Callable[..., object]) -> Callable[..., object]:
 
 def test_a_fault_in_one_instance_raises_in_no_call_for_another() -> None:
     """Each call also handles the changes that came before it."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", "b", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", "b", quarantine=quarantine)
     with patch.object(
         OwnRecordReconciler,
         "_reconcile_instance",
@@ -247,8 +247,8 @@ def test_a_fault_in_one_instance_raises_in_no_call_for_another() -> None:
 
 def test_leases_end_though_the_end_of_one_fails() -> None:
     """An instance whose end fails is withdrawn as well."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", "b", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", "b", quarantine=quarantine)
     for name in ("bad", "good"):
         mesh["a"].register(name, ttl=5)
     with patch.object(
@@ -261,8 +261,8 @@ def test_leases_end_though_the_end_of_one_fails() -> None:
 
 def test_a_service_without_an_answer_keeps_no_other_from_its_own() -> None:
     """`_freeze` makes the answers of one service after the other."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", quarantine=quarantine)
     freeze = LookupIndex._freeze
 
     def fail(services: LookupIndex, name: str) -> None:
@@ -280,8 +280,8 @@ def test_a_service_without_an_answer_keeps_no_other_from_its_own() -> None:
 
 def test_a_subscriber_that_fails_keeps_no_other_from_the_news() -> None:
     """The call that caused the change does not fail either."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", quarantine=quarantine)
     heard: list[str] = []
 
     def fail(service: str) -> None:
@@ -299,8 +299,8 @@ def test_a_subscriber_that_fails_keeps_no_other_from_the_news() -> None:
 )
 def test_calls_succeed_though_a_part_beside_the_instances_fails(part: type, method: str) -> None:
     """Self-preservation and the history only follow the instances."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", quarantine=quarantine)
     with patch.object(part, method, side_effect=PlantedError("planted")):
         mesh["a"].register("one")
     assert told
@@ -309,8 +309,8 @@ def test_calls_succeed_though_a_part_beside_the_instances_fails(part: type, meth
 
 def test_the_instances_of_a_dead_peer_end_though_other_parts_fail() -> None:
     """A dead peer's instances end even if the code for partitions and for own leases fails."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", "b", "c", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", "b", "c", quarantine=quarantine)
     mesh["a"].register("one")
     mesh["a"].register("leased", ttl=10)
     mesh.kill("a")
@@ -326,8 +326,8 @@ def test_the_instances_of_a_dead_peer_end_though_other_parts_fail() -> None:
 
 def test_a_restart_loses_only_the_record_that_fails() -> None:
     """A restarted peer gets its leased instances back from the others."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", "b", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", "b", quarantine=quarantine)
     mesh["a"].register("bad", port=BAD, ttl=60)
     mesh["a"].register("good", ttl=60)
     mesh.kill("a")
@@ -339,8 +339,8 @@ def test_a_restart_loses_only_the_record_that_fails() -> None:
 
 def test_an_instance_that_fails_after_its_owner_died_hides_no_other() -> None:
     """An instance that fails only after its owner's death is set aside. The others stay listed."""
-    poison, told = collecting()
-    mesh = InstantMesh("a", "b", "c", poison=poison)
+    quarantine, told = collecting()
+    mesh = InstantMesh("a", "b", "c", quarantine=quarantine)
     for name in ("bad", "good"):
         mesh["a"].register(name, ttl=60)
     mesh.kill("a")

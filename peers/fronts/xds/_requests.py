@@ -2,7 +2,7 @@
 
 A plain name is in the namespace of the client's node; a full name has its own. The client needs
 the scope to read each namespace that its names are in, and no other.
-A request beyond a limit is refused as a whole. docs/guides/integrate/xds.md lists the limits.
+A request beyond a limit is refused as a whole. docs/reference/limits.md lists the limits.
 """
 
 from collections.abc import Collection, Iterable

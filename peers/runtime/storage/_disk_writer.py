@@ -4,7 +4,7 @@ The peer's own part is written within 50 ms of a change, the parts of other memb
 and all of them when the peer ends. The peer only notes the changed keys; another thread writes.
 A caller that must know that its change is on disk has the next batch written immediately, and
 synced; callers that come during this write share the batch after it.
-Repeats count as changes of the own part, but frequent ones may wait for a minute.
+No-ops count as changes of the own part, but frequent ones may wait for a minute.
 
 Until this life has joined the mesh again, the own part is written with the epoch and version that
 the mesh had of it. So deletions in the mesh win later, however often the peer was started alone.

@@ -136,7 +136,8 @@ class RegistryObjects:
         self.counting: tuple[HasCounters, ...] = (
             self.own, self.actions, self.reconciler, view, self.recovery, self.losses,
             self.acceptances, self.maintenances, self.subscriptions, tombstones.noops,
-        self.permanents, )  # fmt: skip
+            self.permanents,
+        )  # fmt: skip
 
     def _on_noop(
         self, kind: NoopKind, names: tuple[str, ...], repeat: NoopDecision, now: float

@@ -52,7 +52,7 @@ class Desk:
             reports=reports,
             observe=lambda _, __: None,
             touch=lambda _, __: None,
-            memory=self.removals,  # type: ignore[arg-type]
+            tombstones=self.removals,  # type: ignore[arg-type]
         )
 
     def write(self, writer: str, stamp: int, kind: RemoteOpKind = RemoteOpKind.STATUS) -> None:
@@ -75,7 +75,7 @@ class Desk:
     def counting(self) -> dict[str, int]:
         """The stamps that count, by writer."""
         entry = self.entries.get(SUBJECT, Entry())
-        return {name: each.stamp for name, each in (entry.interventions | entry.reports).items()}
+        return {name: each.stamp for name, each in (entry.remote_ops | entry.reports).items()}
 
 
 @pytest.mark.parametrize(("writers", "beyond"), [(2, 0), (3, 0), (4, 1), (500, 497)])

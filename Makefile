@@ -69,7 +69,7 @@ format: $(VENV)/.installed-test
 
 docs: $(VENV)/.installed-docs
 	@$(BIN)/mkdocs build --strict --quiet --site-dir build/docs
-	@echo "build/docs/index.html is the home page"
+	@echo "To read and search it: $(BIN)/python -m http.server -b 127.0.0.1 -d build/docs"
 
 references: $(VENV)/.installed
 	@$(BIN)/python tests/support/references.py

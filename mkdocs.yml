@@ -1,8 +1,23 @@
 # The documentation as a website, with a reference made of the docstrings: `make docs`.
 site_name: Gossamer
 site_description: A service registry with no server to run
-theme: readthedocs
+theme:
+  name: material
+  # The site loads nothing from other hosts, so it uses the reader's fonts.
+  font: false
+  features: [content.code.copy, navigation.footer, navigation.tabs, search.highlight]
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
 extra_css: [website.css]
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+      toc_depth: 3
 nav:
   - Gossamer: index.md
   - Start:
@@ -63,6 +78,7 @@ nav:
 # Adds the README as home page, the table of all metrics, and the docstrings of public names.
 hooks: [tests/support/website.py]
 plugins:
+  - search
   - mkdocstrings:
       handlers:
         python:

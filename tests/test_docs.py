@@ -212,6 +212,13 @@ def test_the_website_is_built_without_a_warning(tmp_path: Path) -> None:
         command, cwd=_ROOT, capture_output=True, text=True, timeout=300, check=False
     )
     assert result.returncode == 0, result.stderr
+    assert "--bootstrap-wait" in (tmp_path / "search/search_index.json").read_text()
+    foreign = r'<(?:link|script|img)\b[^>]*(?:href|src)="(?:https?:)?//[^"]*'
+    assert not [
+        found
+        for page in tmp_path.rglob("*.html")
+        for found in re.findall(foreign, page.read_text())
+    ]
     assert "gossamer.Peer.lookup" in (tmp_path / "reference/reference/index.html").read_text()
     assert "gossamer_uptime_seconds" in (tmp_path / "guides/run/metrics/index.html").read_text()
     assert 'href="guides/run/peers/"' in (tmp_path / "index.html").read_text()

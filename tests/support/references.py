@@ -108,6 +108,7 @@ def _markdown(text: str) -> str:
     """Return a text of `--help` on one line, with code as code, and with links to pages."""
     code = r"(?<!\w)'(\S[^']*)'(?!\w)|(?<![\w-])(--[a-z][\w-]*|[\w/.]*[<*][\w<=/.]*\w)"
     text = re.sub(code, lambda found: f"`{found[1] or found[2]}`", " ".join(text.split()))
+    text = text.replace("] [", "; ")  # or Markdown takes two notes for a link
     return re.sub(
         r"docs/(\S+\.md)",
         lambda found: f"[{Path(found[1]).name}]({os.path.relpath(found[1], 'reference')})",

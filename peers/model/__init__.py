@@ -198,9 +198,9 @@ from ._plan import (
     UNNAMED as UNNAMED,
     Check as Check,
     CheckFields as CheckFields,
+    CheckPlan as CheckPlan,
     CheckTarget as CheckTarget,
-    Known as Known,
-    Plan as Plan,
+    LocalRegistry as LocalRegistry,
     ServiceFields as ServiceFields,
     without_check as without_check,
 )

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ._lookup import Lookup
 
 
-class Known(Protocol):
+class LocalRegistry(Protocol):
     """The registry as a peer has it in memory."""
 
     def lookup(self, service: str) -> "Lookup":
@@ -38,7 +38,7 @@ class CheckTarget(NamedTuple):
 
     address: str
     port: int
-    known: Known | None = None
+    known: LocalRegistry | None = None
     """The registry; None outside a peer."""
     ip: str | None = None
     """The IP address to connect to if `address` is a host name; None means to resolve the name."""
@@ -83,7 +83,7 @@ UNNAMED = "check"
 
 
 @late_dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class CheckPlan:
     """A check with its name, interval, time-out and thresholds."""
 
     check: Check

@@ -4,8 +4,8 @@ from gossamer.gossip import set_module
 from gossamer.peers.model import (
     Check as Check,
     CheckFields as CheckFields,
+    CheckPlan as CheckPlan,
     CheckTarget as CheckTarget,
-    Plan as Plan,
     ServiceFields as ServiceFields,
 )
 

@@ -20,7 +20,7 @@ from gossamer.peers.model import (
     Check,
     CheckDefinition,
     CheckFields,
-    Plan,
+    CheckPlan,
     check_seconds,
     check_text,
     check_visible,
@@ -38,7 +38,7 @@ from ._http import HttpCheck
 from ._kinds import AliasCheck, CommandCheck, ProcessCheck, TcpCheck, TtlCheck, UdpCheck
 
 
-def read_plan(fields: Mapping[str, Any]) -> Plan | None:
+def read_plan(fields: Mapping[str, Any]) -> CheckPlan | None:
     """Return the check in the arguments of a call; None if there is none.
 
     Raises `BadInput`.
@@ -50,7 +50,7 @@ def read_plan(fields: Mapping[str, Any]) -> Plan | None:
             name = next(iter(given))
             raise BadInput(name, f"{name} is for a check: give check= too, or leave it out")
         return None
-    return Plan(check=as_check(check), **given)
+    return CheckPlan(check=as_check(check), **given)
 
 
 def as_check(given: object) -> Check:
@@ -87,7 +87,7 @@ def as_check(given: object) -> Check:
 READING = ("GET", "HEAD")
 
 
-def stays_at(plan: Plan, address: str | None, ip: str | None) -> bool:
+def stays_at(plan: CheckPlan, address: str | None, ip: str | None) -> bool:
     """Whether a check only reads from the instance itself, whose address is given.
 
     None means the address of the peer; `ip` counts if the address is a host name.
@@ -116,7 +116,7 @@ _MEANT = {"every": "interval", "period": "interval", "url": "http", "path": "htt
 _Options = Mapping[str, Any]
 
 
-def read_checks(given: object) -> tuple[Plan, ...]:
+def read_checks(given: object) -> tuple[CheckPlan, ...]:
     """Return the checks for a list of definitions; None stands for an empty list.
 
     Raises `BadInput`, whose field is such as `checks[0].interval`.
@@ -127,7 +127,7 @@ def read_checks(given: object) -> tuple[Plan, ...]:
         raise BadInput("checks", 'checks must be a list, as in [{"http": "/health"}]')
     if len(given) > CHECK_COUNT:
         raise BadInput("checks", f"an instance has at most {CHECK_COUNT} checks, not {len(given)}")
-    plans: dict[str, Plan] = {}
+    plans: dict[str, CheckPlan] = {}
     for number, each in enumerate(given):
         try:
             plan = read_check(each)
@@ -141,7 +141,7 @@ def read_checks(given: object) -> tuple[Plan, ...]:
     return tuple(plans.values())
 
 
-def write_checks(given: Sequence[CheckDefinition], plans: Sequence[Plan]) -> bytes:
+def write_checks(given: Sequence[CheckDefinition], plans: Sequence[CheckPlan]) -> bytes:
     """Return the definitions of these checks as JSON, for `read_checks`."""
     written: list[Mapping[str, object]] = []
     for definition, plan in zip(given, plans, strict=True):
@@ -150,7 +150,7 @@ def write_checks(given: Sequence[CheckDefinition], plans: Sequence[Plan]) -> byt
     return json.dumps(written).encode()
 
 
-def read_check(given: object) -> Plan:
+def read_check(given: object) -> CheckPlan:
     """Return the check for one definition.
 
     Raises `BadInput` that names the field.
@@ -185,7 +185,7 @@ def read_check(given: object) -> Plan:
     return _plan(kind, known, check, fields)
 
 
-def _plan(kind: str, known: "_CheckKind", check: Check, fields: _Options) -> Plan:
+def _plan(kind: str, known: "_CheckKind", check: Check, fields: _Options) -> CheckPlan:
     times: dict[str, Any] = dict(known.times)
     if isinstance(check, TtlCheck):
         times["every"] = check.within
@@ -198,7 +198,7 @@ def _plan(kind: str, known: "_CheckKind", check: Check, fields: _Options) -> Pla
     times |= {name: fields[name] for name in ("rise", "fall", "warn") if name in fields}
     name = check_text("name", fields.get("name", kind), CHECK_NAME_LENGTH)
     check_visible("name", name)
-    return Plan(check=check, name=name, **times)
+    return CheckPlan(check=check, name=name, **times)
 
 
 def _seconds(field: str, value: object, least: float) -> float:

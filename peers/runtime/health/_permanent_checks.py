@@ -22,8 +22,8 @@ from gossamer.peers.model import (
     CHECK_NAME_LENGTH,
     SECONDS_MOST,
     BadInput,
+    CheckPlan,
     CheckTarget,
-    Plan,
     check_seconds,
     check_text,
     clean_address,
@@ -50,7 +50,7 @@ _KINDS: dict[str, type[TcpCheck | HttpCheck | GrpcCheck]] = {
 _BYTES_MOST = 1024
 
 
-def write_portable(plans: Sequence[Plan], address: str, ip: str | None, home: str) -> str:
+def write_portable(plans: Sequence[CheckPlan], address: str, ip: str | None, home: str) -> str:
     """Return the checks of an instance as its record has them; `home` is this peer's IP address.
 
     Raises `BadInput` with the name of a check that cannot move.
@@ -77,12 +77,12 @@ def write_portable(plans: Sequence[Plan], address: str, ip: str | None, home: st
     return text
 
 
-def is_written_as(plans: Sequence[Plan], text: str) -> bool:
+def is_written_as(plans: Sequence[CheckPlan], text: str) -> bool:
     """Whether `write_portable` made this text of these checks."""
     return all(type(each.check) in _KINDS.values() for each in plans) and _document(plans) == text
 
 
-def read_portable(text: str, resolve: Resolve, home: Callable[[], str]) -> tuple[Plan, ...]:
+def read_portable(text: str, resolve: Resolve, home: Callable[[], str]) -> tuple[CheckPlan, ...]:
     """Return the checks in a record, which any peer may have written; raises `BadInput`."""
     try:
         plans = [_read(*each) for each in json.loads(text)[:CHECK_COUNT]]
@@ -125,7 +125,7 @@ def _refusal(ip: str, home: str) -> str:
 
 # Each check is a list: its kind, the fields of its class, and those of its plan. Fields with their
 # defaults are left out, so their names and defaults are frozen.
-def _document(plans: Sequence[Plan]) -> str:
+def _document(plans: Sequence[CheckPlan]) -> str:
     written = [
         (name, _changed(each.check, kind(), "address"), _changed(each, _USUAL, "check"))
         for each in plans
@@ -135,17 +135,17 @@ def _document(plans: Sequence[Plan]) -> str:
     return json.dumps(written, separators=(",", ":")) if written else ""
 
 
-_USUAL = Plan(check=TcpCheck())
+_USUAL = CheckPlan(check=TcpCheck())
 
 
-def _changed(given: Any, usual: Place | Plan, without: str) -> dict[str, object]:
+def _changed(given: Any, usual: Place | CheckPlan, without: str) -> dict[str, object]:
     values = {each.name: getattr(given, each.name) for each in fields(given)}
     del values[without]
     return {name: value for name, value in values.items() if value != getattr(usual, name)}
 
 
-def _read(kind: str, of_check: dict[str, Any], of_plan: dict[str, Any]) -> Plan:
-    plan = Plan(check=_KINDS[kind](**of_check), **of_plan)
+def _read(kind: str, of_check: dict[str, Any], of_plan: dict[str, Any]) -> CheckPlan:
+    plan = CheckPlan(check=_KINDS[kind](**of_check), **of_plan)
     check_text("name", plan.name, CHECK_NAME_LENGTH)
     if plan.deregister_after is not None:
         check_seconds("deregister_after", plan.deregister_after, INTERVAL_LEAST, SECONDS_MOST)

@@ -15,13 +15,13 @@ import trio
 
 from gossamer.peers.model import (
     CHECK_STATUSES,
+    CheckPlan,
     CheckRun,
     CheckState,
     CheckStatus,
     CheckTarget,
     InstanceStatus,
     KnownStatus,
-    Plan,
     clean_output,
 )
 
@@ -243,7 +243,7 @@ class CheckCourse:
 
     def __init__(
         self,
-        plan: Plan,
+        plan: CheckPlan,
         chart: Chart,
         *,
         turns: trio.CapacityLimiter,
@@ -353,13 +353,13 @@ class CheckCourse:
 
 
 async def follow(
-    patient: CheckedInstance, plan: Plan, *, turns: trio.CapacityLimiter, rng: random.Random
+    patient: CheckedInstance, plan: CheckPlan, *, turns: trio.CapacityLimiter, rng: random.Random
 ) -> None:
     """Run one check of an instance until the instance has ended."""
     await CheckCourse(plan, Chart(patient), turns=turns, rng=rng).run()
 
 
-async def _run(plan: Plan, target: CheckTarget) -> CheckResult:
+async def _run(plan: CheckPlan, target: CheckTarget) -> CheckResult:
     for _ in range(_TRIES):
         with trio.move_on_after(plan.timeout) as limit:
             return await _try(plan, target)
@@ -369,7 +369,7 @@ async def _run(plan: Plan, target: CheckTarget) -> CheckResult:
     return CheckResult("critical", f"no answer within {plan.timeout:g} s")
 
 
-async def _try(plan: Plan, target: CheckTarget) -> CheckResult:
+async def _try(plan: CheckPlan, target: CheckTarget) -> CheckResult:
     try:
         output = await plan.check.run(target)
         # Checks of users may return None.

@@ -14,6 +14,7 @@ from gossamer.peers.model import (
     UNNAMED,
     BadInput,
     Check,
+    CheckPlan,
     CheckRun,
     CheckState,
     CheckStatus,
@@ -21,11 +22,10 @@ from gossamer.peers.model import (
     GossamerError,
     Instance,
     InstanceStatus,
-    Known,
     KnownStatus,
+    LocalRegistry,
     Lookup,
     NotFound,
-    Plan,
     Registration,
     full_name,
     one_name,
@@ -105,7 +105,7 @@ _LOGGED = 200
 _Subject = tuple[str, str]
 
 
-class CheckOwner(Known, Protocol):
+class CheckOwner(LocalRegistry, Protocol):
     """The peer that has registered the instances."""
 
     @property
@@ -172,7 +172,7 @@ class Checks:
             kept.returned = self.resume
             self.resume()
 
-    def read(self, wanted: Registration, others: Sequence[Plan] = ()) -> tuple[Plan, ...]:
+    def read(self, wanted: Registration, others: Sequence[CheckPlan] = ()) -> tuple[CheckPlan, ...]:
         """Return the checks that a registration defines beside `others`; raises `BadInput`."""
         plans = read_checks(wanted.checks)
         if len(plans) + len(others) > CHECK_COUNT:
@@ -193,7 +193,7 @@ class Checks:
                 )
         return plans
 
-    def make_portable(self, wanted: Registration, plans: Sequence[Plan]) -> str:
+    def make_portable(self, wanted: Registration, plans: Sequence[CheckPlan]) -> str:
         """Return the checks of a permanent instance for its record; raises `BadInput`."""
         host = self._owner.host
         address = host if wanted.address is None else wanted.address
@@ -219,7 +219,7 @@ class Checks:
                 extra={"peer": self._owner.name, "event": "Check", "about": subject},
             )
 
-    def keep(self, instance: Instance, wanted: Registration, plans: Sequence[Plan]) -> None:
+    def keep(self, instance: Instance, wanted: Registration, plans: Sequence[CheckPlan]) -> None:
         """Keep the checks that a registration defines, so that they run again after a restart."""
         if self._kept is not None and not wanted.is_change:
             document = write_checks(wanted.checks, plans) if wanted.checks else None
@@ -240,7 +240,7 @@ class Checks:
                     extra=extra,
                 )
 
-    def begin(self, instance: Instance, plans: Sequence[Plan]) -> None:
+    def begin(self, instance: Instance, plans: Sequence[CheckPlan]) -> None:
         """Run these checks of an instance from now on, in place of the earlier ones.
 
         A check that stays the same continues. One that has changed keeps its status until its own
@@ -330,7 +330,7 @@ class Checks:
                 await trio.sleep(running.course.plan.every)
             self.end(*subject)
 
-    def _deregister(self, subject: _Subject, plan: Plan) -> None:
+    def _deregister(self, subject: _Subject, plan: CheckPlan) -> None:
         service, name = subject
         extra = {"peer": self._owner.name, "event": "Check", "about": subject}
         try:
@@ -360,7 +360,7 @@ def _hand_over(earlier: Check, later: Check) -> None:
 class _KnownIn(NamedTuple):
     """The registry for the checks of a namespace, where an alias means a service of that one."""
 
-    known: Known
+    known: LocalRegistry
     namespace: str
 
     def lookup(self, service: str) -> Lookup:

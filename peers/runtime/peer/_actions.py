@@ -10,6 +10,7 @@ from gossamer.gossip import Gossip, Status
 from gossamer.peers.model import (
     BadInput,
     CheckFields,
+    CheckPlan,
     CheckRun,
     CheckStatus,
     Conflict,
@@ -17,7 +18,6 @@ from gossamer.peers.model import (
     KnownStatus,
     NotFound,
     PartedMember,
-    Plan,
     Registration,
     ServiceFields,
     check_arguments,
@@ -76,7 +76,7 @@ def _forget_one(gossip: Gossip, name: str, now: float) -> None:
     raise Conflict(f"{name} {remedy}", field="name")
 
 
-def _read_plans(fields: ServiceFields) -> tuple[Plan, ...]:
+def _read_plans(fields: ServiceFields) -> tuple[CheckPlan, ...]:
     if fields.keys().isdisjoint(CheckFields.__annotations__):
         return ()
     from gossamer.peers.runtime.health import read_plan
@@ -95,7 +95,7 @@ class Actions(Changing, Operator):
         self._checks = checks
         self._drains = Drains(gossip, registry, life, checks)
 
-    @spelled_out(Registration, Plan)
+    @spelled_out(Registration, CheckPlan)
     def register(self, service: str, **fields: Unpack[ServiceFields]) -> Instance:
         """Register an instance, or replace it.
 
@@ -131,7 +131,9 @@ class Actions(Changing, Operator):
             raise TypeError(f"a Registration has all fields: put {', '.join(fields)} into it")
         return self._register(given, ())
 
-    def _register(self, wanted: Registration, plans: tuple[Plan, ...]) -> tuple[Instance, bool]:
+    def _register(
+        self, wanted: Registration, plans: tuple[CheckPlan, ...]
+    ) -> tuple[Instance, bool]:
         has_checks = bool(plans) or wanted.checks is not None
         checks = self._checks.start() if has_checks else self._checks.started
         defined = () if checks is None else checks.read(wanted, plans)

@@ -45,7 +45,7 @@ from ._extra_parts import (
     NOOPS,
     UNPLACED,
     Definitions,
-    KeptRepeats,
+    KeptNoops,
     MeshMark,
     UnplacedKeys,
     departed,
@@ -155,7 +155,7 @@ class DiskWriter:
         """The definitions of the health checks of this peer's own instances."""
         self._mark = MeshMark()
         self._unplaced = UnplacedKeys(gossip, earlier.kept, earlier.age)
-        self.noops = KeptRepeats(self._note_repeat)
+        self.noops = KeptNoops(self._note_noop)
         """This peer's decisions that changed nothing."""
         extra = self.definitions.part, self._mark.part, self._unplaced.part, self.noops.part
         beside = {each.owner: each for each in extra}
@@ -293,7 +293,7 @@ class DiskWriter:
         self._noted += 1
         self._wanted.set()
 
-    def _note_repeat(self, is_urgent: bool) -> None:
+    def _note_noop(self, is_urgent: bool) -> None:
         self._noted += 1
         if is_urgent:
             self._wanted.set()

@@ -7,7 +7,7 @@
     departed  the addresses of members that have died or left; a seed there belongs to that mesh
     unplaced  records of keys that the file had at the start, and that no peer has published since;
               they must survive another restart. Its epoch is their age, see `unplaced_age`
-    repeats   this peer's decisions that changed nothing, which are in no part; see `NoopDecisions`
+    no-ops    this peer's decisions that changed nothing, which are in no part; see `NoopDecisions`
 
 They are written like the parts of members: `departed` with the living members, and the others in
 the same batches as the peer's own records.
@@ -120,7 +120,7 @@ class UnplacedKeys:
         self.part.replace(self.part.epoch, self.part.version + 1, {})
 
 
-class KeptRepeats:
+class KeptNoops:
     """The records of this peer's repeats."""
 
     def __init__(self, save: Callable[[bool], object]) -> None:

@@ -24,6 +24,7 @@ from gossamer.peers.model import (
     BadInput,
     Check,
     CheckFields,
+    CheckPlan,
     CheckStatus,
     CheckTarget,
     GossamerError,
@@ -31,7 +32,6 @@ from gossamer.peers.model import (
     Instance,
     NotFound,
     Override,
-    Plan,
     Unavailable,
     split_name,
 )
@@ -132,7 +132,7 @@ class Leases:
         self._is_closed = False
         threading.Thread(target=self._run, name="gossamer renews", daemon=True).start()
 
-    def keep(self, lease: Lease, plan: Plan | None, *, is_change: bool) -> None:
+    def keep(self, lease: Lease, plan: CheckPlan | None, *, is_change: bool) -> None:
         """Renew a registration from now on, in place of the one with its id."""
         subject = lease.instance.service, lease.instance.id
         earlier = self.own.get(subject)
@@ -336,7 +336,7 @@ class Leases:
 # Checks of the program. Functions need no trio, which does not run under gevent.
 
 
-def read_plan(fields: Json) -> Plan | None:
+def read_plan(fields: Json) -> CheckPlan | None:
     """Take the arguments of a check out of those of `register`; raises `BadInput`."""
     given = {name: fields.pop(name) for name in CheckFields.__annotations__ if name in fields}
     check = given.pop("check", None)
@@ -358,13 +358,13 @@ def read_plan(fields: Json) -> Plan | None:
         raise BadInput("check", "check must return its result, and not yield")
     if fields.get("permanent"):
         raise BadInput("check", "a permanent instance outlives this program: define its checks=")
-    return Plan(check=check, **given)
+    return CheckPlan(check=check, **given)
 
 
 class LocalCheck:
     """Runs a check again and again, each run in a thread, since it may block."""
 
-    def __init__(self, plan: Plan, instance: Instance, changed: Callable[[], object]) -> None:
+    def __init__(self, plan: CheckPlan, instance: Instance, changed: Callable[[], object]) -> None:
         self.plan = plan
         self.result: tuple[CheckStatus, str] | None = None
         """The status and its output; None until the check has decided."""

@@ -14,10 +14,10 @@ from gossamer.gossip import Address, Metric, Reason
 from gossamer.peers.balancing.balancer import Finder
 from gossamer.peers.balancing.policies import Policy, PolicyName
 from gossamer.peers.model import (
+    CheckPlan,
     FilterFields,
     Instance,
     Lookup,
-    Plan,
     Registration,
     ServiceFields,
     spelled_out,
@@ -150,7 +150,7 @@ class PeerMethods(Remote[Peer], Finder):
     leave = Waits(Peer.leave)
     left = Waits(Peer.left)
 
-    @spelled_out(Registration, Plan)
+    @spelled_out(Registration, CheckPlan)
     def register(self, service: str, **fields: Unpack[ServiceFields]) -> Instance:
         if (check := fields.get("check")) is not None:
             from gossamer.peers.runtime.health import as_check

@@ -8,8 +8,8 @@ from gossamer.peers import BadInput, CommandCheck, HttpCheck, TcpCheck
 from gossamer.peers.runtime.health import (
     AliasCheck,
     Check,
+    CheckPlan,
     GrpcCheck,
-    Plan,
     ProcessCheck,
     TtlCheck,
     UdpCheck,
@@ -74,7 +74,7 @@ def test_times_have_units_and_names_have_defaults() -> None:
         ]
     )
     web, disk, ttl = plans
-    assert web == Plan(check=web.check, name="http", every=10, timeout=0.5, rise=2, fall=3)
+    assert web == CheckPlan(check=web.check, name="http", every=10, timeout=0.5, rise=2, fall=3)
     assert (disk.name, disk.timeout, disk.deregister_after, disk.warn) == ("disk", 30, 300, 1)
     assert (ttl.every, ttl.rise, ttl.fall) == (30, 1, 1)
     assert read_checks(None) == ()

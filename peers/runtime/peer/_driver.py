@@ -198,8 +198,8 @@ class Driver:
     """Moves bytes, time and events between a core, its followers and an endpoint.
 
     Followers receive events and ticks in the order given.
-    An error of a follower goes to `quarantine`. If `quarantine` raises it again, the peer ends: the action
-    or task that caused the turn raises the error, and `serve` raises it too.
+    An error of a follower goes to `quarantine`. If that raises it again, the peer ends:
+    the action or task that caused the turn raises the error, and `serve` raises it too.
     """
 
     def __init__(

@@ -23,7 +23,7 @@ from urllib.parse import unquote
 from gossamer.peers.system.inputs import (
     BadText,
     Credentials,
-    Events,
+    EventStreamParser,
     Json,
     Server,
     at_home,
@@ -143,7 +143,7 @@ class PeerClient:
         ) as response:
             if response.status >= 400:
                 self._refused(response.status, response.read(ANSWER_LIMIT))
-            events = Events()
+            events = EventStreamParser()
             while line := response.readline(ANSWER_LIMIT):
                 data = events.feed(line.rstrip(b"\r\n").decode("utf-8", "replace"))
                 if data is not None:

@@ -15,7 +15,7 @@ from typing import IO, Any, Literal, NamedTuple
 import click
 
 from .failures import harmless
-from .streams import Unhurried, sentence_of_gap
+from .streams import NonBlockingStream, sentence_of_gap
 
 FORMATS = ("text", "json")
 LEVELS = ("debug", "info", "warning", "error", "critical")
@@ -71,7 +71,7 @@ def configure_logging(
         handler.setFormatter(JsonFormatter(reword))
     else:
         handler.setFormatter(TextFormatter(reword, at_terminal=handler.stream.isatty()))
-    if isinstance(handler.stream, Unhurried):
+    if isinstance(handler.stream, NonBlockingStream):
         handler.stream.describe = handler.describe_gap
     for name in _LOGGERS:
         logger = logging.getLogger(name)

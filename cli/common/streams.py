@@ -95,20 +95,20 @@ def never_wait(*names: str) -> None:
     for name in names:
         stream = getattr(sys, name)
         number = _number(stream)
-        if number is not None and not isinstance(stream, Unhurried):
+        if number is not None and not isinstance(stream, NonBlockingStream):
             stream.flush()
-            setattr(sys, name, Unhurried(number, stream.encoding))
+            setattr(sys, name, NonBlockingStream(number, stream.encoding))
 
 
 def finish_streams() -> None:
     """Wait until the last lines are written, for a second at most."""
     ends_at = time.monotonic() + _FAREWELL
     for stream in (sys.stdout, sys.stderr):
-        if isinstance(stream, Unhurried):
+        if isinstance(stream, NonBlockingStream):
             stream.finish(ends_at - time.monotonic())
 
 
-class Unhurried(io.TextIOBase):
+class NonBlockingStream(io.TextIOBase):
     """A text stream that never blocks, since a thread writes to the descriptor."""
 
     errors = "backslashreplace"

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 _PIECE = 65_536
 
 
-class Lines:
+class JsonLines:
     """Splits received bytes into JSON documents."""
 
     def __init__(self) -> None:
@@ -70,7 +70,7 @@ class CompanionsEnd:
 
     async def orders(self) -> AsyncIterator[str]:
         """Yield the orders of the supervisor until it closes the connection."""
-        lines = Lines()
+        lines = JsonLines()
         while data := await self._socket.recv(_PIECE):
             for document in lines.read(data):
                 yield document["order"]

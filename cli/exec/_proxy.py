@@ -112,14 +112,14 @@ def _check_access(peer: Peer, access: Credentials, namespace: str) -> None:
         return
     if access.certificate is not None and (access.token is None or not config.http_token_file):
         return  # only a handshake shows its names
-    from gossamer.peers.runtime.access import Gatekeeper
+    from gossamer.peers.runtime.access import Authenticator
     from gossamer.peers.system.http import HttpError, RemoteEnd, Request
 
     headers = tuple(
         (name.lower().encode(), each.encode()) for name, each in access.headers().items()
     )
     try:
-        caller = Gatekeeper(config).identify(Request("POST", (), "", headers), RemoteEnd())
+        caller = Authenticator(config).identify(Request("POST", (), "", headers), RemoteEnd())
         caller.require("read", f"{namespace}/" if namespace else "")
     except HttpError as error:
         raise UserError(

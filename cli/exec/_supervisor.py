@@ -34,7 +34,7 @@ from gossamer.cli.common.failures import (
 )
 from gossamer.cli.common.output import note
 from gossamer.cli.common.streams import finish_streams
-from gossamer.cli.exec._companion import CommandSpec, Lines, accompany, write
+from gossamer.cli.exec._companion import CommandSpec, JsonLines, accompany, write
 
 # SI_KERNEL: Linux sets this code for signals that come from a key of the terminal.
 _FROM_KERNEL = 0x80
@@ -306,7 +306,7 @@ class _CommandSupervisor:
     ) -> None:
         self._spec = spec
         self._socket = companion
-        self._lines = Lines()
+        self._lines = JsonLines()
         self._waiting: deque[_News] = deque()
         self._companion: int | None = pid
         self._passed = passed

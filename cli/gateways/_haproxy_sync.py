@@ -12,7 +12,7 @@ from gossamer.peers.model import FilterFields
 
 from ._haproxy import name_of, read_servers, servers_of, steps
 from ._pools import PoolUncertain, PoolUnknown
-from ._service_watch import PoolFollowing
+from ._service_watch import ServiceWatch
 
 # Seconds between two updates without a change. HAProxy loses added servers when it is reloaded,
 # and a server can be removed only after its last connection.
@@ -21,12 +21,12 @@ _LOOK = 0.5
 _DONE = ("New server registered", "Server deleted")
 
 
-class Sync:
+class HaproxySync:
     """Updates the backends of one HAProxy."""
 
     def __init__(
         self,
-        following: PoolFollowing,
+        following: ServiceWatch,
         api: RuntimeApi,
         backends: Mapping[str, str],
         filters: FilterFields,

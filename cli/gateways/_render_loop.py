@@ -20,8 +20,8 @@ from gossamer.cli.common.output import note
 
 from ._output_file import CommandFailed, OutputFile, TextRefused
 from ._pools import PoolUncertain, PoolUnknown, UnknownKey
-from ._service_watch import PoolFollowing
-from ._templates import Subject, Template, Unfit, find_bad
+from ._service_watch import ServiceWatch
+from ._templates import RenderFailed, Subject, Template, find_bad
 
 # Seconds between two looks at the template file.
 _LOOK = 1.0
@@ -35,11 +35,11 @@ _MOST_CHECKS = 100
 _MOST_QUIETS = 10
 
 
-class Keeping:
+class RenderLoop:
     """Keeps one file up to date with its template."""
 
     def __init__(
-        self, template: Template, following: PoolFollowing, file: OutputFile | None
+        self, template: Template, following: ServiceWatch, file: OutputFile | None
     ) -> None:
         """Without a file, the text goes to stdout."""
         self._template = template
@@ -61,7 +61,7 @@ class Keeping:
                 await self._bring(self._file, text)
         except trio.TooSlowError:
             raise NoPeer("The peers did not answer in time; try again.") from None
-        except Unfit as error:
+        except RenderFailed as error:
             raise UserError(f"The template fails: {error}.") from None
         except PoolUncertain as error:
             raise NegativeAnswer(f"Nothing is written: {error}; see --allow-empty.") from None
@@ -72,7 +72,7 @@ class Keeping:
         self._report(self._left_out())
 
     async def _render(self, patience: float = math.inf) -> str:
-        """Return the text when all its services are known; raises `Unfit` and `PoolUncertain`.
+        """Return the text when all its services are known; raises `RenderFailed` and `PoolUncertain`.
 
         Raises `TooSlowError` if it has waited for peers for `patience` seconds in all.
         """
@@ -88,7 +88,7 @@ class Keeping:
                         self._following.need(error.service)
                 except UserError as refusal:
                     # Instances may have made the template look up too much: do not exit for that.
-                    raise Unfit(refusal.message.rstrip(".")) from None
+                    raise RenderFailed(refusal.message.rstrip(".")) from None
             deadline = trio.current_time() + patience
             with trio.fail_at(deadline):
                 await self._changed.wait()
@@ -115,7 +115,7 @@ class Keeping:
             self._template.refuse(await self._search(file, suspects, others))
             try:
                 text = await self._text()
-            except Unfit:
+            except RenderFailed:
                 raise refusal from None
             self._readmit_at = trio.current_time() + _READMIT
             is_news = await file.bring(text)
@@ -176,7 +176,7 @@ class Keeping:
                 note(f"{self._file} is up to date.")
             self._has_begun = True
             notify_ready()
-        except Unfit as error:
+        except RenderFailed as error:
             problem = f"{self._file} stays as it is, since the template fails: {error}."
         except PoolUncertain as error:
             problem = f"{self._file} stays until a peer is sure: {error}; see --allow-empty."

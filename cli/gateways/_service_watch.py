@@ -37,7 +37,7 @@ _SILENCE = 25.0
 _EARLY = 60.0
 
 
-class PoolFollowing:
+class ServiceWatch:
     """Keeps pools up to date."""
 
     def __init__(

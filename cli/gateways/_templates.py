@@ -94,7 +94,7 @@ class _Files(FileSystemLoader):
             raise wrong from None
 
 
-class Language(ImmutableSandboxedEnvironment):
+class TemplateEnvironment(ImmutableSandboxedEnvironment):
     """Jinja's environment for the templates of one directory."""
 
     def __init__(self, directory: Path) -> None:
@@ -245,11 +245,11 @@ Subject = tuple[str, str]
 Search = Generator[frozenset[Subject], str | None, dict[Subject, str]]
 
 
-class Unfit(Exception):
+class RenderFailed(Exception):
     """The template cannot be rendered; the text says where and why, to continue a sentence."""
 
 
-class _Endless(Unfit):
+class _Endless(RenderFailed):
     """The template exceeds a limit, which no instance is to blame for."""
 
 
@@ -285,9 +285,9 @@ class Template:
     """A template file, which remembers the instances that it cannot use."""
 
     def __init__(self, path: Path, *, is_checked: bool = True) -> None:
-        """Raise `Unfit` if the file cannot be read as a template."""
+        """Raise `RenderFailed` if the file cannot be read as a template."""
         self._path = path
-        self._language = Language(path.parent)
+        self._language = TemplateEnvironment(path.parent)
         self._language.globals.update(lookup=self._lookup, services=self._services, kv=self._value)
         self._pools = Pools()
         # The instances that this attempt looked up, those that it must hide, and all of them.
@@ -305,11 +305,11 @@ class Template:
         if is_checked and (why := self._check()):
             raise why
 
-    def _check(self) -> Unfit | None:
+    def _check(self) -> RenderFailed | None:
         try:
             self._language.get_template(self._path.name)
         except TemplateNotFound:
-            return Unfit(f"there is no file {self._path}")
+            return RenderFailed(f"there is no file {self._path}")
         except Exception as error:  # noqa: BLE001 - such as loops that are nested too deeply
             return self._unfit(error)
         return None
@@ -318,7 +318,7 @@ class Template:
     async def load(cls, path: Path) -> Template:
         """Return a template that only children read: Jinja computes constants while it does.
 
-        Raises `Unfit` as the constructor does.
+        Raises `RenderFailed` as the constructor does.
         """
         made = cls(path, is_checked=False)
         if why := await _run(made._check):
@@ -332,7 +332,7 @@ class Template:
             result: str | Exception
             try:
                 result = self.render(pools) if shown is None else self.render_with(shown)
-            except (Unfit, PoolUnknown, PoolUncertain) as error:
+            except (RenderFailed, PoolUnknown, PoolUncertain) as error:
                 result = error
             learned = {name: getattr(self, name) for name in _LEARNED}
             return result, learned, list(pools.remembered.items())
@@ -357,7 +357,7 @@ class Template:
     def render(self, pools: Pools) -> str:
         """Return the text of the present template file.
 
-        Raises `Unfit`, `PoolUnknown` and `PoolUncertain`.
+        Raises `RenderFailed`, `PoolUnknown` and `PoolUncertain`.
         """
         if self.version != self._judged:
             self._judged = self.version
@@ -367,7 +367,7 @@ class Template:
             text = self._attempt()
         except _Endless:
             raise
-        except Unfit as error:
+        except RenderFailed as error:
             text = self._do_without(error)
         self._all = self._given
         self._failing = {k: v for k, v in self._failing.items() if self._all.get(k) == v}
@@ -375,10 +375,10 @@ class Template:
         self.left_out = {key: self.left_out[key] for key in self._failing}
         # An old file with a bad instance is better than a pool without any.
         if self._has_emptied:
-            raise Unfit(next(iter(self.left_out.values())))
+            raise RenderFailed(next(iter(self.left_out.values())))
         return text
 
-    def _do_without(self, error: Unfit) -> str:
+    def _do_without(self, error: RenderFailed) -> str:
         """Return the text without the instances that make the template fail, or raise the error."""
         hidden: set[Subject] = set()
         # An attempt that fails has not looked up all services yet.
@@ -396,7 +396,7 @@ class Template:
             )
             try:
                 return self._attempt()
-            except Unfit:
+            except RenderFailed:
                 hidden -= self._failing.keys()
         raise error
 
@@ -418,7 +418,7 @@ class Template:
             self._attempt(hidden)
         except _Endless:
             raise
-        except Unfit as error:
+        except RenderFailed as error:
             return str(error)
         return None
 
@@ -454,7 +454,7 @@ class Template:
             yield frozenset({subject[0]: subject for subject in each}.values())
 
     def render_with(self, shown: AbstractSet[Subject]) -> str:
-        """Return the last text with only these instances; raises `Unfit`."""
+        """Return the last text with only these instances; raises `RenderFailed`."""
         return self._attempt(self._all.keys() - shown)
 
     def refuse(self, bad: Mapping[Subject, str]) -> None:
@@ -486,7 +486,7 @@ class Template:
             raise self._unfit(error) from None
         return "".join(pieces)
 
-    def _unfit(self, error: Exception) -> Unfit:
+    def _unfit(self, error: Exception) -> RenderFailed:
         file, line = str(self._path), None
         if isinstance(error, TemplateSyntaxError):
             file, line = error.filename or file, error.lineno
@@ -497,7 +497,7 @@ class Template:
         why = str(error)[:_REASON].rstrip(".")
         if isinstance(error, MemoryError):
             why = f"it needs over {MEMORY_BYTES >> 20} MiB of memory"
-        return Unfit(f"{Path(file).name}, line {line or 1}: {why}")
+        return RenderFailed(f"{Path(file).name}, line {line or 1}: {why}")
 
     # The functions for templates
 

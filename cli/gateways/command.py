@@ -93,7 +93,7 @@ def render(
     if str(out) == "-" and not once:
         raise click.UsageError("Only --once can write to stdout; name a file, or add --once.")
     try:
-        from ._templates import Template, Unfit
+        from ._templates import RenderFailed, Template
     except ImportError:
         raise UserError("This needs Jinja: pip install 'gossamer[render]'.") from None
 
@@ -103,21 +103,21 @@ def render(
 
     from ._output_file import OutputFile
     from ._pools import Pools
-    from ._render_loop import Keeping
-    from ._service_watch import PoolFollowing
+    from ._render_loop import RenderLoop
+    from ._service_watch import ServiceWatch
 
     pools = Pools(trusting=allow_empty, namespace=named_namespace(peers[0]))
 
     async def work() -> None:
         try:
             source = await Template.load(template)
-        except Unfit as error:
+        except RenderFailed as error:
             raise UserError(f"The template cannot be read: {error}.") from None
-        following = PoolFollowing(peers, pools, note, is_patient=not once)
+        following = ServiceWatch(peers, pools, note, is_patient=not once)
         file = None if str(out) == "-" else OutputFile(out, check=check, reload=reload)
         async with trio.open_nursery() as nursery:
             await nursery.start(following.serve)
-            keeping = Keeping(source, following, file)
+            keeping = RenderLoop(source, following, file)
             await (keeping.once(_ONCE_WITHIN) if once else keeping.serve(quiet))
             nursery.cancel_scope.cancel()
 
@@ -226,9 +226,9 @@ def sync(
     from gossamer.cli.common.daemon import run_until_stopped
     from gossamer.peers.model import BadInput as Refused, Filter, FilterFields
 
-    from ._haproxy_sync import RuntimeApi, Sync
+    from ._haproxy_sync import HaproxySync, RuntimeApi
     from ._pools import Pools
-    from ._service_watch import PoolFollowing
+    from ._service_watch import ServiceWatch
 
     filters: FilterFields = {"tag": tags, "metadata": metadata, "zone": zone}
     try:
@@ -237,12 +237,12 @@ def sync(
         raise UserError(f"{error}.") from None
 
     async def work() -> None:
-        following = PoolFollowing(
+        following = ServiceWatch(
             peers, Pools(trusting=allow_empty, namespace=named_namespace(peers[0])), note
         )
         async with trio.open_nursery() as nursery:
             await nursery.start(following.serve)
-            await Sync(following, RuntimeApi(socket), backends, filters, parameters).serve()
+            await HaproxySync(following, RuntimeApi(socket), backends, filters, parameters).serve()
 
     run_until_stopped(work)
 
@@ -313,7 +313,7 @@ def agent_check(
 
     from ._haproxy import answer, read_question
     from ._pools import Pools, PoolUncertain, PoolUnknown
-    from ._service_watch import PoolFollowing
+    from ._service_watch import ServiceWatch
 
     if which is not None and len(services) > 1:
         raise click.UsageError("--id works with one service only; leave out the others, or --id.")
@@ -331,7 +331,7 @@ def agent_check(
             pass  # without an answer, HAProxy leaves the server as it is
 
     async def work() -> None:
-        following = PoolFollowing(peers, pools, note)
+        following = ServiceWatch(peers, pools, note)
         host, port = listen
         async with trio.open_nursery() as nursery:
             await nursery.start(following.serve)

@@ -23,13 +23,13 @@ import trio
 from gossamer.peers.fronts.consul.codec import DEFAULT_NAMESPACE, read_fields
 from gossamer.peers.fronts.consul.server import node_id, read_host_service
 from gossamer.peers.model import BadInput, KnownStatus, Registration
-from gossamer.peers.runtime.sources import Api, Refusal, Unanswered
+from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiUnavailable
 from gossamer.peers.system.http import HttpError
 from gossamer.peers.system.inputs import Credentials, query_of
 
 from ._entries import ForeignEntry, Key
-from ._eureka import Away
-from ._polling import Apis, WholeListing, ask_all
+from ._eureka import RegistryUnavailable
+from ._polling import RegistryServers, WholeListing, ask_all
 
 # In seconds: how long an agent waits for a change, and by how much its answer may be late.
 _WAIT = 30
@@ -75,7 +75,7 @@ class ConsulAgents:
         Raises ValueError with a sentence about the wrong address, or about a file of `access`.
         """
         headers = {} if access.token is None else {"X-Consul-Token": access.token}
-        self._apis = Apis(
+        self._apis = RegistryServers(
             addresses,
             access,
             lambda: headers,
@@ -91,7 +91,7 @@ class ConsulAgents:
         return self._apis.url
 
     async def ask(self, path: str, *, index: int = 0, **query: object) -> Answer:
-        """Return the state at a path, with `index` as soon as it has changed; raises `Away`."""
+        """Return the state at a path, with `index` as soon as it has changed; raises `RegistryUnavailable`."""
         wait = _WAIT if index else 0
         blocking = {"index": index, "wait": f"{wait}s"} if index else {}
         # Consul's free edition refuses every namespace, even the default one.
@@ -103,7 +103,7 @@ class ConsulAgents:
         is_own = path.startswith(("catalog/service/", "kv/"))
         for each in (answer.document or ()) if is_own else ():
             if (each.get("Namespace") or wanted) != wanted:
-                raise Away(
+                raise RegistryUnavailable(
                     f"{self.url} answers from its namespace {each['Namespace']!r}: name that one,"
                     f" or {DEFAULT_NAMESPACE}, in CONSUL_NAMESPACE"
                 )
@@ -115,12 +115,12 @@ async def _read(api: Api, path: str) -> Answer:
         document = None
         try:
             document = await stream.document()
-        except Refusal as error:
+        except ApiRefusal as error:
             if error.status != 404:  # there are no such keys
                 raise
         index = stream.header("X-Consul-Index")
     if not index.isdecimal():
-        raise Unanswered("without X-Consul-Index, it is not an agent of Consul")
+        raise ApiUnavailable("without X-Consul-Index, it is not an agent of Consul")
     return Answer(int(index), document)
 
 
@@ -156,7 +156,7 @@ class ConsulRegistry:
         return _read_registration(entry.document), "OUT_OF_SERVICE" if is_out else None
 
     async def fetch(self) -> None:
-        """Wait for a change for up to 30 s, and fetch it; raises `Away`."""
+        """Wait for a change for up to 30 s, and fetch it; raises `RegistryUnavailable`."""
         seen, self._seen = self._seen, {}
         if seen:
             waits = [partial(self._agents.ask, path, index=seen[path]) for path in seen]
@@ -164,10 +164,10 @@ class ConsulRegistry:
         await self._update(seen)
 
     async def fetch_all(self) -> None:
-        """Fetch the present state; raises `Away`."""
+        """Fetch the present state; raises `RegistryUnavailable`."""
         nodes = await self._agents.ask("catalog/nodes")
         if any(each["ID"] in self._peers for each in nodes.document):
-            raise Away(f"{self.url} is a peer of this mesh")
+            raise RegistryUnavailable(f"{self.url} is a peer of this mesh")
         await self._update({})
 
     async def weigh(self) -> None:
@@ -176,7 +176,7 @@ class ConsulRegistry:
     async def _update(self, seen: Mapping[str, int]) -> None:
         names = await self._agents.ask(_CATALOG)
         if not names.document:  # without rights, all lists are empty
-            raise Away(
+            raise RegistryUnavailable(
                 f"{self.url} lists no service, not even Consul; set CONSUL_HTTP_TOKEN to a token"
                 " that may read nodes, services and keys"
             )

@@ -36,7 +36,7 @@ _AT_ONCE = 8
 class ForeignRegistry:
     """Keeps the listing of another registry up to date."""
 
-    def __init__(self, servers: Servers, patience: float) -> None:
+    def __init__(self, servers: EurekaServers, patience: float) -> None:
         """`patience` is how long the registry may be cut off from its clients, in seconds."""
         self.listing = ForeignListing()
         self._servers = servers
@@ -68,7 +68,7 @@ class ForeignRegistry:
         return self._servers.ahead
 
     async def fetch(self) -> None:
-        """Fetch the changes; raises `Away`."""
+        """Fetch the changes; raises `RegistryUnavailable`."""
         with suppress(Unreadable):
             delta = await self._follow("apps/delta")
             if delta is not None and self.listing.update(delta):
@@ -76,11 +76,11 @@ class ForeignRegistry:
         await self.fetch_all()
 
     async def fetch_all(self) -> None:
-        """Fetch everything; raises `Away`."""
+        """Fetch everything; raises `RegistryUnavailable`."""
         try:
             self.listing.replace(await self._follow("apps"))
         except Unreadable:
-            raise Away(f"{self._servers.url} is not a Eureka server") from None
+            raise RegistryUnavailable(f"{self._servers.url} is not a Eureka server") from None
 
     async def _follow(self, path: str) -> Any:
         last, self._answered = self._answered, None
@@ -96,7 +96,7 @@ class ForeignRegistry:
             return
         self._weighed = trio.current_time()
         if len(self.listing.overdue(self._servers.now())) > _MANY:
-            with suppress(Away):
+            with suppress(RegistryUnavailable):
                 self.listing.renew_leases(await self._ask("apps"))
         async with trio.open_nursery() as nursery:
 
@@ -104,7 +104,7 @@ class ForeignRegistry:
                 path = "/".join(quote(name, safe=":") for name in ("apps", *key))
                 try:
                     self.listing.renew_leases(await self._ask(path))
-                except Away:  # the next request reports it
+                except RegistryUnavailable:  # the next request reports it
                     nursery.cancel_scope.cancel()
 
             for key in self.listing.overdue(self._servers.now()):
@@ -139,7 +139,7 @@ class EurekaServer(NamedTuple):
     """`USER:PASSWORD`, or empty."""
 
 
-class Away(Exception):
+class RegistryUnavailable(Exception):
     """No server gave a usable answer; the text says why."""
 
 
@@ -188,7 +188,7 @@ def _read_server(address: str) -> EurekaServer:
     )
 
 
-class Servers:
+class EurekaServers:
     """Calls the servers of one registry, beginning with the one that answered last."""
 
     def __init__(self, servers: Iterable[EurekaServer], mesh: object) -> None:
@@ -215,34 +215,36 @@ class Servers:
         return time.time() + self.ahead
 
     def ask(self, path: str) -> Any:
-        """Return the JSON of a path, or None if the registry does not serve it; raises `Away`."""
+        """Return the JSON of a path, or None if the registry does not serve it; raises `RegistryUnavailable`."""
         reasons = []
         for server in list(self._servers):
             try:
                 self._check(server)
                 status, answer, date = _get(server.url, path, server.credentials)
                 if status == 401:
-                    raise Away("it wants a user and a password: eureka://USER:PASSWORD@HOST")
+                    raise RegistryUnavailable(
+                        "it wants a user and a password: eureka://USER:PASSWORD@HOST"
+                    )
                 # A server that has just started may refuse everything, and some refuse deltas.
                 if status >= 500 or (status == 403 and path == "apps"):
-                    raise Away(f"it answers with status {status}")
+                    raise RegistryUnavailable(f"it answers with status {status}")
                 self.ahead = _compare_clocks(date)
                 return answer
-            except Away as error:
+            except RegistryUnavailable as error:
                 reasons.append(f"{server.url}: {error}")
                 # Other threads may change the list at the same time.
                 self._servers = [*(each for each in self._servers if each != server), server]
-        raise Away("; ".join(reasons))
+        raise RegistryUnavailable("; ".join(reasons))
 
     def _check(self, server: EurekaServer) -> None:
-        """Raise `Away` if the server is a peer of this mesh."""
+        """Raise `RegistryUnavailable` if the server is a peer of this mesh."""
         if server not in self._others:
             scheme, _, rest = server.url.partition("://")
             root = f"{scheme}://{rest.partition('/')[0]}"
             _, info, _ = _get(root, "v1/info", server.credentials)
             if isinstance(info, dict) and "mesh" in info:
                 if info["mesh"] == self._mesh:
-                    raise Away("it is a peer of this mesh")
+                    raise RegistryUnavailable("it is a peer of this mesh")
                 self._peers.add(server)
             self._others.add(server)
 
@@ -257,7 +259,7 @@ def _compare_clocks(date: str | None) -> float:
 def _get(url: str, path: str, credentials: str) -> tuple[int, Any, str | None]:
     """Return the status, the JSON document or None, and the `Date` of the answer.
 
-    Raises `Away`.
+    Raises `RegistryUnavailable`.
     """
     from http.client import HTTPException
     from urllib.error import HTTPError, URLError
@@ -282,11 +284,11 @@ def _get(url: str, path: str, credentials: str) -> tuple[int, Any, str | None]:
         error.close()
         return error.code, None, error.headers.get("Date")
     except URLError as error:
-        raise Away(_say(error.reason)) from None
+        raise RegistryUnavailable(_say(error.reason)) from None
     except (OSError, EOFError, zlib.error) as error:
-        raise Away(_say(error)) from None
+        raise RegistryUnavailable(_say(error)) from None
     except HTTPException:
-        raise Away("it does not speak HTTP") from None
+        raise RegistryUnavailable("it does not speak HTTP") from None
     except (ValueError, RecursionError):
         return 200, None, None  # not JSON
 

@@ -28,8 +28,8 @@ from gossamer.peers.system.http import HttpError
 from gossamer.peers.system.inputs import Json, path_of
 
 from ._entries import ForeignEntry, Key, Listing
-from ._eureka import Away
-from ._instance_copies import LEASE, Copies, is_copy
+from ._eureka import RegistryUnavailable
+from ._instance_copies import LEASE, InstanceCopies, is_copy
 
 # Seconds between two renewals of a copy.
 _RENEWED = 30.0
@@ -85,10 +85,10 @@ class OtherRegistry(Protocol):
         """How far its clock is ahead of this one, in seconds."""
 
     async def fetch_all(self) -> None:
-        """Fetch everything; raises `Away`."""
+        """Fetch everything; raises `RegistryUnavailable`."""
 
     async def fetch(self) -> None:
-        """Fetch the changes; raises `Away`."""
+        """Fetch the changes; raises `RegistryUnavailable`."""
 
     async def weigh(self) -> None:
         """Find listed instances whose clients are silent."""
@@ -106,7 +106,7 @@ class ImportFollower:
     def __init__(
         self,
         registry: OtherRegistry,
-        copies: Copies,
+        copies: InstanceCopies,
         client: PeerClient,
         report: Callable[[ImportEvent], None],
         *,
@@ -135,7 +135,7 @@ class ImportFollower:
         self._fields: Collection[str] = ()
 
     async def copy(self) -> None:
-        """Copy everything once; raises `Away` and `NoPeer`."""
+        """Copy everything once; raises `RegistryUnavailable` and `NoPeer`."""
         await self._registry.fetch_all()
         await self._registry.weigh()
         await self._settle()
@@ -156,7 +156,7 @@ class ImportFollower:
             try:
                 await self._registry.fetch()
                 await self._registry.weigh()
-            except Away as error:
+            except RegistryUnavailable as error:
                 if not is_away:
                     self._report(ImportEvent("away", said=str(error)))
                 is_away = True

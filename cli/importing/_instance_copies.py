@@ -47,12 +47,12 @@ class KnownInstance:
     changed: object = None
     """The time that its client gave for that registration; all servers have the same."""
     life: int = 0
-    """`Copies.life` when the instance was listed with these times."""
+    """`InstanceCopies.life` when the instance was listed with these times."""
     listed: float = 0.0
     """When the other registry last listed it."""
 
 
-class Copies:
+class InstanceCopies:
     """Tracks which instances are copies, and which have registered with the mesh themselves."""
 
     has_times = True

@@ -18,7 +18,7 @@ from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.model import KeyValue
 from gossamer.peers.system.inputs import Json, path_of
 
-from ._eureka import Away
+from ._eureka import RegistryUnavailable
 from ._follower import ImportEvent
 
 _MARK = "; source=import"
@@ -41,7 +41,7 @@ class OtherKeys(Protocol):
     async def copy(self) -> int:
         """Copy all changes since the last call; return how many of the keys the mesh has.
 
-        If there is no change, it may wait for one for up to 30 s. Raises `Away` and `NoPeer`.
+        If there is no change, it may wait for one for up to 30 s. Raises `RegistryUnavailable` and `NoPeer`.
         """
 
 
@@ -49,7 +49,7 @@ async def follow_keys(keys: OtherKeys, interval: float) -> None:
     """Copy all changes, with a pause of `interval` seconds after each."""
     while True:
         await trio.sleep(interval)
-        with suppress(Away, NoPeer):  # the follower of the instances reports it
+        with suppress(RegistryUnavailable, NoPeer):  # the follower of the instances reports it
             await keys.copy()
 
 

@@ -14,12 +14,12 @@ import trio
 
 from gossamer.peers.fronts.nacos.codec import full_name, read_instance, registry_name, split_name
 from gossamer.peers.model import IMPORT, BadInput, KnownStatus, Registration
-from gossamer.peers.runtime.sources import Api, ApiStream, Refusal, Unanswered
+from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiStream, ApiUnavailable
 from gossamer.peers.system.inputs import Credentials, Json, query_of
 
 from ._entries import ForeignEntry, Key
-from ._eureka import Away
-from ._polling import Apis, WholeListing, ask_all
+from ._eureka import RegistryUnavailable
+from ._polling import RegistryServers, WholeListing, ask_all
 
 # In seconds: how late an answer may be.
 _LATE = 15.0
@@ -54,7 +54,7 @@ class NacosServers:
         self._token: Mapping[str, str] = {}
         self._login = trio.Lock()
         kind, example = "a Nacos server", "nacos://10.0.0.5:8848"
-        self._apis = Apis(addresses, access, self._headers, kind=kind, example=example)
+        self._apis = RegistryServers(addresses, access, self._headers, kind=kind, example=example)
 
     @property
     def url(self) -> str:
@@ -70,7 +70,7 @@ class NacosServers:
         form: Form | None = None,
         read: Callable[[ApiStream], Awaitable[T]] = ApiStream.document,
     ) -> T:
-        """Return the answer at the first path that the server has; raises `Away`.
+        """Return the answer at the first path that the server has; raises `RegistryUnavailable`.
 
         The server may hold a request with a form until there is a change.
         """
@@ -89,20 +89,20 @@ class NacosServers:
         for call in earlier:
             try:
                 return await call()
-            except Refusal as error:
+            except ApiRefusal as error:
                 if error.status not in _ABSENT:
                     raise
         return await last()
 
     async def _check(self, api: Api) -> None:
-        """Raise `Unanswered` for a peer of this mesh, which must not copy itself."""
+        """Raise `ApiUnavailable` for a peer of this mesh, which must not copy itself."""
         if api not in self._others:
             try:
                 state = await self._call(api, "v1/console/server/state", None, ApiStream.document)
-            except Refusal:  # version 3
+            except ApiRefusal:  # version 3
                 state = {}
             if isinstance(state, dict) and not self.peers.isdisjoint(state.get("members", ())):
-                raise Unanswered("it is a peer of this mesh")
+                raise ApiUnavailable("it is a peer of this mesh")
             self._others.add(api)
 
     async def _call(
@@ -112,11 +112,11 @@ class NacosServers:
         try:
             async with api.stream(f"/nacos/{path}", form) as stream:
                 return await read(stream)
-        except Refusal as error:
+        except ApiRefusal as error:
             if error.status != 403:
                 raise
         if self._user is None:
-            raise Unanswered("it wants a user: set NACOS_USERNAME and NACOS_PASSWORD")
+            raise ApiUnavailable("it wants a user: set NACOS_USERNAME and NACOS_PASSWORD")
         async with self._login:
             if self._token is token:  # it has none yet, or has expired
                 await self._log_in(api, self._user)
@@ -127,8 +127,8 @@ class NacosServers:
         try:
             async with api.stream("/nacos/v1/auth/users/login", user) as stream:
                 found = await stream.document()
-        except Refusal:  # some versions answer a wrong password with 500
-            raise Unanswered("it refuses NACOS_USERNAME and NACOS_PASSWORD") from None
+        except ApiRefusal:  # some versions answer a wrong password with 500
+            raise ApiUnavailable("it refuses NACOS_USERNAME and NACOS_PASSWORD") from None
         self._token = {"Authorization": f"Bearer {found['accessToken']}"}
 
 
@@ -168,16 +168,16 @@ class NacosRegistry:
         """Do nothing: Nacos finds the silent instances."""
 
     async def fetch_all(self) -> None:
-        """Fetch the present state; raises `Away`."""
+        """Fetch the present state; raises `RegistryUnavailable`."""
         await self.fetch()
 
     async def fetch(self) -> None:
-        """Fetch the present state; raises `Away`."""
+        """Fetch the present state; raises `RegistryUnavailable`."""
         before, self._answered = self._answered, None
         try:
             found = await self._read_all()
         except (KeyError, TypeError, AttributeError):
-            raise Away(f"{self.url} is not a Nacos server") from None
+            raise RegistryUnavailable(f"{self.url} is not a Nacos server") from None
         self._answered = self.url
         # Another server, or one that has restarted, may not know all instances yet.
         self.listing.replace(found, is_complete=self._answered == before)

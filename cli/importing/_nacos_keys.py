@@ -7,7 +7,7 @@ from urllib.parse import unquote
 
 from gossamer.cli.common.failures import UserError
 from gossamer.peers.fronts.nacos.codec import content_type_of, setting_key
-from gossamer.peers.runtime.sources import ApiStream, Refusal
+from gossamer.peers.runtime.sources import ApiRefusal, ApiStream
 from gossamer.peers.system.inputs import Json, query_of
 
 from ._key_copies import ForeignValue, KeyCopies
@@ -85,7 +85,7 @@ class NacosKeys:
         async def read(stream: ApiStream) -> ForeignValue | None:
             try:
                 data = await stream.data()
-            except Refusal as error:
+            except ApiRefusal as error:
                 if error.status != 404:
                     raise
                 return None

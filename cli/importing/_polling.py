@@ -12,12 +12,12 @@ from typing import Any, TypeVar
 
 import trio
 
-from gossamer.peers.runtime.sources import Api, Unanswered
+from gossamer.peers.runtime.sources import Api, ApiUnavailable
 from gossamer.peers.system.inputs import Credentials, split_authority
 
 from ._entries import ForeignEntry, Listing
-from ._eureka import Away
-from ._instance_copies import Copies, KnownInstance, Step
+from ._eureka import RegistryUnavailable
+from ._instance_copies import InstanceCopies, KnownInstance, Step
 
 # In bytes: all keys that fit into the store of a mesh, in base64.
 _ANSWER_MOST = 128 << 20
@@ -27,7 +27,7 @@ _AT_ONCE = 8
 T = TypeVar("T")
 
 
-class Apis:
+class RegistryServers:
     """Calls the servers of one registry, beginning with the one that answered last."""
 
     def __init__(
@@ -51,19 +51,19 @@ class Apis:
         return next(iter(self._apis))
 
     async def ask(self, read: Callable[[Api], Awaitable[T]], within: float) -> T:
-        """Return what `read` finds at the first server that answers in time; raises `Away`."""
+        """Return what `read` finds at the first server that answers in time; raises `RegistryUnavailable`."""
         reasons = []
         for url, api in list(self._apis.items()):
             try:
                 with trio.fail_after(within):
                     return await read(api)
-            except Unanswered as error:
+            except ApiUnavailable as error:
                 reasons.append(f"{url}: {error}")
             except trio.TooSlowError:
                 reasons.append(f"{url}: no answer within {within:g} s")
             if url in self._apis:
                 self._apis[url] = self._apis.pop(url)  # the last one from now on
-        raise Away("; ".join(reasons))
+        raise RegistryUnavailable("; ".join(reasons))
 
 
 def _open(
@@ -91,9 +91,9 @@ def _open(
 async def ask_all(
     requests: Iterable[Callable[[], Awaitable[T]]], *, until_first: bool = False
 ) -> list[T]:
-    """Send requests at the same time; raises the first `Away`."""
+    """Send requests at the same time; raises the first `RegistryUnavailable`."""
     answers: list[T] = []
-    failures: list[Away] = []
+    failures: list[RegistryUnavailable] = []
     turns = trio.CapacityLimiter(_AT_ONCE)
     async with trio.open_nursery() as nursery:
 
@@ -101,7 +101,7 @@ async def ask_all(
             try:
                 async with turns:
                     answers.append(await request())
-            except Away as error:
+            except RegistryUnavailable as error:
                 failures.append(error)
             if failures or until_first:
                 nursery.cancel_scope.cancel()
@@ -126,7 +126,7 @@ class WholeListing(Listing):
                 self._end(before[key])
 
 
-class UntimedCopies(Copies):
+class UntimedCopies(InstanceCopies):
     """Decides about the instances of a registry that has neither times nor heartbeats.
 
     While an instance is registered with the mesh itself, the other registry may list it too, and

@@ -21,7 +21,7 @@ from gossamer.peers.system.inputs import Credentials, path_of
 if TYPE_CHECKING:
     from ._entries import Key
     from ._follower import ImportEvent, OtherRegistry
-    from ._instance_copies import Copies
+    from ._instance_copies import InstanceCopies
     from ._key_copies import OtherKeys
 
 
@@ -91,7 +91,7 @@ def import_command(
     """
     import trio
 
-    from ._eureka import Away
+    from ._eureka import RegistryUnavailable
     from ._follower import ImportFollower
     from ._instance_copies import LEASE
     from ._key_copies import follow_keys
@@ -133,7 +133,7 @@ def import_command(
         try:
             await follower.copy()
             count = None if keys is None else await keys.copy()
-        except Away as error:
+        except RegistryUnavailable as error:
             plain = (
                 "" if "://" in addresses[0] else ", with consul:// or nacos:// if it is no Eureka"
             )
@@ -163,19 +163,19 @@ class _Source(NamedTuple):
     """A registry to copy."""
 
     registry: OtherRegistry
-    copies: Copies
+    copies: InstanceCopies
     keys: OtherKeys | None
     pause: float
     """The usual time between two requests, in seconds."""
 
 
 def _open_eureka(addresses: Sequence[str], client: PeerClient, keep: float) -> _Source:
-    from ._eureka import ForeignRegistry, Servers, read_servers
-    from ._instance_copies import Copies
+    from ._eureka import EurekaServers, ForeignRegistry, read_servers
+    from ._instance_copies import InstanceCopies
 
     servers = read_servers(addresses)
     mesh = client.get(path_of("info")).get("mesh")
-    return _Source(ForeignRegistry(Servers(servers, mesh), keep), Copies(), None, 5.0)
+    return _Source(ForeignRegistry(EurekaServers(servers, mesh), keep), InstanceCopies(), None, 5.0)
 
 
 def _open_consul(

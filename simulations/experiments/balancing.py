@@ -18,8 +18,8 @@ from gossamer.peers.balancing.policies import (
     PICKERS,
     Maglev,
     Pool,
+    PoolRules,
     Ring,
-    Rules,
     Target,
     read_policy,
     subset,
@@ -127,7 +127,7 @@ def slow_server(task: tuple[int, str, float]) -> tuple[float, float]:
     seed, policy, lasts = task
     rng = Options(seed=seed).rng(policy)
     # All calls succeed in the end, so no server is ejected.
-    pool = Pool(Rules(read_policy(policy)), rng)
+    pool = Pool(PoolRules(read_policy(policy)), rng)
     found = Lookup("balanced", _instances(_SERVERS), index=1)
     ends: list[tuple[float, int, float, Target]] = []
     in_time, got = 0, Counter[str]()

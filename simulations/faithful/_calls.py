@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Final, NamedTuple
 
-from gossamer.peers.balancing.policies import Pool, Rules, Target, read_policy
+from gossamer.peers.balancing.policies import Pool, PoolRules, Target, read_policy
 from gossamer.peers.model import Filter, Instance, Lookup, NoInstanceError
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations.report import SHORTEST_OUTAGE, CallSeries, Outage, Reach
@@ -86,7 +86,7 @@ class Calls:
         self._zones = [*(zone.name for zone in scenario.zones), ""]
         self._rng = Random(f"{scenario.seed} calls")
         self._rows: dict[tuple[str, str], _Row] = {}
-        self._rules: dict[tuple[str, str], Rules] = {}
+        self._rules: dict[tuple[str, str], PoolRules] = {}
         # By peer: the registry of its process, whose end also ends the pools.
         self._pools: dict[int, tuple[Registry, dict[tuple[str, str], Pool]]] = {}
         self._waiting: dict[_Call, None] = {}
@@ -208,7 +208,7 @@ class Calls:
             zone = self._world.zone(peer)
             rules = self._rules.get((policy, zone))
             if rules is None:
-                rules = Rules(read_policy(policy), filter=Filter(near=zone or None))
+                rules = PoolRules(read_policy(policy), filter=Filter(near=zone or None))
                 self._rules[policy, zone] = rules
             pool = known[1][service, policy] = Pool(rules, self._rng)
         return pool

@@ -20,8 +20,8 @@ from vendors.gateway_programs import DEPLOY, LIMIT, PROGRAMS, Edge, Kind, Load, 
 
 from gossamer.cli.gateways._output_file import OutputFile
 from gossamer.cli.gateways._pools import Pools
-from gossamer.cli.gateways._render_loop import Keeping
-from gossamer.cli.gateways._service_watch import PoolFollowing
+from gossamer.cli.gateways._render_loop import RenderLoop
+from gossamer.cli.gateways._service_watch import ServiceWatch
 from gossamer.cli.gateways._templates import Template
 from gossamer.peers.model import Lookup
 from gossamer.testing import make_instance
@@ -123,7 +123,7 @@ async def test_nginx_refuses_one_instance_and_takes_the_others(tmp_path: Path) -
     unknown = make_instance(address="pod-17.shop.internal")
     pools, template = Pools(), Template(DEPLOY / "nginx/orders.conf.j2")
     pools.take(Lookup("orders", [*known, unknown]))
-    keeping = Keeping(template, PoolFollowing([], pools, print), OutputFile(out, check=check))
+    keeping = RenderLoop(template, ServiceWatch([], pools, print), OutputFile(out, check=check))
     await keeping.once(LIMIT)
     assert out.read_text().count(" server 10.0.0.") == 8
     assert "server 10.0.0.0:8080 backup" in out.read_text()

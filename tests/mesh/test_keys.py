@@ -19,9 +19,9 @@ from gossamer.gossip.messages import Ping, encode_body, encode_delta
 from gossamer.peers import BadInput, Conflict
 from gossamer.peers.runtime.encryption._key_decisions import (
     PLAIN_NAMED,
-    Decisions,
     KeyDecision,
-    Verb,
+    KeyDecisions,
+    KeyVerb,
 )
 from gossamer.peers.runtime.encryption._key_records import KeyRecord
 from gossamer.peers.state.records import KEYS_RECORD
@@ -359,9 +359,9 @@ def test_what_only_looks_like_a_decision_is_never_carried_out() -> None:
     def forge(stamp: int) -> None:
         for signer in signers:
             stamp += 1
-            removal = KeyDecision(stamp, Verb.REMOVE, (2, TWO.fingerprint), signer)
-            use = KeyDecision(stamp, Verb.USE, PLAIN_NAMED, signer)
-            decisions = Decisions(use, {removal.key: removal})
+            removal = KeyDecision(stamp, KeyVerb.REMOVE, (2, TWO.fingerprint), signer)
+            use = KeyDecision(stamp, KeyVerb.USE, PLAIN_NAMED, signer)
+            decisions = KeyDecisions(use, {removal.key: removal})
             forger.publish(KEYS_RECORD, KeyRecord({PLAIN: b""}, PLAIN, decisions).encode())
             mesh.run_for(3.0)
             assert forger.gossip.parts["forger"].head == peers[2].gossip.parts["forger"].head
@@ -641,7 +641,7 @@ def test_what_owners_said_that_never_were_members_is_forgotten() -> None:
     holders = KeyHolders(mesh, ring(ONE, TWO))
     peers = mesh.add_peers(2, apart=0.3)
     mesh.run_for(2.0)
-    said = KeyRecord(ring(ONE).accepted, 1, Decisions()).encode()
+    said = KeyRecord(ring(ONE).accepted, 1, KeyDecisions()).encode()
     for number in range(20):
         update = encode_delta(f"nobody-{number}", 1_767_225_600_000, 0, [(KEYS_RECORD, said)])
         peers[1].gossip.inside.broadcaster.send(
@@ -659,8 +659,8 @@ def test_a_decision_from_a_clock_days_ahead_is_not_taken() -> None:
     """Otherwise no later decision could ever replace it."""
     mesh, holders, peers = keyed_mesh(ring(ONE, TWO), peers=2)
     stamp = (1_767_225_600_000 + 3 * 86_400_000) << 16
-    decision = KeyDecision(stamp, Verb.USE, (2, TWO.fingerprint)).signed("default", TWO)
-    record = KeyRecord(ring(ONE, TWO).accepted, 1, Decisions(decision))
+    decision = KeyDecision(stamp, KeyVerb.USE, (2, TWO.fingerprint)).signed("default", TWO)
+    record = KeyRecord(ring(ONE, TWO).accepted, 1, KeyDecisions(decision))
     peers[1].publish(KEYS_RECORD, record.encode())
     mesh.run_for(1.0)
 

@@ -9,7 +9,7 @@ from virtual.whole_peers import open_town
 
 from gossamer.peers import BadInput, NotFound, Peer, PeerConfig
 from gossamer.peers.model.api import within
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.system.http import Caller, HttpError, Scopes, begin_request
 
 ORDERS = "/v1/services/orders"
@@ -115,7 +115,7 @@ async def test_tokens_hold_for_their_namespace(tmp_path: Path, autojump_clock: M
     file = tmp_path / "tokens.toml"
     file.write_text(TOKENS)
     file.chmod(0o600)
-    access = Gatekeeper(PeerConfig(name="p1", http_token_file=file))
+    access = Authenticator(PeerConfig(name="p1", http_token_file=file))
     async with open_town() as town:
         peer = await town.start(1)
         peer.register("orders", port=1, id="a")
@@ -152,7 +152,7 @@ async def test_a_namespace_is_guarded_however_it_is_named(
     file.write_text(TOKENS)
     file.chmod(0o600)
     async with open_town() as town:
-        access = Gatekeeper(PeerConfig(name="p1", http_token_file=file))
+        access = Authenticator(PeerConfig(name="p1", http_token_file=file))
         guarded = access.guard(await town.start(1), lambda _: ())
         begin_request(Caller("production", Scopes(["read"])))
         assert not guarded.lookup("orders")

@@ -16,7 +16,7 @@ from gossamer.peers.balancing.policies import (
     Policy,
     PolicyName,
     Pool,
-    Rules,
+    PoolRules,
     Target,
     name_slip,
     read_policy,
@@ -250,7 +250,7 @@ class Balancer:
         check_seconds("slow_start", slow_start, 0, _SLOW_START_MOST)
         if zone is not None:
             check_text("zone", zone, ZONE_LENGTH)
-        self._rules = Rules(
+        self._rules = PoolRules(
             make=read_policy(policy),
             filter=Filter.read(tag=tag, metadata=metadata, near=zone),
             subset=subset,

@@ -14,6 +14,6 @@ from ._policies import (
     WeightedRandom as WeightedRandom,
     read_policy as read_policy,
 )
-from ._pool import Pool as Pool, Rules as Rules, subset as subset
+from ._pool import Pool as Pool, PoolRules as PoolRules, subset as subset
 
 set_module("gossamer", RoundRobin, WeightedRandom)

@@ -23,32 +23,34 @@ from ._policies import Policy, PolicyName, read_policy
 _OVERLOAD = 1.4
 
 
-class Group(NamedTuple):
+class ZoneGroup(NamedTuple):
     """The targets of one zone, and the share of the calls that they get."""
 
     share: float
     targets: list[Target]
 
 
-def spread(targets: Sequence[Target], zone: str | None) -> list[Group]:
+def spread(targets: Sequence[Target], zone: str | None) -> list[ZoneGroup]:
     """Return the groups of targets with their shares of the calls; the own zone is the first."""
     if zone is None:
-        return [Group(1.0, list(targets))]
+        return [ZoneGroup(1.0, list(targets))]
     zones: dict[str | None, list[Target]] = {zone: []}
     for each in targets:
         zones.setdefault(each.instance.zone, []).append(each)
     own = zones.pop(zone)
     if not own or not zones:
-        return [Group(1.0, list(targets))]
+        return [ZoneGroup(1.0, list(targets))]
     capacity = {name: _weight(members) for name, members in zones.items()}
     work = (sum(capacity.values()) + _weight(own)) / (len(zones) + 1)
     stays = min(1.0, _OVERLOAD * _weight(own) / work)
     if stays == 1.0:
-        return [Group(1.0, own)]
+        return [ZoneGroup(1.0, own)]
     spare = {name: max(0.0, each - work) for name, each in capacity.items()}
     left = (1.0 - stays) / sum(spare.values())
-    groups = [Group(left * spare[name], members) for name, members in zones.items() if spare[name]]
-    return [Group(stays, own), *groups]
+    groups = [
+        ZoneGroup(left * spare[name], members) for name, members in zones.items() if spare[name]
+    ]
+    return [ZoneGroup(stays, own), *groups]
 
 
 def _weight(targets: Sequence[Target]) -> float:

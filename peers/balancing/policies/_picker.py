@@ -112,7 +112,7 @@ class Picker(ABC):
         return type(self)(rest, self._rng).pick(now, key)
 
 
-class Lot:
+class WeightedDraw:
     """Draws positions at random, in proportion to weights above 0."""
 
     __slots__ = ("_count", "_is_even", "_last", "_random", "_total", "_totals")

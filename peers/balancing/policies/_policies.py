@@ -10,7 +10,7 @@ from typing import Literal
 
 from gossamer.peers.model import BadInput, Instance, shorten
 
-from ._picker import Lot, Picker, Target
+from ._picker import Picker, Target, WeightedDraw
 
 # Policies as functions of a lookup's instances, for `peer.choose` and for calls of your own.
 
@@ -84,7 +84,7 @@ class AtRandom(Picker):
 
     def __init__(self, targets: Sequence[Target], rng: Random) -> None:
         super().__init__(targets, rng)
-        self._lot = Lot([each.warmth for each in targets], rng)
+        self._lot = WeightedDraw([each.warmth for each in targets], rng)
 
     def pick(self, now: float, key: str | None) -> Target:
         """Return any."""
@@ -103,7 +103,7 @@ class ByWeight(Picker):
 
     def pick(self, now: float, key: str | None) -> Target:
         """Return any; those of a higher weight more often."""
-        # `Lot.draw` written out: the call would take most of the time of the usual policy.
+        # `WeightedDraw.draw` written out: the call would take most of the time of the usual policy.
         place = bisect(self._totals, self._random() * self._total, 0, self._last)
         return self.targets[place]
 
@@ -161,7 +161,7 @@ class LeastOutstanding(Picker):
             return tied[0]
         if self._is_even:
             return tied[int(self._rng.random() * len(tied))]
-        return tied[Lot([each.weight for each in tied], self._rng).draw()]
+        return tied[WeightedDraw([each.weight for each in tied], self._rng).draw()]
 
 
 class TwoChoices(Picker):
@@ -175,7 +175,7 @@ class TwoChoices(Picker):
 
     def __init__(self, targets: Sequence[Target], rng: Random) -> None:
         super().__init__(targets, rng)
-        self._lot = Lot(self.weights, rng)
+        self._lot = WeightedDraw(self.weights, rng)
 
     def pick(self, now: float, key: str | None) -> Target:
         """Return the less busy one of two."""

@@ -19,8 +19,8 @@ from random import Random
 from gossamer.gossip import frozen
 from gossamer.peers.model import UNFILTERED, Canary, Filter, Instance, Lookup, NoInstanceError
 
-from ._chooser import Group, nothing, prefer, spread
-from ._picker import Lot, Picker, Target
+from ._chooser import ZoneGroup, nothing, prefer, spread
+from ._picker import Picker, Target, WeightedDraw
 from ._policies import BITS, PickerMaker, hash_of
 
 
@@ -94,7 +94,7 @@ _MOST = 2000
 _ENOUGH = 20
 
 
-class Latencies:
+class LatencyHistogram:
     """The latencies of the last one or two thousand answers."""
 
     def __init__(self) -> None:
@@ -177,7 +177,7 @@ _STEPS = 20
 
 
 @frozen
-class Rules:
+class PoolRules:
     """The rules of a pool."""
 
     make: PickerMaker
@@ -199,7 +199,7 @@ class Rules:
 class Pool:
     """Chooses instances for calls, and learns from their results."""
 
-    def __init__(self, rules: Rules, rng: Random) -> None:
+    def __init__(self, rules: PoolRules, rng: Random) -> None:
         self._rules = rules
         self._rng = rng
         self._found: Lookup | None = None
@@ -207,10 +207,10 @@ class Pool:
         self._began_at = 0.0
         self._targets: dict[str, Target] = {}
         self._pickers: list[Picker] = []
-        self._lot: Lot | None = None
+        self._lot: WeightedDraw | None = None
         self._stale_at = self._rests_until = -inf
         self._ejection = Ejection(rules.failures, rules.ejected_share, rng)
-        self.latencies = Latencies()
+        self.latencies = LatencyHistogram()
         self.budget = RetryBudget()
         self.calls = 0
         self.failures = 0
@@ -302,7 +302,9 @@ class Pool:
         groups = self._group(prefer(list(targets), now)) if targets else []
         some = [subset(each.targets, rules.subset, rules.caller) for each in groups]
         self._pickers = [self._picker(each) for each in some]
-        self._lot = Lot([each.share for each in groups], self._rng) if len(groups) > 1 else None
+        self._lot = (
+            WeightedDraw([each.share for each in groups], self._rng) if len(groups) > 1 else None
+        )
         returns = [each.ejected_until for each in targets if each.ejected_until > now]
         if any(warming):
             returns.append(now + self._rules.slow_start / _STEPS)
@@ -310,7 +312,7 @@ class Pool:
         self._rests_until = now + pause
         self._stale_at = max(min(returns, default=inf), self._rests_until)
 
-    def _group(self, targets: Sequence[Target]) -> list[Group]:
+    def _group(self, targets: Sequence[Target]) -> list[ZoneGroup]:
         """Return the groups of the zones, or if there is a canary, of both versions."""
         near, canary = self._rules.filter.near, self._canary
         if canary is None:
@@ -322,7 +324,7 @@ class Pool:
         share = canary.percent / 100
         # The canary comes last, so that a key that it has stays there when its share grows.
         return [
-            Group(part * each.share, each.targets)
+            ZoneGroup(part * each.share, each.targets)
             for part, version in ((1 - share, others), (share, chosen))
             if part
             for each in spread(version, near)

@@ -26,7 +26,7 @@ from dns.rdatatype import AAAA, ANY, NS, PTR, SOA, SRV, TXT, A
 
 from gossamer.peers.model import ALL_NAMESPACES, DnsConfig, Instance, Lookup, split_name
 from gossamer.peers.model.api import Address, BoundedMap, Catalog
-from gossamer.peers.system.http import SharedAnswers
+from gossamer.peers.system.http import ResponseCache
 
 from ._messages import HEAD, DnsQuery, encode_name
 from ._names import (
@@ -36,7 +36,7 @@ from ._names import (
     AskedPeer,
     AskedService,
     AskedZone,
-    Fixed,
+    FixedName,
     for_browsers,
     read_labels,
     read_name,
@@ -213,7 +213,7 @@ class DnsAnswers:
         names = dict.fromkeys((config.domain, "consul") if config.consul else (config.domain,))
         self._domains = [Domain.of(name) for name in names]
         self._directory = Directory(catalog)
-        self._kept = SharedAnswers[bytes, KeptReply](size=_KEPT_BYTES)
+        self._kept = ResponseCache[bytes, KeptReply](size=_KEPT_BYTES)
         self._absent: dict[tuple[bytes, int], DnsReply] = {}
         self._left_out = BoundedMap[tuple[str, str, str], None](_LEFT_OUT)
         self._joined = False
@@ -240,9 +240,9 @@ class DnsAnswers:
                 return self._of_service(query.key, question, asked, kept)
             case None:
                 return self._without_name(question)
-            case Fixed(kind="between"):
+            case FixedName(kind="between"):
                 return self._without_records(question)
-            case Fixed() as fixed:
+            case FixedName() as fixed:
                 return self._of_server(question, fixed)
             case AskedAddress(address):
                 return self._of_address(question, address)
@@ -406,7 +406,7 @@ class DnsAnswers:
 
     # Names that do not depend on services
 
-    def _of_server(self, question: AskedName, fixed: Fixed) -> DnsReply:
+    def _of_server(self, question: AskedName, fixed: FixedName) -> DnsReply:
         """Answer a question about a domain as a whole, or this name server."""
         address = read_address(self._own()[0])
         if fixed.kind == "server":

@@ -14,8 +14,8 @@ from gossamer.peers.system.process import open_listeners
 
 from ._answers import DnsAnswers
 from ._replies import ReadyAnswers
-from ._responder import DnsResponder, Recursors, Sources
-from ._transports import Connections, Datagrams, PlainSocket, most_connections, open_datagrams
+from ._responder import DnsResponder, Recursors, ResponseRateLimiter
+from ._transports import PlainSocket, TcpConnections, UdpServer, most_connections, open_datagrams
 
 if TYPE_CHECKING:
     from gossamer.peers.model.api import Address, Catalog, Metric
@@ -45,10 +45,10 @@ class DnsFront:
         self._zone = zone
         self._own = own
         self._counts = Counter[str]()
-        self._sources = Sources(config.allowance)
+        self._sources = ResponseRateLimiter(config.allowance)
         self._most = connections or most_connections()
         self._responder: DnsResponder | None = None
-        self._connections: Connections | None = None
+        self._connections: TcpConnections | None = None
 
     async def serve(
         self,
@@ -63,11 +63,13 @@ class DnsFront:
         """
         responder = self.responder(catalog)
         if self._connections is None:
-            self._connections = Connections(responder, self._sources, self._counts, most=self._most)
+            self._connections = TcpConnections(
+                responder, self._sources, self._counts, most=self._most
+            )
         listeners, sockets = await _bind(*at)
         async with trio.open_nursery() as nursery:
             for each in sockets:
-                nursery.start_soon(Datagrams(each, responder, self._counts).serve)
+                nursery.start_soon(UdpServer(each, responder, self._counts).serve)
             nursery.start_soon(self._connections.listen, listeners)
             task_status.started(listeners[0].socket.getsockname()[:2])
 

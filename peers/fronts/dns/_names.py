@@ -73,7 +73,7 @@ class AskedAddress:
 
 
 @dataclass(frozen=True, slots=True)
-class Fixed:
+class FixedName:
     """A name that always exists."""
 
     kind: str
@@ -87,9 +87,9 @@ class AskedOwner:
     address: str
 
 
-Asked = AskedService | AskedPeer | AskedZone | AskedAddress | AskedOwner | Fixed
+Asked = AskedService | AskedPeer | AskedZone | AskedAddress | AskedOwner | FixedName
 
-_DOMAIN, _SERVER, _BETWEEN = Fixed("domain"), Fixed("server"), Fixed("between")
+_DOMAIN, _SERVER, _BETWEEN = FixedName("domain"), FixedName("server"), FixedName("between")
 
 
 def read_labels(name: bytes) -> tuple[str, ...]:

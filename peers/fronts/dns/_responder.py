@@ -38,7 +38,7 @@ _ALL_CLIENTS = ""
 _SILENCE = 60.0
 
 
-class Sources:
+class ResponseRateLimiter:
     """Limits how much each client gets by UDP."""
 
     def __init__(self, allowance: int) -> None:
@@ -167,7 +167,7 @@ class DnsResponder:
         answers: DnsAnswers,
         ready: ReadyAnswers,
         recursors: Recursors,
-        sources: Sources,
+        sources: ResponseRateLimiter,
         counts: Counter[str],
     ) -> None:
         self._answers = answers

@@ -25,7 +25,7 @@ from gossamer.peers.system.process import (
 )
 
 from ._messages import QUERY_BYTES, MessageStream
-from ._responder import DnsResponder, Sources, Waiting
+from ._responder import DnsResponder, ResponseRateLimiter, Waiting
 
 # The kernel's default has room for about 250 queries.
 _RECEIVE_BUFFER = 1 << 20
@@ -120,7 +120,7 @@ _BATCH = 64
 _WAITING = 256
 
 
-class Datagrams:
+class UdpServer:
     """Answers the datagrams of one socket."""
 
     def __init__(self, own: PlainSocket, responder: DnsResponder, counts: Counter[str]) -> None:
@@ -188,11 +188,16 @@ def most_connections() -> int:
     return max(_FEWEST, min(_MOST, spare_descriptors() // 4))
 
 
-class Connections:
+class TcpConnections:
     """The connections of all clients; at the limit, the one that is idle longest is closed."""
 
     def __init__(
-        self, responder: DnsResponder, sources: Sources, counts: Counter[str], *, most: int
+        self,
+        responder: DnsResponder,
+        sources: ResponseRateLimiter,
+        counts: Counter[str],
+        *,
+        most: int,
     ) -> None:
         self._responder = responder
         self._sources = sources

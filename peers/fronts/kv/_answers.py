@@ -14,7 +14,7 @@ import trio
 
 from gossamer.peers.model import KeyValue
 from gossamer.peers.model.api import KeyValueAccess
-from gossamer.peers.system.http import SharedAnswers, encode_json
+from gossamer.peers.system.http import ResponseCache, encode_json
 
 # Bytes that are encoded in one slice, which takes 1 to 3 ms.
 SLICE_BYTES = 128 * 1024
@@ -24,7 +24,7 @@ _EACH = 1024
 _EVENTS = 16
 
 
-class ListQuestion(NamedTuple):
+class ListQuery(NamedTuple):
     """The content of a list."""
 
     path: str
@@ -39,7 +39,7 @@ class ListQuestion(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class Listed:
+class EncodedList:
     """An encoded list."""
 
     index: int
@@ -53,26 +53,26 @@ class Listed:
         return len(self.body)
 
 
-class Lists:
+class ListCache:
     """A cache of encoded lists."""
 
     def __init__(self, kv: KeyValueAccess) -> None:
         self._kv = kv
-        self._shared = SharedAnswers[ListQuestion, Listed]()
+        self._shared = ResponseCache[ListQuery, EncodedList]()
 
-    def at_once(self, question: ListQuestion) -> Listed | None:
+    def at_once(self, question: ListQuery) -> EncodedList | None:
         """Return a list if it is cached or short; None if the caller must wait for it."""
         is_kept = not question.conflicts  # a short list is built as fast as it is compared
         kept = self._shared.find(question, self._is_new(question)) if is_kept else None
         return kept or self._shared.make_at_once(question, self._encode(question))
 
-    async def wait(self, question: ListQuestion) -> Listed:
+    async def wait(self, question: ListQuery) -> EncodedList:
         """Return a list of this moment, or a later one."""
         return await self._shared.wait(
             question, self._is_new(question), partial(self._encode, question)
         )
 
-    def _is_new(self, question: ListQuestion) -> Callable[[Listed], bool]:
+    def _is_new(self, question: ListQuery) -> Callable[[EncodedList], bool]:
         """Return a test of whether a list is of this moment, or a later one."""
         index, now = self._kv.index, trio.current_time()
         if question.conflicts:
@@ -80,13 +80,13 @@ class Lists:
             return lambda listed: listed.since >= now
         return lambda listed: listed.index >= index
 
-    def _encode(self, question: ListQuestion) -> Generator[None, None, Listed]:
+    def _encode(self, question: ListQuery) -> Generator[None, None, EncodedList]:
         index, begin, now = self._kv.index, len(question.path), trio.current_time()
         if question.keys:
             names: Iterable[str] = self._kv.keys(question.path)
             if not question.recurse:
                 names = dict.fromkeys(_up_to_slash(name, begin) for name in names)
-            return Listed(index, encode_json({"keys": list(names)}), now)
+            return EncodedList(index, encode_json({"keys": list(names)}), now)
         # It grows in place: a copy of a full store would stop the loop.
         body = BytesIO()
         body.write(b'{"items":[')
@@ -101,7 +101,7 @@ class Lists:
                 effort = 0
                 yield
         body.write(b"]}")
-        return Listed(index, body.getvalue(), now)
+        return EncodedList(index, body.getvalue(), now)
 
 
 @lru_cache(maxsize=_EVENTS)

@@ -56,7 +56,7 @@ from gossamer.peers.system.http import (
     translating,
 )
 
-from ._answers import Listed, ListQuestion, Lists, encode_event
+from ._answers import EncodedList, ListCache, ListQuery, encode_event
 
 WHY = (
     "a mesh that goes on when it is cut would give a lock to both sides; use a lease of"
@@ -168,7 +168,7 @@ class KeyValueMount:
 
     def __init__(self, kv: KeyValueAccess) -> None:
         self._kv = kv
-        self._lists = Lists(kv)
+        self._lists = ListCache(kv)
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
@@ -265,10 +265,10 @@ class KeyValueMount:
         if flags["history"]:
             return _list(self._kv.history(path), headers)
         if flags["conflicts"]:
-            return self._list(catalog, ListQuestion(path, conflicts=True), doubt)
+            return self._list(catalog, ListQuery(path, conflicts=True), doubt)
         if not path or flags["keys"] or flags["prefix"] or flags["recurse"]:
             return self._list(
-                catalog, ListQuestion(path, keys=flags["keys"], recurse=flags["recurse"]), doubt
+                catalog, ListQuery(path, keys=flags["keys"], recurse=flags["recurse"]), doubt
             )
         value = self._kv.get(path)
         if flags["details"]:
@@ -281,7 +281,7 @@ class KeyValueMount:
         headers = (*headers, *_stamp(value), *_INERT)
         return Response(200, value.value, value.content_type.encode("ascii"), headers)
 
-    def _list(self, catalog: Catalog, question: ListQuestion, doubt: Headers) -> Response | Pending:
+    def _list(self, catalog: Catalog, question: ListQuery, doubt: Headers) -> Response | Pending:
         if one_name(question.path).startswith(TRAFFIC_KEYS):
             question = question._replace(reader=current_caller().scopes)
 
@@ -290,7 +290,7 @@ class KeyValueMount:
             # The list may be of a later moment than the request.
             return respond(found, doubt or _doubt(catalog.condition().reasons))
 
-        def respond(found: Listed, doubt: Headers) -> Response:
+        def respond(found: EncodedList, doubt: Headers) -> Response:
             return Response(200, found.body, headers=(*_index(found.index), *doubt))
 
         found = self._lists.at_once(question)

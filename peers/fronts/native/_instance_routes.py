@@ -245,7 +245,7 @@ def _answers_instance(
     return Contract(query=query, headers=headers, body=body, answer=InstanceJson, refusals=refusals)
 
 
-class Registrations:
+class InstanceRoutes:
     """Registering instances and changing them."""
 
     def __init__(self, catalog: Catalog) -> None:

@@ -15,7 +15,7 @@ import trio
 
 from gossamer.peers.model import Filter, Instance, InstanceJson, Lookup, Reason, left_out
 from gossamer.peers.model.api import Catalog
-from gossamer.peers.system.http import Send, SharedAnswers, encode_json, next_event
+from gossamer.peers.system.http import ResponseCache, Send, encode_json, next_event
 
 Question = tuple[str, Filter, bool]
 """Service, filter, and whether to include instances that are not `UP`."""
@@ -82,7 +82,7 @@ class AnswerCache:
     ) -> None:
         """`set_aside` is called for each instance that cannot be encoded and so is left out."""
         self._set_aside = set_aside
-        self._shared = SharedAnswers[Question, EncodedLookup](answers=answers, size=size)
+        self._shared = ResponseCache[Question, EncodedLookup](answers=answers, size=size)
 
     def at_once(self, question: Question, lookup: Lookup) -> EncodedLookup | None:
         """Return the answer if it is cached or small; None if the caller must wait for it."""
@@ -141,7 +141,7 @@ GATHERED = 0.05
 _SERVICES = 1024
 
 
-class Pace:
+class ChangeThrottle:
     """Limits how often changes are sent: immediately after a pause, then once in 50 ms."""
 
     def __init__(self, catalog: Catalog) -> None:
@@ -195,7 +195,7 @@ async def send_events(
     service: str | None,
     keep_alive: float,
     encode: Callable[[Lookup], Awaitable[tuple[int, bytes]]],
-    pace: Pace,
+    pace: ChangeThrottle,
     send: Send,
 ) -> None:
     """Send the present state of one service, or of all, and then each change, as events.

@@ -27,9 +27,9 @@ from gossamer.peers.system.http import (
 from ._batch import Batch
 from ._encryption_routes import KeyRoutes
 from ._events import EventRoutes
-from ._instance_routes import Registrations
-from ._operator_routes import Operations
-from ._read_routes import Views
+from ._instance_routes import InstanceRoutes
+from ._operator_routes import OperatorRoutes
+from ._read_routes import ReadRoutes
 from ._shared import NativeLimits, as_http, error_document, in_namespace
 
 
@@ -57,11 +57,11 @@ class NativeMount:
         operator = self._operator
         routes = [
             *self._description.routes(),
-            *Views(catalog, operator, self._limits).routes(),
+            *ReadRoutes(catalog, operator, self._limits).routes(),
             *EventRoutes(catalog, self._limits).routes(),
-            *Registrations(catalog).routes(),
+            *InstanceRoutes(catalog).routes(),
             *Batch(catalog).routes(),
-            *Operations(catalog, operator).routes(),
+            *OperatorRoutes(catalog, operator).routes(),
             *KeyRoutes(operator).routes(),
         ]
         return [

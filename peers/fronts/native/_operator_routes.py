@@ -91,7 +91,7 @@ class ReadyJson(TypedDict):
     failing: NotRequired[list[str]]
 
 
-class Operations:
+class OperatorRoutes:
     """Joining, leaving, accepting a loss, forgetting members, and health."""
 
     def __init__(self, catalog: Catalog, operator: Operator) -> None:

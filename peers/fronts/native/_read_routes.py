@@ -38,8 +38,8 @@ from gossamer.peers.system.http import (
     Query,
     Request,
     Response,
+    ResponseCache,
     Route,
-    SharedAnswers,
     Streamed,
     current_caller,
     encode_json,
@@ -50,7 +50,7 @@ from gossamer.peers.system.http import (
     shorten,
 )
 
-from ._lookup_json import AnswerCache, EncodedLookup, Pace, send_events, wait_for_change
+from ._lookup_json import AnswerCache, ChangeThrottle, EncodedLookup, send_events, wait_for_change
 from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter
 
 _WHOLE = re.compile(r"[0-9]{1,19}", re.ASCII)
@@ -105,7 +105,7 @@ class EncodedList:
         return len(self.body)
 
 
-class Views:
+class ReadRoutes:
     """The routes that only read."""
 
     def __init__(self, catalog: Catalog, operator: Operator, limits: NativeLimits) -> None:
@@ -113,8 +113,8 @@ class Views:
         self._operator = operator
         self._limits = limits
         self._answers = AnswerCache(set_aside=self._set_aside)
-        self._pace = Pace(catalog)
-        self._lists = SharedAnswers[Hashable, EncodedList](answers=64, size=8 * 1024 * 1024)
+        self._pace = ChangeThrottle(catalog)
+        self._lists = ResponseCache[Hashable, EncodedList](answers=64, size=8 * 1024 * 1024)
 
     def routes(self) -> list[Route]:
         """Return the routes."""

@@ -45,12 +45,12 @@ from ._resources import (
     ENDPOINTS,
     LISTENER,
     ROUTE,
+    ClientLocality,
     Listing,
-    Place,
     Resource,
     Resources,
 )
-from ._restart_grace import Doubts
+from ._restart_grace import RestartGrace
 
 # Clients create a cluster before they ask for its endpoints.
 KINDS: Final = (CLUSTER, ENDPOINTS, LISTENER, ROUTE)
@@ -119,7 +119,7 @@ class XdsClient:
         stream: GrpcStream,
         resources: Resources,
         followers: Followers,
-        doubts: Doubts,
+        doubts: RestartGrace,
         refused: Callable[["XdsClient", str, str], None],
     ) -> None:
         """`refused` is called with the type and the reason when the client refuses resources.
@@ -129,7 +129,7 @@ class XdsClient:
         self.address = stream.call.client.address
         self.node = ""
         self.kinds: dict[str, Subscription] = {}
-        self._place = Place()
+        self._place = ClientLocality()
         self._has_begun = False
         self._token = ""
         self._caller = stream.call.identify()
@@ -238,7 +238,7 @@ class XdsClient:
         if not self._has_begun:
             self.node = shorten(node.id)
             # An instance's zone is shorter, so a longer one differs also when it is cut.
-            self._place = Place(shorten(node.locality.zone), namespace)
+            self._place = ClientLocality(shorten(node.locality.zone), namespace)
             # gRPC's own clients can send no header with a token.
             self._token = _text_in(node, "token")
         elif namespace and namespace != self._place.namespace:

@@ -14,7 +14,7 @@ from gossamer.peers.system.http import HttpError, shorten
 from ._clients import DeltaXdsClient, Followers, XdsClient
 from ._requests import no_request
 from ._resources import CLUSTER, ENDPOINTS, ROUTE, Resources
-from ._restart_grace import Doubts
+from ._restart_grace import RestartGrace
 
 _log = logging.getLogger("gossamer.xds")
 
@@ -30,7 +30,7 @@ class Discovery:
         self.counts = Counter[str]()
         self._catalog = catalog
         self._keys = keys
-        self._doubts = Doubts(catalog)
+        self._doubts = RestartGrace(catalog)
         self._resources = Resources(catalog, keys, self.counts, self._tell_listed)
         self._clients: dict[XdsClient, None] = {}
         self._followers = Followers()

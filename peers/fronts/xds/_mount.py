@@ -41,7 +41,7 @@ from ._requests import (
 )
 
 if TYPE_CHECKING:
-    from ._resources import Place, Resources
+    from ._resources import ClientLocality, Resources
 
 # The share of its time-out for which a request is held, and the longest time in seconds.
 _HELD, _HELD_MOST = 0.8, 60.0
@@ -113,9 +113,9 @@ class XdsMount:
             make = None if self._resources else await trio.to_thread.run_sync(_load)
             if make is not None and self._resources is None:
                 self._resources = make(catalog, self._keys, self._counts)
-            from ._resources import Place
+            from ._resources import ClientLocality
 
-            place = Place(request.fields["zone"], request.namespace)
+            place = ClientLocality(request.fields["zone"], request.namespace)
             until = trio.current_time() + min(held, _HELD_MOST)
             while True:
                 changes = [partial(catalog.changed, each, catalog.index(each)) for each in followed]
@@ -132,7 +132,7 @@ class XdsMount:
         return Pending(answer, abandoned=True)
 
     async def _show(
-        self, kind: int, names: Sequence[str], place: "Place", known: str
+        self, kind: int, names: Sequence[str], place: "ClientLocality", known: str
     ) -> bytes | None:
         """Return the answer; None if the client has its version."""
         from ._resources import ALL_SERVICES, CLUSTER, ENDPOINTS, LISTENER, ROUTE

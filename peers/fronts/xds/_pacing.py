@@ -15,7 +15,7 @@ _SPAN: Final = 0.01
 _RESUMED: Final = 16
 
 
-class Pace:
+class TimeBudget:
     """The time that is left in the present pass."""
 
     def __init__(self) -> None:

@@ -11,7 +11,7 @@ from typing import Final
 from gossamer.peers.model import one_name
 from gossamer.peers.system.http import Caller, HttpError
 
-from ._pacing import Pace
+from ._pacing import TimeBudget
 
 CANARY: Final = "//canary"
 """The end of the name of a canary's cluster. No service can have such a name."""
@@ -87,7 +87,7 @@ def is_small(message: bytes) -> bool:
     return len(message) <= _OTHER_BYTES
 
 
-async def check_size(message: bytes, pace: Pace) -> None:
+async def check_size(message: bytes, pace: TimeBudget) -> None:
     """Raise 400 for a message that the library would read for too long; it cannot pause."""
     if is_small(message):
         return

@@ -39,7 +39,7 @@ from gossamer.peers.model import Canary, Instance, Lookup, Traffic, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 
 from ._conflicts import as_host, can_be_cluster, one_per_address, rank, report, why_no_host
-from ._pacing import Pace
+from ._pacing import TimeBudget
 from ._requests import CANARY, cluster_for_grpc, service_of
 
 _TYPE: Final = "type.googleapis.com/"
@@ -102,7 +102,7 @@ class Resource(NamedTuple):
     """In bytes."""
 
 
-class Place(NamedTuple):
+class ClientLocality(NamedTuple):
     """Where a client is; each name may be empty."""
 
     zone: str = ""
@@ -157,7 +157,7 @@ class Resources:
         `relisted` is called with each namespace that gets another listing.
         """
         self._relisted = relisted
-        self.pace = Pace()
+        self.pace = TimeBudget()
         self._catalog = catalog
         self._keys = keys
         self._counts = counts
@@ -279,7 +279,7 @@ class Resources:
         found = {"@type": ENDPOINTS, "clusterName": assignment.cluster_name}
         return json.dumps({**found, "endpoints": localities} if localities else found)
 
-    def get(self, kind: str, name: str, place: Place) -> Resource:
+    def get(self, kind: str, name: str, place: ClientLocality) -> Resource:
         """Return a resource of one service, for a client at a place."""
         if kind == CLUSTER:
             return _wrap(kind, Cluster(name=name).SerializeToString() + _cluster())

@@ -18,7 +18,7 @@ from gossamer.peers.model.api import Catalog
 _EARLY: Final = 60.0
 
 
-class Doubts:
+class RestartGrace:
     """Says whether this peer may lack instances."""
 
     def __init__(self, catalog: Catalog) -> None:

@@ -1,3 +1,3 @@
 """Access over HTTP: tokens, certificates, scopes, and the log of changes."""
 
-from ._authentication import Gatekeeper as Gatekeeper
+from ._authentication import Authenticator as Authenticator

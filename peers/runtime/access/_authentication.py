@@ -28,7 +28,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._authorization import GuardedCatalog, GuardedKeyValues, GuardedOperator
-from ._token_file import Watched, read_certificates, read_tokens
+from ._token_file import WatchedFiles, read_certificates, read_tokens
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.settings import PeerConfig
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 _PEM = re.compile(rb"-----BEGIN [A-Z0-9 ]*CERTIFICATE-----([^-]*)-----END")
 
 
-class Gatekeeper:
+class Authenticator:
     """The access control of one peer's HTTP interface."""
 
     def __init__(self, config: "PeerConfig", *, token_parameter: str = "") -> None:
@@ -48,7 +48,7 @@ class Gatekeeper:
         self._peer = peer = str(config.name)
         self._tokens = None
         if (tokens := _path(config.http_token_file)) is not None:
-            self._tokens = Watched([tokens], partial(read_tokens, tokens), peer=peer)
+            self._tokens = WatchedFiles([tokens], partial(read_tokens, tokens), peer=peer)
         self._needs_certificate = config.http_client_ca is not None
         self._encryption = None
         self._authorities = frozenset[bytes]()
@@ -58,7 +58,7 @@ class Gatekeeper:
             authority = _path(config.http_client_ca)
             read = partial(self._read_encryption, certificate, key, authority)
             files = [each for each in (certificate, key, authority) if each is not None]
-            self._encryption = Watched(files, read, peer=peer)
+            self._encryption = WatchedFiles(files, read, peer=peer)
 
     def identify(self, request: Request, client: RemoteEnd) -> Caller:
         """Return the caller of a request; raise 401 for an unknown token."""

@@ -36,7 +36,7 @@ _LOOK_AGAIN = 5.0
 Content = TypeVar("Content")
 
 
-class Watched(Generic[Content]):
+class WatchedFiles(Generic[Content]):
     """The content of some files, which follows their changes within seconds.
 
     If a file is damaged, the log names it, and the content stays as it was.

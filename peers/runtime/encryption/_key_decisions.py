@@ -35,7 +35,7 @@ Named = tuple[int, bytes]
 PLAIN_NAMED: Named = (PLAIN, b"")
 
 
-class Verb(IntEnum):
+class KeyVerb(IntEnum):
     """What peers do with a key. Of two decisions with one stamp, the higher verb wins."""
 
     ACCEPT = 0
@@ -49,7 +49,7 @@ class KeyDecision:
     """What peers do with one key from `stamp` on."""
 
     stamp: int
-    verb: Verb
+    verb: KeyVerb
     key: Named
     signer: Named = PLAIN_NAMED
     """The key with which the proof was made.
@@ -78,7 +78,7 @@ class KeyDecision:
 
 
 @frozen
-class Decisions:
+class KeyDecisions:
     """Decisions: at most one on which key to use, and one for each key on whether to accept it."""
 
     use: KeyDecision | None = None
@@ -95,46 +95,48 @@ class Decisions:
     @property
     def removed(self) -> list[Named]:
         """The keys whose latest decision is to remove them."""
-        return [key for key, each in self.removals.items() if each.verb is Verb.REMOVE]
+        return [key for key, each in self.removals.items() if each.verb is KeyVerb.REMOVE]
 
     def parts(self) -> list[object]:
         """Return the items of these decisions, as a key record and the key file contain them."""
         used = None if self.use is None else self.use.parts()
         return [used, [each.parts() for _, each in sorted(self.removals.items())]]
 
-    def taking(self, decision: KeyDecision) -> "Decisions":
+    def taking(self, decision: KeyDecision) -> "KeyDecisions":
         """Return these decisions merged with another one, which may be older than these."""
-        if decision.verb is Verb.USE:
-            return self.merge(Decisions(decision))
-        return self.merge(Decisions(None, {decision.key: decision}))
+        if decision.verb is KeyVerb.USE:
+            return self.merge(KeyDecisions(decision))
+        return self.merge(KeyDecisions(None, {decision.key: decision}))
 
-    def those(self, believed: Callable[[KeyDecision], bool]) -> "Decisions":
+    def those(self, believed: Callable[[KeyDecision], bool]) -> "KeyDecisions":
         """Return those of these decisions for which `believed` is true."""
         use = self.use if self.use is not None and believed(self.use) else None
-        return Decisions(use, {key: each for key, each in self.removals.items() if believed(each)})
+        return KeyDecisions(
+            use, {key: each for key, each in self.removals.items() if believed(each)}
+        )
 
-    def merge(self, other: "Decisions") -> "Decisions":
+    def merge(self, other: "KeyDecisions") -> "KeyDecisions":
         """Return the latest decision on each matter; the order of merges does not matter."""
         uses = [use for use in (self.use, other.use) if use is not None]
         merged = dict(self.removals)
         for key, decided in other.removals.items():
             merged[key] = max(decided, merged.get(key, decided))
         latest = sorted(merged.items(), key=lambda item: (item[1], item[0]))[-REMOVALS_LIMIT:]
-        return Decisions(max(uses, default=None), dict(sorted(latest)))
+        return KeyDecisions(max(uses, default=None), dict(sorted(latest)))
 
 
-def parse_decisions(value: object) -> Decisions:
+def parse_decisions(value: object) -> KeyDecisions:
     """Return the decisions whose items are `value`; raises `Malformed`."""
     match value:
         case [used, list(removals)] if len(removals) <= REMOVALS_LIMIT:
-            use = None if used is None else parse_decision(used, Verb.USE)
-            decided = [parse_decision(each, Verb.ACCEPT, Verb.REMOVE) for each in removals]
-            return Decisions(use, {each.key: each for each in decided})
+            use = None if used is None else parse_decision(used, KeyVerb.USE)
+            decided = [parse_decision(each, KeyVerb.ACCEPT, KeyVerb.REMOVE) for each in removals]
+            return KeyDecisions(use, {each.key: each for each in decided})
         case _:
             raise Malformed("decisions have another shape")
 
 
-def parse_decision(value: object, *verbs: Verb) -> KeyDecision:
+def parse_decision(value: object, *verbs: KeyVerb) -> KeyDecision:
     """Return the decision whose items are `value`.
 
     Raises `Malformed`, also if the decision has none of these verbs.
@@ -151,7 +153,7 @@ def parse_decision(value: object, *verbs: Verb) -> KeyDecision:
     if len(proof) != PROOF_SIZE:
         raise Malformed("a proof has another length")
     key, made_with = named(key_id, fingerprint), named(signer_id, signer)
-    return KeyDecision(stamp, Verb(verb), key, made_with, proof)
+    return KeyDecision(stamp, KeyVerb(verb), key, made_with, proof)
 
 
 def named(key_id: object, fingerprint: object) -> Named:

@@ -36,7 +36,7 @@ from gossamer.gossip import (
 from gossamer.peers.model import BadInput, ConfigError
 from gossamer.peers.system.files import SecretFiles, remove_leftovers, write_whole
 
-from ._key_decisions import Decisions, parse_decisions
+from ._key_decisions import KeyDecisions, parse_decisions
 
 _FILES = SecretFiles(
     "key_file",
@@ -70,7 +70,7 @@ class KeyFile:
         # They have keys that may have been removed from the mesh since.
         remove_leftovers(Path(os.path.realpath(self.path)))
 
-    def save(self, ring: KeyRing, decisions: Decisions) -> None:
+    def save(self, ring: KeyRing, decisions: KeyDecisions) -> None:
         """Write another ring and other decisions.
 
         Raises `ConfigError` for `key_file`, and leaves the file unchanged, if it cannot be read or
@@ -106,13 +106,13 @@ def read_key_file(path: StrPath) -> KeyRing:
     return _read(path)[0]
 
 
-def _read(path: StrPath) -> tuple[KeyRing, Decisions]:
+def _read(path: StrPath) -> tuple[KeyRing, KeyDecisions]:
     table = _FILES.read_toml(path)
     return _ring(path, table), _decisions(path, table)
 
 
 def write_key_file(
-    path: StrPath, ring: KeyRing, decisions: Decisions | None = None, *, replace: bool = True
+    path: StrPath, ring: KeyRing, decisions: KeyDecisions | None = None, *, replace: bool = True
 ) -> None:
     """Write a ring and decisions to a file with mode 0600.
 
@@ -126,7 +126,7 @@ def write_key_file(
 def _write(
     path: StrPath,
     ring: KeyRing,
-    decisions: Decisions | None,
+    decisions: KeyDecisions | None,
     further: dict[str, object],
     *,
     replace: bool = True,
@@ -142,11 +142,11 @@ def _write(
         raise _FILES.unusable(path, "cannot be written", error) from None
 
 
-def _text(ring: KeyRing, decisions: Decisions | None, further: dict[str, object]) -> str:
+def _text(ring: KeyRing, decisions: KeyDecisions | None, further: dict[str, object]) -> str:
     use = '"plain"' if ring.use == PLAIN else str(ring.use)
     keys = (f'{key.id} = "{base64.b64encode(key.secret).decode()}"\n' for key in ring.keys)
     values = f"use = {use}\nplain = {str(ring.plain).lower()}\n"
-    if decisions not in (None, Decisions()):
+    if decisions not in (None, KeyDecisions()):
         assert decisions is not None
         values += f'decided = "{base64.b64encode(encode(decisions.parts())).decode()}"\n'
     values += "".join(f"{name} = {_toml(value)}\n" for name, value in sorted(further.items()))
@@ -194,10 +194,10 @@ def _is_mistyped(name: str) -> bool:
     return bool(get_close_matches(name, _KNOWN, cutoff=0.75))
 
 
-def _decisions(path: StrPath, table: dict[str, object]) -> Decisions:
+def _decisions(path: StrPath, table: dict[str, object]) -> KeyDecisions:
     decided = table.get("decided")
     if decided is None:
-        return Decisions()
+        return KeyDecisions()
     try:
         text = decided if isinstance(decided, str) else "-"
         return parse_decisions(decode(base64.b64decode(text, validate=True)))

@@ -22,7 +22,7 @@ from gossamer.gossip import (
 )
 from gossamer.peers.state.records import FORM, KEYS_RECORD, RecordUnknown
 
-from ._key_decisions import Decisions, Named, named, parse_decisions
+from ._key_decisions import KeyDecisions, Named, named, parse_decisions
 
 # A full ring and all decisions take less than 2,000 bytes.
 _RECORD_LIMIT = 4096
@@ -35,7 +35,7 @@ class KeyRecord:
     accepts: Mapping[int, bytes]
     """The fingerprint of each accepted key, by id; `PLAIN` has an empty one."""
     use: int
-    decisions: Decisions
+    decisions: KeyDecisions
 
     def accepts_key(self, key: Named) -> bool:
         """Whether the peer accepts a key."""

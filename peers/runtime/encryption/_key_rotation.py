@@ -33,7 +33,7 @@ from gossamer.peers.model import BadInput, Conflict, GossamerError, KeysInUse, K
 from gossamer.peers.state.records import KEYS_RECORD, RecordRefused
 from gossamer.peers.system.log import logger
 
-from ._key_decisions import PLAIN_NAMED, Decisions, KeyDecision, Named, Verb
+from ._key_decisions import PLAIN_NAMED, KeyDecision, KeyDecisions, KeyVerb, Named
 from ._key_records import KeyRecord, KeysOfOthers, decode_key_record
 from ._key_report import name_some, report, summarize
 
@@ -58,8 +58,8 @@ class HeldRing:
         self,
         peer: str,
         seal: "KeyedSeal",
-        decisions: Decisions,
-        save: Callable[[KeyRing, Decisions], None],
+        decisions: KeyDecisions,
+        save: Callable[[KeyRing, KeyDecisions], None],
     ) -> None:
         self._extra = {"peer": peer}
         self._seal = seal
@@ -71,7 +71,7 @@ class HeldRing:
         """The keys that this peer accepts, and the key that it seals with."""
         return self._seal.ring
 
-    def settle(self, ring: KeyRing, decisions: Decisions) -> None:
+    def settle(self, ring: KeyRing, decisions: KeyDecisions) -> None:
         """Save another ring and decisions, then use them.
 
         Raises `GossamerError`, and changes nothing, if they cannot be saved.
@@ -82,7 +82,7 @@ class HeldRing:
             if ring != self.ring:
                 self._seal.ring = ring
 
-    def carry_out(self, decisions: Decisions) -> None:
+    def carry_out(self, decisions: KeyDecisions) -> None:
         """Apply the mesh's decisions to the ring, as far as this peer has the keys for them.
 
         An error of `save` is logged: then the ring stays, and the decisions are kept in memory.
@@ -111,7 +111,7 @@ class HeldRing:
             )
 
 
-def decided(ring: KeyRing, decisions: Decisions) -> KeyRing:
+def decided(ring: KeyRing, decisions: KeyDecisions) -> KeyRing:
     """Return the ring after these decisions, as far as it has the keys for them.
 
     Decisions never make a ring accept another key, and never make it send plain text.
@@ -148,10 +148,10 @@ class Keys:
         self,
         gossip: Gossip,
         seal: "KeyedSeal",
-        decisions: Decisions,
+        decisions: KeyDecisions,
         *,
         wall: Callable[[], float],
-        save: Callable[[KeyRing, Decisions], None],
+        save: Callable[[KeyRing, KeyDecisions], None],
         now: float,
         file: str | None = None,
         quarantine: Quarantine = STRICT,
@@ -212,7 +212,7 @@ class Keys:
                 "add it there first",
             )
         ring = self.ring.using(key_id)
-        self._decide(ring, self._deciding(Verb.USE, key, ring), now)
+        self._decide(ring, self._deciding(KeyVerb.USE, key, ring), now)
 
     def remove(self, key_id: int, now: float, *, force: bool = False) -> None:
         """Make the whole mesh no longer accept a key, or plain text.
@@ -238,7 +238,7 @@ class Keys:
                 f"{key_label(key_id)} is still needed by",
                 "wait until all use another key",
             )
-        self._decide(ring, self._deciding(Verb.REMOVE, key, ring), now)
+        self._decide(ring, self._deciding(KeyVerb.REMOVE, key, ring), now)
 
     def summary(self) -> KeysInUse:
         """Return which keys this peer accepts, and which key it uses."""
@@ -274,7 +274,7 @@ class Keys:
         for event in events:
             self.heard.handle(event)
 
-    def _hear_decisions(self, told: Decisions, now: float) -> None:
+    def _hear_decisions(self, told: KeyDecisions, now: float) -> None:
         self._note_lacking(told.use)
         heard = told.those(self._believes)
         if not self._clock.observe(heard.latest, round(self._wall() * 1000)):
@@ -347,25 +347,25 @@ class Keys:
         decisions = self._held.decisions
         for key in keys:
             if key in decisions.removals:
-                decisions = decisions.merge(self._deciding(Verb.ACCEPT, key, ring))
+                decisions = decisions.merge(self._deciding(KeyVerb.ACCEPT, key, ring))
         self._decide(ring, decisions, now)
         for _, record in list(self.heard.known()):
             if record is not None:
                 # This peer could not check some of these decisions without the new keys.
                 self._hear_decisions(record.decisions, now)
 
-    def _decide(self, ring: KeyRing, decisions: Decisions, now: float) -> None:
+    def _decide(self, ring: KeyRing, decisions: KeyDecisions, now: float) -> None:
         self._held.settle(ring, decisions)
         self._held.carry_out(decisions)
         self._tell(now)
 
-    def _deciding(self, verb: Verb, key: Named, ring: KeyRing) -> Decisions:
+    def _deciding(self, verb: KeyVerb, key: Named, ring: KeyRing) -> KeyDecisions:
         """Return the known decisions and a new one, whose proof every peer concerned can check."""
         # A peer that will use a key has that key. A peer that will remove a key, or accept it
         # again, has another key; it is most likely to have the key in use.
         others = [each for each in ring.keys if (each.id, each.fingerprint) != key]
         in_use = [each for each in others if each.id == ring.use]
-        used = [each for each in ring.keys if verb is Verb.USE and each.id == key[0]]
+        used = [each for each in ring.keys if verb is KeyVerb.USE and each.id == key[0]]
         signer = (used or in_use or others or list(ring.keys))[0]
         decision = KeyDecision(self._stamp(), verb, key).signed(self._gossip.config.cluster, signer)
         return self._held.decisions.taking(decision)

@@ -29,13 +29,17 @@ from ._kinds import (
 )
 from ._permanent_checks import read_portable as read_portable
 from ._runner import (
-    Chart as Chart,
     CheckedInstance as CheckedInstance,
+    CheckStates as CheckStates,
     CheckVerdict as CheckVerdict,
     follow as follow,
     gravest as gravest,
 )
-from ._scheduler import CHECKS as CHECKS, Checks as Checks, KeptDefinitions as KeptDefinitions
+from ._scheduler import (
+    CHECKS as CHECKS,
+    CheckScheduler as CheckScheduler,
+    KeptDefinitions as KeptDefinitions,
+)
 
 set_module(
     "gossamer",

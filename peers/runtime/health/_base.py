@@ -22,7 +22,7 @@ def describe(error: BaseException) -> str:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Place:
+class CheckAddress:
     """The address and port that a check probes."""
 
     port: int | None = None

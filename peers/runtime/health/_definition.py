@@ -31,7 +31,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.inputs import nearest
 
-from ._base import Place
+from ._base import CheckAddress
 from ._function import FunctionCheck, is_generator
 from ._grpc import GrpcCheck
 from ._http import HttpCheck
@@ -95,7 +95,7 @@ def stays_at(plan: CheckPlan, address: str | None, ip: str | None) -> bool:
     check: object = plan.check
     if isinstance(check, TtlCheck | AliasCheck):
         return True
-    if not isinstance(check, Place) or check.address not in (None, address):
+    if not isinstance(check, CheckAddress) or check.address not in (None, address):
         return False
     literal = None if address is None else numeric(address) or numeric(ip or "")
     if literal is not None and not leads_elsewhere(literal):

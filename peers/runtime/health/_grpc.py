@@ -11,7 +11,7 @@ import trio
 
 from gossamer.peers.model import BadInput, CheckTarget, check_text
 
-from ._base import CheckFailed, Place, authority, show
+from ._base import CheckAddress, CheckFailed, authority, show
 from ._kinds import connect, encrypt
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ _NAME_MOST = 127
 
 
 @dataclass(frozen=True, slots=True)
-class GrpcCheck(Place):
+class GrpcCheck(CheckAddress):
     """Passes if the instance answers `SERVING` in gRPC's standard health protocol.
 
     It needs the extra `gossamer[grpc]`.
@@ -42,7 +42,7 @@ class GrpcCheck(Place):
     """Whether the certificate must be valid for the address."""
 
     def __post_init__(self) -> None:
-        Place.__post_init__(self)
+        CheckAddress.__post_init__(self)
         check_text("service", self.service, _NAME_MOST, least=0)
         if not self.service.isascii():
             raise BadInput("service", "service must be a name of gRPC, in ASCII")

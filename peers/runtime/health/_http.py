@@ -11,7 +11,7 @@ import trio
 from gossamer.gossip import show_value
 from gossamer.peers.model import BadInput, CheckTarget, check_text, check_unicode, numeric
 
-from ._base import CheckFailed, CheckWarning, Place, authority
+from ._base import CheckAddress, CheckFailed, CheckWarning, authority
 from ._kinds import connect, encrypt
 
 # The characters of methods and of names of headers (RFC 9110, 5.6.2).
@@ -21,7 +21,7 @@ _TOO_MANY_REQUESTS = 429
 
 
 @dataclass(frozen=True, slots=True)
-class HttpCheck(Place):
+class HttpCheck(CheckAddress):
     """Passes if the instance answers a request with a status from 200 to 299; 429 is a warning.
 
     It does not follow redirects: give the final path.
@@ -42,7 +42,7 @@ class HttpCheck(Place):
     """Whether the certificate must be valid for the address."""
 
     def __post_init__(self) -> None:
-        Place.__post_init__(self)
+        CheckAddress.__post_init__(self)
         _check_path(self.path)
         if type(self.method) is not str or not _WORD.fullmatch(self.method):
             raise BadInput("method", f"method must be such as GET, not {show_value(self.method)}")

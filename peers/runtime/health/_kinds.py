@@ -25,11 +25,11 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.files import read_file
 
-from ._base import CheckFailed, CheckWarning, Place, show
+from ._base import CheckAddress, CheckFailed, CheckWarning, show
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TcpCheck(Place):
+class TcpCheck(CheckAddress):
     """Passes if the instance accepts a connection."""
 
     tls: bool = False
@@ -111,7 +111,7 @@ _ANSWER_MOST = 4096
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UdpCheck(Place):
+class UdpCheck(CheckAddress):
     """Passes unless the host reports that the port is closed.
 
     No answer passes too, since most services answer only valid requests.
@@ -121,7 +121,7 @@ class UdpCheck(Place):
     """The content of the datagram."""
 
     def __post_init__(self) -> None:
-        Place.__post_init__(self)
+        CheckAddress.__post_init__(self)
         check_unicode("send", self.send)
 
     async def run(self, target: CheckTarget) -> str:

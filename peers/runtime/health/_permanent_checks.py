@@ -32,7 +32,7 @@ from gossamer.peers.model import (
     numeric,
 )
 
-from ._base import CheckFailed, Place
+from ._base import CheckAddress, CheckFailed
 from ._definition import INTERVAL_LEAST, READING
 from ._grpc import GrpcCheck
 from ._http import HttpCheck
@@ -138,7 +138,7 @@ def _document(plans: Sequence[CheckPlan]) -> str:
 _USUAL = CheckPlan(check=TcpCheck())
 
 
-def _changed(given: Any, usual: Place | CheckPlan, without: str) -> dict[str, object]:
+def _changed(given: Any, usual: CheckAddress | CheckPlan, without: str) -> dict[str, object]:
     values = {each.name: getattr(given, each.name) for each in fields(given)}
     del values[without]
     return {name: value for name, value in values.items() if value != getattr(usual, name)}

@@ -156,7 +156,7 @@ class CheckedInstance(Protocol):
         ...
 
 
-class Chart:
+class CheckStates:
     """The states of an instance's checks."""
 
     def __init__(self, patient: CheckedInstance, known: Iterable[CheckState] = ()) -> None:
@@ -238,13 +238,13 @@ class CheckResult(NamedTuple):
     output: str
 
 
-class CheckCourse:
+class CheckRunner:
     """One check of one instance."""
 
     def __init__(
         self,
         plan: CheckPlan,
-        chart: Chart,
+        chart: CheckStates,
         *,
         turns: trio.CapacityLimiter,
         rng: random.Random,
@@ -356,7 +356,7 @@ async def follow(
     patient: CheckedInstance, plan: CheckPlan, *, turns: trio.CapacityLimiter, rng: random.Random
 ) -> None:
     """Run one check of an instance until the instance has ended."""
-    await CheckCourse(plan, Chart(patient), turns=turns, rng=rng).run()
+    await CheckRunner(plan, CheckStates(patient), turns=turns, rng=rng).run()
 
 
 async def _run(plan: CheckPlan, target: CheckTarget) -> CheckResult:

@@ -39,7 +39,7 @@ from ._definition import read_checks, write_checks
 from ._function import FunctionCheck
 from ._kinds import CommandCheck, TtlCheck
 from ._permanent_checks import Resolve, is_written_as, read_portable, write_portable
-from ._runner import Chart, CheckCourse, CheckResult, gravest
+from ._runner import CheckResult, CheckRunner, CheckStates, gravest
 
 
 class KeptDefinitions(Protocol):
@@ -137,7 +137,7 @@ class CheckOwner(LocalRegistry, Protocol):
         ...
 
 
-class Checks:
+class CheckScheduler:
     """Runs the checks of this peer's instances, and reports the resulting status.
 
     They end with the instance, and with the peer.
@@ -166,7 +166,7 @@ class Checks:
         self._supervisor = supervisor or Supervisor(owner.name)
         self._turns = trio.CapacityLimiter(_AT_ONCE)
         self._nursery = nursery
-        self._wards: dict[_Subject, _Ward] = {}
+        self._wards: dict[_Subject, _InstanceChecks] = {}
         self._counts = {"checks_passed": 0, "checks_warned": 0, "checks_failed": 0}
         if kept is not None:
             kept.returned = self.resume
@@ -252,7 +252,9 @@ class Checks:
             self.end(*subject)  # another instance has the id
             ward = None
         if ward is None:
-            ward = _Ward(Chart(_OwnInstance(self._owner, instance), instance.checks), {})
+            ward = _InstanceChecks(
+                CheckStates(_OwnInstance(self._owner, instance), instance.checks), {}
+            )
             self._wards[subject] = ward
         before = dict(ward.running)
         for name, earlier in before.items():
@@ -266,7 +268,7 @@ class Checks:
                 continue
             if plan.name in before:
                 _hand_over(before[plan.name].course.plan.check, plan.check)
-            course = CheckCourse(
+            course = CheckRunner(
                 plan, ward.chart, turns=self._turns, rng=self._rng, note=self._count
             )
             ward.running[plan.name] = running = _Running(course, trio.CancelScope())
@@ -419,12 +421,12 @@ class _OwnInstance:
 class _Running(NamedTuple):
     """A check that runs."""
 
-    course: CheckCourse
+    course: CheckRunner
     scope: trio.CancelScope
 
 
-class _Ward(NamedTuple):
+class _InstanceChecks(NamedTuple):
     """An instance with its checks, by their names."""
 
-    chart: Chart
+    chart: CheckStates
     running: dict[str, _Running]

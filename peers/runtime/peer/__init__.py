@@ -2,14 +2,14 @@
 
 from gossamer.gossip import set_module
 
-from ._driver import Brake as Brake
+from ._driver import PauseSwitch as PauseSwitch
 from ._fronts_and_sources import (
     FRONTS as FRONTS,
     http_front as http_front,
     warn_of_strangers as warn_of_strangers,
 )
 from ._key_values import KeyValues as KeyValues
-from ._lifecycle import Life as Life
+from ._lifecycle import Lifecycle as Lifecycle
 from ._observers import (
     WithdrawalLog as WithdrawalLog,
     epoch_file as epoch_file,

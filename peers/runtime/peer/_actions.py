@@ -34,8 +34,8 @@ from gossamer.peers.state.registry import Registry, bare
 from gossamer.peers.system.log import logger
 
 from ._durability import Drains, wait_for_holders
-from ._lazy_checks import LateChecks
-from ._lifecycle import Life
+from ._lazy_checks import LazyChecks
+from ._lifecycle import Lifecycle
 from ._split import part
 
 # Which members an operator may have the mesh forget, and why others not.
@@ -88,7 +88,9 @@ def _read_plans(fields: ServiceFields) -> tuple[CheckPlan, ...]:
 class Actions(Changing, Operator):
     """Calls that take effect at once, or raise `GossamerError` with nothing changed."""
 
-    def __init__(self, gossip: Gossip, registry: Registry, life: Life, checks: LateChecks) -> None:
+    def __init__(
+        self, gossip: Gossip, registry: Registry, life: Lifecycle, checks: LazyChecks
+    ) -> None:
         self._gossip = gossip
         self._registry = registry
         self._life = life

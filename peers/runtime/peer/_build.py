@@ -37,12 +37,12 @@ from gossamer.peers.system.log import describe_event, logger
 from gossamer.peers.system.process import Supervisor
 
 from ._address_watch import AddressWatch
-from ._driver import Brake
+from ._driver import PauseSwitch
 from ._fronts_and_sources import bind_error, check_fronts, is_taken
 from ._instance_addresses import HostNameWatch
-from ._lazy_checks import LateChecks
-from ._lazy_store import LateStore
-from ._lifecycle import Life
+from ._lazy_checks import LazyChecks
+from ._lazy_store import LazyStore
+from ._lifecycle import Lifecycle
 from ._observers import (
     SupervisedPoison,
     WithdrawalLog,
@@ -59,7 +59,7 @@ from ._traffic_rules import TrafficRules
 if TYPE_CHECKING:
     from gossamer.gossip.envelope.keyed_seal import KeyedSeal
     from gossamer.peers.runtime.encryption import KeyFile, Keys
-    from gossamer.peers.runtime.health import Checks
+    from gossamer.peers.runtime.health import CheckScheduler
     from gossamer.peers.runtime.storage import DataDirectory, DiskWriter, EarlierLife, RestoredMesh
     from gossamer.peers.state.kv import KeyValueStore
 
@@ -69,12 +69,12 @@ _NONCE_BITS = 64
 _LIFE = 0xFFFF_FFFF
 
 
-class Parts(NamedTuple):
+class PeerComponents(NamedTuple):
     """A peer, and the tasks that serve it."""
 
     peer: Peer
-    life: Life
-    checks: LateChecks
+    life: Lifecycle
+    checks: LazyChecks
     host_names: HostNameWatch
 
 
@@ -98,8 +98,8 @@ async def build_peer(
     registry_config: RegistryConfig | None,
     *,
     fronts: Fronts,
-    brake: Brake | None,
-) -> Parts:
+    brake: PauseSwitch | None,
+) -> PeerComponents:
     """Return the parts of a peer; raises `ConfigError`, with all files and ports released."""
     check_fronts(config)
     registry_config = registry_config or config.registry_config()
@@ -147,7 +147,7 @@ async def build_peer(
             rules.follow(store)
             return store
 
-        kv = LateStore(gossip, make_store, instances=registry_config.instances)
+        kv = LazyStore(gossip, make_store, instances=registry_config.instances)
         registry = Registry(
             mesh,
             wall=wall,
@@ -178,7 +178,7 @@ async def build_peer(
         if restored is not None:
             disk = _use_disk(gossip, resources, restored, kv, registry, followers, wall)
 
-        life = Life(
+        life = Lifecycle(
             gossip,
             endpoint=resources.endpoint,
             seeds=resources.seeds,
@@ -199,12 +199,12 @@ async def build_peer(
             brake=brake,
         )
 
-        def make_checks(nursery: trio.Nursery) -> Checks:
-            from gossamer.peers.runtime.health import Checks
+        def make_checks(nursery: trio.Nursery) -> CheckScheduler:
+            from gossamer.peers.runtime.health import CheckScheduler
 
             from ._checked_instances import CheckedInstances
 
-            return Checks(
+            return CheckScheduler(
                 CheckedInstances(gossip, registry, life),
                 rng,
                 nursery,
@@ -214,7 +214,7 @@ async def build_peer(
             )
 
         resolve = _resolver(config, network)
-        checks = LateChecks(make_checks, registry.permanents, resolve, has_kept=disk is not None)
+        checks = LazyChecks(make_checks, registry.permanents, resolve, has_kept=disk is not None)
         peer = Peer(
             config,
             gossip=gossip,
@@ -233,7 +233,7 @@ async def build_peer(
         )
         host_names = HostNameWatch(gossip, registry, life, resolve)
         on_failure.pop_all()
-        return Parts(peer, life, checks, host_names)
+        return PeerComponents(peer, life, checks, host_names)
 
 
 async def _open_resources(
@@ -273,7 +273,7 @@ def _use_disk(
     gossip: Gossip,
     resources: _Resources,
     restored: RestoredMesh,
-    kv: LateStore,
+    kv: LazyStore,
     registry: Registry,
     followers: list[Follower],
     wall: Callable[[], float],

@@ -7,13 +7,13 @@ from gossamer.peers.model import CheckState, Instance, KnownStatus, Lookup
 from gossamer.peers.runtime.health import gravest
 from gossamer.peers.state.registry import Registry
 
-from ._lifecycle import Life
+from ._lifecycle import Lifecycle
 
 
 class CheckedInstances:
     """The owner of the instances that have checks."""
 
-    def __init__(self, gossip: Gossip, registry: Registry, life: Life) -> None:
+    def __init__(self, gossip: Gossip, registry: Registry, life: Lifecycle) -> None:
         self.name = gossip.name
         self._gossip = gossip
         self._registry = registry

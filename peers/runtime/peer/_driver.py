@@ -35,10 +35,10 @@ from gossamer.peers.runtime.network import Endpoint, converse
 from gossamer.peers.system.process import spare_descriptors
 
 from ._info import DRIVER
-from ._loop_lag import Pulse
+from ._loop_lag import LoopHeartbeat
 
 
-class Brake:
+class PauseSwitch:
     """Suspends one of several peers in a process, as SIGSTOP suspends a process; for tests.
 
     Datagrams and new streams wait, and time goes on without the peer.
@@ -49,7 +49,7 @@ class Brake:
         self._released = trio.Event()
         self._released.set()
         self._pulled_at = 0.0
-        self.pulse = Pulse()
+        self.pulse = LoopHeartbeat()
         """The peer's own pulse, because the event loop goes on for the other peers."""
         self.note: Callable[[float], None] = lambda _: None
         """Called when the peer goes on, with the seconds for which it was suspended."""
@@ -98,7 +98,7 @@ HURRY = 0.5
 _MEMBERS_FOR = 1.0
 
 
-class Accepting(Protocol):
+class StreamAcceptor(Protocol):
     """The part of the core that accepts streams."""
 
     @property
@@ -111,10 +111,10 @@ class Accepting(Protocol):
         ...
 
 
-class Inbound:
+class InboundStreams:
     """The inbound streams, each with a place."""
 
-    def __init__(self, gossip: Accepting, limit: int) -> None:
+    def __init__(self, gossip: StreamAcceptor, limit: int) -> None:
         self._gossip = gossip
         self._places = FairSlots(limit)
         self._strangers = FairSlots(limit - limit // 4)
@@ -211,7 +211,7 @@ class Driver:
         wall: Callable[[], float] = time.time,
         boot_time: Callable[[], float] | None = None,
         quarantine: Quarantine = STRICT,
-        brake: Brake | None = None,
+        brake: PauseSwitch | None = None,
     ) -> None:
         """`boot_time` is a monotonic clock that goes on while the host sleeps."""
         self._boot_time = boot_time
@@ -220,7 +220,7 @@ class Driver:
         if boot_time is not None:
             self._ahead = max(boot_time() - trio.current_time() for _ in range(3))
         self._quarantine = quarantine
-        self._brake = brake or Brake()
+        self._brake = brake or PauseSwitch()
         self._gossip = gossip
         self._wall = wall
         self._endpoint = endpoint
@@ -239,7 +239,7 @@ class Driver:
         self._sleeps_until = float("inf")
         self._calls = 0
         places = min(INBOUND_LIMIT, max(spare_descriptors() // 4, _FEWEST_INBOUND))
-        self._inbound = Inbound(gossip, places)
+        self._inbound = InboundStreams(gossip, places)
         self._received = trio.Event()
         self._ticked_at = float("-inf")
         self._counters = dict.fromkeys((each.key for each in DRIVER), 0)

@@ -21,15 +21,15 @@ from gossamer.peers.model import (
 from gossamer.peers.state.registry import Registry, check_stamp
 from gossamer.peers.system.log import logger
 
-from ._lazy_checks import LateChecks
-from ._lifecycle import Life
+from ._lazy_checks import LazyChecks
+from ._lifecycle import Lifecycle
 
 # In seconds. A member that dies sends no datagram that would end the wait.
 _LOOK_AGAIN = 0.25
 
 
 async def wait_for_holders(
-    gossip: Gossip, life: Life, instance: Instance, peers: int
+    gossip: Gossip, life: Lifecycle, instance: Instance, peers: int
 ) -> tuple[str, ...]:
     """Return the names of `peers` other peers when they have an instance of this peer."""
     if type(peers) is not int or peers < 1:
@@ -41,7 +41,7 @@ async def wait_for_holders(
     return await confirmed(gossip, life, peers)
 
 
-async def confirmed(gossip: Gossip, life: Life, peers: int) -> tuple[str, ...]:
+async def confirmed(gossip: Gossip, life: Lifecycle, peers: int) -> tuple[str, ...]:
     """Return the names of `peers` other peers when they have all present records of this one."""
     with life.acting() as now:
         receipt = gossip.confirm(peers, now)
@@ -56,7 +56,7 @@ async def confirmed(gossip: Gossip, life: Life, peers: int) -> tuple[str, ...]:
     return tuple(receipt.holders)
 
 
-async def hand_over(gossip: Gossip, life: Life) -> None:
+async def hand_over(gossip: Gossip, life: Lifecycle) -> None:
     """Return when another peer has all records of this one, or if there is no other peer."""
     receipt = gossip.confirm(1, trio.current_time())
     try:
@@ -67,7 +67,7 @@ async def hand_over(gossip: Gossip, life: Life) -> None:
         receipt.cancelled = True
 
 
-async def wait_for_all(gossip: Gossip, life: Life) -> None:
+async def wait_for_all(gossip: Gossip, life: Lifecycle) -> None:
     """Return when every living member has all present records of this peer, or it leaves."""
     receipt = gossip.confirm(sys.maxsize, trio.current_time())
     try:
@@ -88,7 +88,7 @@ _PEERS_MOST = 100
 
 def securing(
     gossip: Gossip,
-    life: Life,
+    life: Lifecycle,
     config: RegistryConfig,
     durable: bool | None,
     replicas: int | None,
@@ -112,7 +112,7 @@ def securing(
     return partial(_secure, gossip, life, durable, replicas) if durable or replicas else None
 
 
-async def _secure(gossip: Gossip, life: Life, durable: bool, replicas: int) -> tuple[str, ...]:
+async def _secure(gossip: Gossip, life: Lifecycle, durable: bool, replicas: int) -> tuple[str, ...]:
     holders: tuple[str, ...] = ()
     with trio.move_on_after(_WITHIN) as limit:
         if durable and life.disk is not None:
@@ -149,7 +149,9 @@ _Subject = tuple[str, str]
 class Drains:
     """Takes instances out of service, and ends them later, at the latest when the peer leaves."""
 
-    def __init__(self, gossip: Gossip, registry: Registry, life: Life, checks: LateChecks) -> None:
+    def __init__(
+        self, gossip: Gossip, registry: Registry, life: Lifecycle, checks: LazyChecks
+    ) -> None:
         self._gossip = gossip
         self._registry = registry
         self._life = life

@@ -42,10 +42,10 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
     from gossamer.peers.fronts.native import FollowMount, NativeMount
     from gossamer.peers.fronts.prometheus import PrometheusMount
     from gossamer.peers.fronts.xds import XdsMount
-    from gossamer.peers.runtime.access import Gatekeeper
+    from gossamer.peers.runtime.access import Authenticator
     from gossamer.peers.system.http import HttpFront
 
-    access = Gatekeeper(peer.config)
+    access = Authenticator(peer.config)
     mounts: list[Mount] = [
         NativeMount(access.guard_operator(peer)),
         KeyValueMount(access.guard_keys(peer.kv)),
@@ -70,10 +70,10 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
 
 def _consul(peer: Peer) -> Front:
     from gossamer.peers.fronts.consul.server import ConsulMount
-    from gossamer.peers.runtime.access import Gatekeeper
+    from gossamer.peers.runtime.access import Authenticator
     from gossamer.peers.system.http import HttpFront
 
-    access = Gatekeeper(peer.config, token_parameter="token")
+    access = Authenticator(peer.config, token_parameter="token")
     mount = ConsulMount(
         access.guard_keys(peer.kv),
         access.guard_operator(peer),
@@ -86,9 +86,9 @@ def _consul(peer: Peer) -> Front:
 
 def _nacos(peer: Peer) -> Front:
     from gossamer.peers.fronts.nacos.server import NacosFront
-    from gossamer.peers.runtime.access import Gatekeeper
+    from gossamer.peers.runtime.access import Authenticator
 
-    access = Gatekeeper(peer.config)
+    access = Authenticator(peer.config)
     return NacosFront(
         peer,
         peer.kv,
@@ -100,9 +100,9 @@ def _nacos(peer: Peer) -> Front:
 
 def _xds(peer: Peer) -> Front:
     from gossamer.peers.fronts.xds import XdsFront
-    from gossamer.peers.runtime.access import Gatekeeper
+    from gossamer.peers.runtime.access import Authenticator
 
-    return XdsFront(Gatekeeper(peer.config), peer.kv)
+    return XdsFront(Authenticator(peer.config), peer.kv)
 
 
 def _dns(peer: Peer) -> Front:
@@ -132,7 +132,7 @@ def _refuse_itself(config: PeerConfig) -> None:
                 )
 
 
-class LateHttp:
+class LazyHttp:
     """HTTP without files of its own: it is imported when the first client connects.
 
     Until then, a peer saves a seventh of its time to start, and 3 MiB.
@@ -189,7 +189,7 @@ def _http(peer: Peer) -> Front:
     config = peer.config
     # Damaged files must prevent the start.
     has_files = config.http_token_file is not None or config.http_cert is not None
-    return http_front(peer) if has_files else LateHttp(peer)
+    return http_front(peer) if has_files else LazyHttp(peer)
 
 
 FRONTS: Mapping[str, Callable[[Peer], Front]] = {

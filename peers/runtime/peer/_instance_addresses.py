@@ -28,7 +28,7 @@ from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import none_left
 
-from ._lifecycle import Life
+from ._lifecycle import Lifecycle
 
 Resolve = Callable[[str], Awaitable[Sequence[str]]]
 """Returns the IP addresses of a host name; raises `OSError` as `getaddrinfo` does."""
@@ -49,7 +49,9 @@ _LISTED = 3
 class HostNameWatch:
     """Looks up the host names of this peer's own instances, again and again."""
 
-    def __init__(self, gossip: Gossip, registry: Registry, life: Life, resolve: Resolve) -> None:
+    def __init__(
+        self, gossip: Gossip, registry: Registry, life: Lifecycle, resolve: Resolve
+    ) -> None:
         self._gossip = gossip
         self._registry = registry
         self._names = registry.host_names

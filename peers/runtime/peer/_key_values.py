@@ -11,7 +11,7 @@ from gossamer.gossip import Reason
 from gossamer.peers.model import KeyValue, check_arguments, spelled_out
 from gossamer.peers.model.api import KeyValueAccess, PutAllFields, PutFields
 
-from ._lifecycle import Life
+from ._lifecycle import Lifecycle
 from ._watches import KeyWatch, Watches
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ class KeyValues(KeyValueAccess):
     def __init__(
         self,
         store: "Callable[[], KeyValueStore]",
-        life: Life,
+        life: Lifecycle,
         watches: Watches,
         doubts: Callable[[], tuple[Reason, ...]] = tuple,
     ) -> None:

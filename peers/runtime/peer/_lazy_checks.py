@@ -10,18 +10,18 @@ import trio
 from gossamer.gossip import Metric, measured
 
 if TYPE_CHECKING:
-    from gossamer.peers.runtime.health import Checks
+    from gossamer.peers.runtime.health import CheckScheduler
     from gossamer.peers.state.registry import PermanentInstances
 
     from ._instance_addresses import Resolve
 
 
-class LateChecks:
+class LazyChecks:
     """Has the checks of this peer's instances, if there are any."""
 
     def __init__(
         self,
-        make: Callable[[trio.Nursery], Checks],
+        make: Callable[[trio.Nursery], CheckScheduler],
         permanents: PermanentInstances,
         resolve: Resolve,
         *,
@@ -33,7 +33,7 @@ class LateChecks:
         self._resolve = resolve
         self._has_kept = has_kept
         self._nursery: trio.Nursery | None = None
-        self.started: Checks | None = None
+        self.started: CheckScheduler | None = None
 
     def run_in(self, nursery: trio.Nursery) -> None:
         """Run all checks in this nursery."""
@@ -41,7 +41,7 @@ class LateChecks:
         if self._has_kept:
             self.start()
 
-    def start(self) -> Checks:
+    def start(self) -> CheckScheduler:
         """Return the checks, to which you can add some."""
         if self.started is None:
             assert self._nursery is not None, "run_in was not called"
@@ -74,7 +74,7 @@ class LateChecks:
             self.started.end_all()
 
     def metrics(self) -> Iterator[Metric]:
-        """As `Checks.metrics`; any thread may call it."""
+        """As `CheckScheduler.metrics`; any thread may call it."""
         if self.started is not None:
             return self.started.metrics()
         from gossamer.peers.runtime.health import CHECKS

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _HARDLY = 1 / 2
 
 
-class LateStore:
+class LazyStore:
     """Receives the records and events for the store, and starts it when it is needed."""
 
     def __init__(

@@ -33,9 +33,9 @@ from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import Supervisor
 
 from ._address_watch import AddressWatch
-from ._driver import Brake, Driver
+from ._driver import Driver, PauseSwitch
 from ._info import DISK, LAG, REFUSED_FULL, UPTIME
-from ._loop_lag import LagWatch, LoopLag, Pulse, watch_lags
+from ._loop_lag import LagWatch, LoopHeartbeat, LoopLag, watch_lags
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.storage import DataDirectory, DiskWriter
@@ -54,7 +54,7 @@ _SLICE = 64
 T = TypeVar("T")
 
 
-class Life:
+class Lifecycle:
     """One life of a peer, with its driver, endpoint, seeds and storage.
 
     `followers` receive the core's events in the order given. Tasks that wait for `changed` wake
@@ -74,7 +74,7 @@ class Life:
         wall: Callable[[], float],
         quarantine: Quarantine,
         supervisor: Supervisor,
-        brake: Brake | None = None,
+        brake: PauseSwitch | None = None,
     ) -> None:
         self.quarantine = quarantine
         self.supervisor = supervisor
@@ -106,7 +106,7 @@ class Life:
         self._before_leave: list[Callable[[], Awaitable[None]]] = []
         self._nursery: trio.Nursery | None = None
         self._refused_full = 0
-        self.pulse: Pulse = self._lags.pulse if brake is None else brake.pulse
+        self.pulse: LoopHeartbeat = self._lags.pulse if brake is None else brake.pulse
         """Whether the event loop runs this peer's tasks in time; any thread may read it."""
         if brake is not None:
             brake.note = self._note_stop

@@ -37,8 +37,8 @@ from gossamer.peers.state.history import EventLog, Reader
 from gossamer.peers.state.registry import DegradedAnswers, Registry
 
 from ._info import DEGRADED, LOOKUPS
-from ._lifecycle import Life
-from ._loop_lag import Pulse
+from ._lifecycle import Lifecycle
+from ._loop_lag import LoopHeartbeat
 from ._watches import EventWatch, Watch, Watches
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ class Lookups(Reading):
     def __init__(
         self,
         registry: Registry,
-        life: Life,
+        life: Lifecycle,
         rng: Random,
         history: EventLog,
         rules: Mapping[str, Traffic],
@@ -90,7 +90,7 @@ class Lookups(Reading):
     def _freeze(self, reason: Reason) -> None:
         self._registry.freeze(reason)
         self._snapshots = self._registry.snapshots
-        self._pulse = Pulse()  # no loop is awaited any more
+        self._pulse = LoopHeartbeat()  # no loop is awaited any more
 
     @property
     def _reasons(self) -> tuple[Reason, ...]:

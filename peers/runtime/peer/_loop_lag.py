@@ -7,7 +7,7 @@ suspect this one. Tasks of the program that embeds the peer cause lags as well a
 All peers of one trio run share its loop, and so one watch.
 
 Programs can look up from any thread, even while the loop is blocked or right after the process was
-suspended, and must learn that the answer may be old. So `Pulse` has the latest time at which the
+suspended, and must learn that the answer may be old. So `LoopHeartbeat` has the latest time at which the
 loop must run again, and each lookup compares it with the clock.
 After a long lag, the pulse stays overdue until the peers have been notified of the lag: then they
 have a reason of their own to doubt their answers, which stays for a while.
@@ -38,7 +38,7 @@ _QUEUE = 16
 
 
 @slotted
-class Pulse:
+class LoopHeartbeat:
     """Whether an event loop runs in time; any thread may read it."""
 
     due: float = inf
@@ -83,7 +83,7 @@ class LagWatch(trio.abc.Instrument):
         self._processor = processor
         self._wall = wall
         self._tolerance = tolerance
-        self.pulse = Pulse()
+        self.pulse = LoopHeartbeat()
         # The smallest patience of all listeners.
         self._patience = inf
         self._observed = Histogram(LAG_BOUNDS)

@@ -20,8 +20,8 @@ from gossamer.peers.runtime.settings import PeerConfig, check_config
 from gossamer.peers.system.log import keep_log, logger
 from gossamer.peers.system.process import describe_fault
 
-from ._build import Parts, build_peer
-from ._driver import Brake
+from ._build import PeerComponents, build_peer
+from ._driver import PauseSwitch
 from ._fronts_and_sources import make_sources, serve_fronts, serve_sources
 from ._peer import Fronts, Peer
 
@@ -34,7 +34,7 @@ async def open_peer(
     wall: Callable[[], float] = time.time,
     rng: random.Random | None = None,
     registry: RegistryConfig | None = None,
-    brake: Brake | None = None,
+    brake: PauseSwitch | None = None,
 ) -> AsyncIterator[Peer]:
     """Run a peer for as long as the block lasts, and then leave the mesh gracefully.
 
@@ -92,7 +92,7 @@ def _unwrap(
 
 
 async def _serve(
-    parts: Parts,
+    parts: PeerComponents,
     fronts: Fronts,
     sources: Sequence[Source],
     *,

@@ -29,9 +29,9 @@ from ._actions import Actions
 from ._durability import hand_over, securing
 from ._info import KEYS, each_member, identity, report
 from ._key_values import KeyValues
-from ._lazy_checks import LateChecks
-from ._lazy_store import LateStore
-from ._lifecycle import Life
+from ._lazy_checks import LazyChecks
+from ._lazy_store import LazyStore
+from ._lifecycle import Lifecycle
 from ._lookups import Lookups
 from ._traffic_rules import TrafficRules
 
@@ -101,12 +101,12 @@ class Peer(Lookups, Actions):
         *,
         gossip: Gossip,
         registry: Registry,
-        life: Life,
+        life: Lifecycle,
         seeds: SeedAddresses,
         fronts: Fronts,
-        checks: LateChecks,
+        checks: LazyChecks,
         rng: random.Random,
-        kv: LateStore,
+        kv: LazyStore,
         rules: TrafficRules,
         history: EventLog,
         course: ConvergenceHistory,

@@ -20,7 +20,7 @@ from gossamer.peers.model import (
 from gossamer.peers.state.registry import bare
 from gossamer.peers.system.log import logger
 
-from ._lifecycle import Life
+from ._lifecycle import Lifecycle
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.storage import DataDirectory
@@ -47,7 +47,7 @@ _REASONS = {
 }
 
 
-async def part(gossip: Gossip, life: Life, names: Sequence[str]) -> tuple[PartedMember, ...]:
+async def part(gossip: Gossip, life: Lifecycle, names: Sequence[str]) -> tuple[PartedMember, ...]:
     """Move members to a new mesh of their own; return the result for each.
 
     Raises `BadInput`, `NotFound` or `Conflict`, with nothing changed.

@@ -3,11 +3,11 @@
 A source gives its whole list of services to a `Reconciler`, which keeps the registry in step.
 """
 
-from ._reconciler import Offer as Offer, Reconciler as Reconciler
+from ._reconciler import Reconciler as Reconciler, SourceInstance as SourceInstance
 from ._remote import (
     Api as Api,
+    ApiRefusal as ApiRefusal,
     ApiStream as ApiStream,
-    Refusal as Refusal,
+    ApiUnavailable as ApiUnavailable,
     RemoteSource as RemoteSource,
-    Unanswered as Unanswered,
 )

@@ -86,7 +86,7 @@ _Subject = tuple[str, str]
 _Key = tuple[str, str | None, int]
 
 
-class Offer(NamedTuple):
+class SourceInstance(NamedTuple):
     """An instance on the list of a source."""
 
     registration: Registration
@@ -107,7 +107,7 @@ class Offer(NamedTuple):
 class _Held(NamedTuple):
     """An offer that was registered, with its instance."""
 
-    offer: Offer
+    offer: SourceInstance
     subject: _Subject
     said: tuple[object, ...]
 
@@ -119,7 +119,7 @@ class Reconciler:
         self._catalog = catalog
         self._source = source
         self._peer = peer
-        self._offers: tuple[Offer, ...] | None = None
+        self._offers: tuple[SourceInstance, ...] | None = None
         self._is_complete = True
         self._news = trio.Event()
         self._held: dict[_Key, _Held] = {}
@@ -130,7 +130,7 @@ class Reconciler:
         self.trouble: FailingComponent | None = None
         """The entries that cannot be read or registered now; None if there are none."""
 
-    def want(self, offers: Iterable[Offer], *, complete: bool = True) -> None:
+    def want(self, offers: Iterable[SourceInstance], *, complete: bool = True) -> None:
         """Replace the list of instances.
 
         A list that is not `complete` ends no instance of an earlier life of the peer: they may
@@ -196,7 +196,7 @@ class Reconciler:
             left_out=len(self._left_out),
         )
 
-    async def _reconcile(self, offers: tuple[Offer, ...], is_complete: bool) -> None:
+    async def _reconcile(self, offers: tuple[SourceInstance, ...], is_complete: bool) -> None:
         present: dict[_Subject, Instance] = {}
         for each in self._catalog.own(self._source):
             present[each.service, each.id] = each
@@ -232,7 +232,9 @@ class Reconciler:
             await self._end(present[subject])
         self._note_trouble()
 
-    async def _settle(self, offer: Offer, held: _Held | None, instance: Instance | None) -> _Held:
+    async def _settle(
+        self, offer: SourceInstance, held: _Held | None, instance: Instance | None
+    ) -> _Held:
         if offer.problem is not None:
             raise offer.problem
         is_as_said = instance is not None and held is not None and _said(instance) == held.said
@@ -246,7 +248,9 @@ class Reconciler:
         self._catalog.report(*held.subject, offer.status, output=offer.output)
         return held._replace(offer=offer)
 
-    async def _register(self, offer: Offer, held: _Held | None, present: Instance | None) -> _Held:
+    async def _register(
+        self, offer: SourceInstance, held: _Held | None, present: Instance | None
+    ) -> _Held:
         await self._take_turns(_CHANGED)
         wanted = replace(offer.registration, source=self._source)
         if offer.status is not None:
@@ -289,7 +293,7 @@ class Reconciler:
             extra=extra,
         )  # fmt: skip
 
-    def _complain(self, offer: Offer, why: str) -> None:
+    def _complain(self, offer: SourceInstance, why: str) -> None:
         service, name, _ = offer.key
         extra = {"peer": self._peer, "event": "Source", "about": offer.key}
         logger.error(

@@ -32,14 +32,14 @@ _CONNECTED_WITHIN = 10.0
 _AFTER_MOST = 300.0
 
 
-class Unanswered(Exception):
+class ApiUnavailable(Exception):
     """An API gave no usable answer; the text has the reason."""
 
     after: float = 0.0
     """The seconds for which the API wants no further request."""
 
 
-class Refusal(Unanswered):
+class ApiRefusal(ApiUnavailable):
     """An API answered with an error."""
 
     def __init__(self, status: int, said: str, after: float = 0.0) -> None:
@@ -69,17 +69,17 @@ class Api:
         self._most = most
 
     async def get(self, path: str) -> Any:
-        """Return the document at a path; raises `Unanswered`."""
+        """Return the document at a path; raises `ApiUnavailable`."""
         with trio.move_on_after(_ANSWERED_WITHIN):
             async with self.stream(path) as stream:
                 return await stream.document()
-        raise Unanswered(f"no answer within {_ANSWERED_WITHIN:g} s")
+        raise ApiUnavailable(f"no answer within {_ANSWERED_WITHIN:g} s")
 
     @asynccontextmanager
     async def stream(
         self, path: str, form: Mapping[str, str] | None = None
     ) -> AsyncIterator["ApiStream"]:
-        """Request a path, and read the answer from the stream. Raises `Unanswered`.
+        """Request a path, and read the answer from the stream. Raises `ApiUnavailable`.
 
         With a form, the request is a `POST`.
         """
@@ -88,10 +88,10 @@ class Api:
                 with trio.move_on_after(_CONNECTED_WITHIN) as connecting:
                     stream = await self._ask(path, form, stack)
                 if connecting.cancelled_caught:
-                    raise Unanswered(f"it accepts no request within {_CONNECTED_WITHIN:g} s")
+                    raise ApiUnavailable(f"it accepts no request within {_CONNECTED_WITHIN:g} s")
                 yield stream
         except (OSError, trio.BrokenResourceError) as error:
-            raise Unanswered(_why(error)) from error
+            raise ApiUnavailable(_why(error)) from error
 
     async def _ask(
         self, path: str, form: Mapping[str, str] | None, stack: AsyncExitStack
@@ -138,24 +138,24 @@ class ApiStream:
         return self._exchange.header(name)
 
     async def accepted(self) -> None:
-        """Wait until the API has accepted the request; raises `Unanswered`."""
+        """Wait until the API has accepted the request; raises `ApiUnavailable`."""
         while self._exchange.status != 200:
             await self._read()
 
     async def data(self) -> bytes:
-        """Return the bytes of the whole answer; raises `Unanswered`."""
+        """Return the bytes of the whole answer; raises `ApiUnavailable`."""
         while not self._has_ended:
             await self._read()
         return bytes(self._unread)
 
     async def document(self) -> Any:
-        """Return the JSON of the whole answer; raises `Unanswered`."""
+        """Return the JSON of the whole answer; raises `ApiUnavailable`."""
         return _parse(await self.data())
 
     async def next(self) -> Any:
         """Return the next document, which is one line; None after the last one.
 
-        Raises `Unanswered`.
+        Raises `ApiUnavailable`.
         """
         await self.accepted()  # else an error of several lines would count as documents
         while True:
@@ -177,22 +177,22 @@ class ApiStream:
         try:
             piece = await exchange.receive()
         except (h11.RemoteProtocolError, trio.BrokenResourceError) as error:
-            raise Unanswered(f"its answer breaks off ({error.__cause__ or error})") from error
+            raise ApiUnavailable(f"its answer breaks off ({error.__cause__ or error})") from error
         self._unread += piece
         if len(self._unread) > self._most:
-            raise Unanswered(f"a document has more than {self._most >> 20} MiB")
+            raise ApiUnavailable(f"a document has more than {self._most >> 20} MiB")
         if not piece:
             self._has_ended = True
             if exchange.status != 200:
                 after = _read_after(exchange.header("retry-after"))
-                raise Refusal(exchange.status, _message(bytes(self._unread)), after)
+                raise ApiRefusal(exchange.status, _message(bytes(self._unread)), after)
 
 
 def _parse(data: bytes) -> Any:
     try:
         return json.loads(data)
     except (ValueError, RecursionError) as error:
-        raise Unanswered(f"its answer is not JSON ({error})") from None
+        raise ApiUnavailable(f"its answer is not JSON ({error})") from None
 
 
 def _read_after(text: str) -> float:
@@ -253,7 +253,7 @@ class RemoteSource(ABC):
     async def _follow(self, reconciler: Reconciler) -> None:
         """Give the reconciler the list, and again after each change; call `_answered` on answers.
 
-        The source calls it again when it returns, and after a pause when it raises `Unanswered`.
+        The source calls it again when it returns, and after a pause when it raises `ApiUnavailable`.
         Wait within the scope `_hurry`, which `reload` cancels.
         """
 
@@ -269,8 +269,8 @@ class RemoteSource(ABC):
                 try:
                     await self._follow(reconciler)
                 except Exception as error:  # noqa: BLE001 - an odd answer must not end this peer
-                    self._note(str(error) if isinstance(error, Unanswered) else repr(error))
-                    await self._rest(error.after if isinstance(error, Unanswered) else 0.0)
+                    self._note(str(error) if isinstance(error, ApiUnavailable) else repr(error))
+                    await self._rest(error.after if isinstance(error, ApiUnavailable) else 0.0)
 
     def reload(self) -> None:
         """Read everything again."""

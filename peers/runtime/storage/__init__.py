@@ -12,7 +12,7 @@ from ._database import (
     PartChange as PartChange,
     RegistryFile as RegistryFile,
     StoredState as StoredState,
-    Unusable as Unusable,
+    UnusableFile as UnusableFile,
     WriteBatch as WriteBatch,
 )
 from ._disk_writer import DiskWriter as DiskWriter

@@ -52,7 +52,7 @@ _MIGRATIONS = (
 )
 
 
-class Unusable(Exception):
+class UnusableFile(Exception):
     """The file cannot be used; the message continues the file's name in a sentence."""
 
     def __init__(self, why: str, suffix: str) -> None:
@@ -110,10 +110,10 @@ class RegistryFile:
     """
 
     def __init__(self, path: Path) -> None:
-        """Open or create the file; raises `Unusable` for one that must be set aside."""
+        """Open or create the file; raises `UnusableFile` for one that must be set aside."""
         existed = path.exists()
         if existed and not path.stat().st_size and not _has_log(path):
-            raise Unusable("is empty", "damaged")
+            raise UnusableFile("is empty", "damaged")
         if not existed:
             # Values may be secrets. SQLite gives its log the same mode.
             path.touch(mode=0o600)
@@ -139,19 +139,19 @@ class RegistryFile:
             raise
 
     def read(self) -> StoredState:
-        """Return the content; raises `Unusable` if any of it is damaged."""
+        """Return the content; raises `UnusableFile` if any of it is damaged."""
         try:
             return self._read()
         except (TypeError, ValueError) as error:
             # A damaged row may have a value of any type.
-            raise Unusable("is damaged", "damaged") from error
+            raise UnusableFile("is damaged", "damaged") from error
 
     def _read(self) -> StoredState:
         records: dict[str, dict[str, bytes]] = {}
         query = self._connection.execute("SELECT owner, key, value, sum FROM records")
         for owner, key, value, checksum in query:
             if _sum(owner, key, value) != checksum:
-                raise Unusable("is damaged", "damaged")
+                raise UnusableFile("is damaged", "damaged")
             records.setdefault(owner, {})[key] = value
         heads = self._connection.execute("SELECT owner, epoch, version FROM parts")
         parts = {
@@ -213,9 +213,9 @@ class RegistryFile:
             (version,) = run("PRAGMA user_version").fetchone()
             (application,) = run("PRAGMA application_id").fetchone()
             if version > len(_MIGRATIONS):
-                raise Unusable("was written by a later version", "newer")
+                raise UnusableFile("was written by a later version", "newer")
             if version and application != _APPLICATION:
-                raise Unusable("is not a file of this program", "damaged")
+                raise UnusableFile("is not a file of this program", "damaged")
             # On file systems without shared memory, SQLite keeps its older kind of log.
             run("PRAGMA journal_mode = WAL")
             run(f"PRAGMA wal_autocheckpoint = {_LOG_PAGES}")
@@ -288,8 +288,8 @@ def _sum(owner: str, key: str, value: bytes) -> int:
 
 
 def _judge(error: sqlite3.DatabaseError) -> Exception:
-    """Return the error to raise for one at opening: `Unusable` for damage, else the same error."""
+    """Return the error to raise for one at opening: `UnusableFile` for damage, else the same error."""
     code = error.sqlite_errorcode & 0xFF if hasattr(error, "sqlite_errorcode") else None
     if code in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR, None}:
-        return Unusable("is damaged", "damaged")
+        return UnusableFile("is damaged", "damaged")
     return error

@@ -51,13 +51,13 @@ from ._extra_parts import (
     departed,
 )
 from ._opening import EarlierLife, open_file, places_of, set_mesh_aside, set_unread_aside
-from ._restored_mesh import Layers
+from ._restored_mesh import LayeredMapping
 
 # Keys noted for one part beyond its number of records, such as keys of deleted records.
 _SPARE_KEYS = 1000
 
 
-class Unwritten:
+class DirtyKeys:
     """The keys that have changed in each part since it was written.
 
     If a part has more changed keys than records, the whole part is written instead. So memory is
@@ -159,7 +159,7 @@ class DiskWriter:
         """This peer's decisions that changed nothing."""
         extra = self.definitions.part, self._mark.part, self._unplaced.part, self.noops.part
         beside = {each.owner: each for each in extra}
-        self._unwritten = Unwritten(Layers(beside, gossip.parts))
+        self._unwritten = DirtyKeys(LayeredMapping(beside, gossip.parts))
         # Parts that only the file has are removed from it.
         self._unwritten.note_all([gossip.name, *earlier.kept.parts])
         if self._unplaced.part.records:

@@ -41,7 +41,7 @@ from ._database import (
     PartChange,
     RegistryFile,
     StoredState,
-    Unusable,
+    UnusableFile,
     WriteBatch,
     companions,
     numbered,
@@ -106,7 +106,7 @@ class KeptFile:
         if self._found is not None and self._path.exists():
             try:
                 file, content = RegistryFile.open(self._path)
-            except Unusable as error:
+            except UnusableFile as error:
                 aside = set_aside(self._path, error.suffix)
                 logger.warning("%s %s: this peer renamed it to %s", self._path, error, aside)
             else:
@@ -269,7 +269,7 @@ def renew_offers(directory: Path, name: str, read: Callable[[], StoredState]) ->
                 offered[path] = _describe(dropped)
             else:
                 path.unlink()
-        except (Unusable, sqlite3.Error, OSError) as error:
+        except (UnusableFile, sqlite3.Error, OSError) as error:
             logger.warning(
                 "%s has records that an earlier version dropped, but cannot be used now: %s",
                 path,

@@ -29,7 +29,7 @@ from ._database import (
     NAME,
     RegistryFile,
     StoredState,
-    Unusable,
+    UnusableFile,
     companions,
     files_of,
     numbered,
@@ -73,7 +73,7 @@ def open_file(directory: Path) -> tuple[RegistryFile, StoredState]:
     path = directory / NAME
     try:
         return RegistryFile.open(path)
-    except Unusable as error:
+    except UnusableFile as error:
         aside = set_aside(path, error.suffix)
         logger.warning(
             "%s %s: this peer renamed it to %s, and starts without its records",
@@ -88,7 +88,7 @@ def read_copy(directory: Path) -> StoredState:
     """Return the content of the file although its disk cannot be written to.
 
     SQLite must write in order to read a file with a log, so it gets a copy elsewhere.
-    Raises the errors of `open_file`, and `Unusable`.
+    Raises the errors of `open_file`, and `UnusableFile`.
     """
     path = directory / NAME
     with TemporaryDirectory(prefix="gossamer-") as elsewhere:
@@ -121,7 +121,7 @@ def offer_newer(directory: Path) -> None:
             # If the earlier version returns, it replaces the file without a number.
             is_first = found.name == f"{NAME}.newer"
             path = found.rename(numbered(found)) if is_first else found
-        except (Unusable, sqlite3.Error, OSError):
+        except (UnusableFile, sqlite3.Error, OSError):
             continue
         _offer(path, "replace the present records with them")
 
@@ -238,7 +238,7 @@ class EarlierLife(NamedTuple):
             file = None
             try:
                 kept = await worker.do(partial(read_copy, directory))
-            except (sqlite3.Error, OSError, Unusable):
+            except (sqlite3.Error, OSError, UnusableFile):
                 logger.warning(
                     "%s cannot be read: %s; this peer starts without it", directory / NAME, error
                 )
@@ -262,7 +262,7 @@ class EarlierLife(NamedTuple):
         for place in places_of(directory, mesh):
             try:
                 kept = read_copy(place)
-            except (sqlite3.Error, OSError, Unusable) as error:
+            except (sqlite3.Error, OSError, UnusableFile) as error:
                 logger.warning("%s cannot be read: %s; it stays unchanged", place / NAME, error)
                 continue
             signed = kept_sign(place)

@@ -34,7 +34,7 @@ from ._database import KeptPart, StoredState
 V = TypeVar("V")
 
 
-class Layers(Mapping[str, V]):
+class LayeredMapping(Mapping[str, V]):
     """Two mappings as one; the first one wins."""
 
     def __init__(self, first: Mapping[str, V], second: Mapping[str, V]) -> None:
@@ -138,13 +138,13 @@ class RestoredMesh:
     def members(self) -> Mapping[str, Member]:
         """All other members, from the mesh or from disk."""
         known = self._gossip.members
-        return Layers(known, self._members) if self._members else known
+        return LayeredMapping(known, self._members) if self._members else known
 
     @property
     def parts(self) -> Mapping[str, OwnerState]:
         """The parts of all owners, from the mesh or from disk."""
         known = self._gossip.parts
-        return Layers(known, self._parts) if self._parts else known
+        return LayeredMapping(known, self._parts) if self._parts else known
 
     @property
     def joined(self) -> bool:

@@ -52,16 +52,16 @@ from gossamer.peers.model import (
     one_name,
 )
 from gossamer.peers.model.api import Condition
-from gossamer.peers.system.inputs import Credentials, Events, Json, clean_token
+from gossamer.peers.system.inputs import Credentials, EventStreamParser, Json, clean_token
 
 from . import _kv_requests as key_questions, _requests as questions
 from ._attachment import AttachedWatch, Attachment, seconds, stopped
-from ._blocking_http import Access, why
-from ._failover import AccessDenied, NoAnswer, Peers, Unreachable, refusal
+from ._blocking_http import ConnectionSettings, why
+from ._failover import AccessDenied, NoAnswer, PeerFailover, Unreachable, refusal
 from ._leases import TTL, Lease, read_plan, registration, running_loop
 from ._peer_connection import EarlierRelease, log
 from ._replica import Topic, lasting
-from ._requests import Question
+from ._requests import ApiRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -81,7 +81,9 @@ _EVENTS_SILENCE = 60.0
 _NAMED = 5
 
 
-def _asks(describe: Callable[Given, Question[Result]]) -> Callable[Concatenate[Any, Given], Result]:
+def _asks(
+    describe: Callable[Given, ApiRequest[Result]],
+) -> Callable[Concatenate[Any, Given], Result]:
     """Return a method that sends a request, as that of a `Client` does."""
 
     def ask(self: Any, /, *args: Given.args, **kwargs: Given.kwargs) -> Result:
@@ -93,7 +95,7 @@ def _asks(describe: Callable[Given, Question[Result]]) -> Callable[Concatenate[A
     return ask
 
 
-def _in_namespace(describe: Callable[..., Question[Result]]) -> Callable[..., Question[Result]]:
+def _in_namespace(describe: Callable[..., ApiRequest[Result]]) -> Callable[..., ApiRequest[Result]]:
     @wraps(describe)
     def named(service: str, *args: Any, namespace: str | None = None, **more: Any) -> Any:
         return describe(full_name(service, namespace), *args, **more)
@@ -112,9 +114,9 @@ def _for_members(name: str, remedy: str) -> property:
     return property(refuse)
 
 
-def _securing(durable: bool | None, replicas: int | None) -> Question[tuple[str, ...]]:
+def _securing(durable: bool | None, replicas: int | None) -> ApiRequest[tuple[str, ...]]:
     """Return the request that secures all earlier changes; its result names who has them."""
-    return Question(
+    return ApiRequest(
         method="POST",
         path="/v1/batch",
         query=questions.securing(durable, replicas),
@@ -401,7 +403,7 @@ class AttachedMethods:
         """Ask the peer for all members; without a peer, return the last list."""
         return self._list(questions.members(), None)
 
-    def _list(self, question: Question[Result], key: str | None) -> Result:
+    def _list(self, question: ApiRequest[Result], key: str | None) -> Result:
         try:
             found: Any = self._attachment.ask(question)
         except Unavailable as error:
@@ -435,7 +437,7 @@ class AttachedMethods:
 
     def convergence(self) -> tuple[Sample, ...]:
         """Ask the peer how well the mesh agreed in the last hour, as `Peer.convergence` says."""
-        found = self._attachment.ask(Question(path="/v1/convergence", read=lambda r: r.document))
+        found = self._attachment.ask(ApiRequest(path="/v1/convergence", read=lambda r: r.document))
         known = {each.name for each in fields_of(Sample)}
         for each in found["samples"]:
             each["at"] = datetime.fromisoformat(each["at"]).timestamp()
@@ -452,10 +454,10 @@ class AttachedMethods:
         wanted = EventFilter.read(**filters)
         headers = {"Accept": "text/event-stream"}
         query = questions.events_query(since, last, wanted)
-        question = Question(path="/v1/events", query=query, headers=headers, read=bool)
+        question = ApiRequest(path="/v1/events", query=query, headers=headers, read=bool)
         while self.is_running:
             with closing(self._attachment.connect(_EVENTS_SILENCE)) as connection:
-                events, rest = Events(), b""
+                events, rest = EventStreamParser(), b""
                 try:
                     connection.send(question)
                     if (status := connection.read_head()) != 200:
@@ -540,7 +542,7 @@ class AttachedMethods:
         if given.get("address") is None:
             link = self._attachment.link
             if link.peer is None:
-                self._attachment.ask(Question(path="/health/live", read=bool))
+                self._attachment.ask(ApiRequest(path="/health/live", read=bool))
             # Over loopback, the peer's own address is this host's too.
             if not ip_address(link.local_host).is_loopback:
                 given["address"] = link.local_host
@@ -928,7 +930,7 @@ def attach(
     If no peer answers, it goes on trying. Raises `BadInput`; and `AccessDenied` or `Unavailable` if
     all peers refuse the token, or are of an earlier release.
     """
-    servers = Peers(peers)
+    servers = PeerFailover(peers)
     if not 0 < seconds(timeout) <= 86_400:
         raise BadInput("timeout", f"timeout must be between 0 and 86400 seconds, not {timeout!r}")
     try:
@@ -937,7 +939,7 @@ def attach(
         raise BadInput("token", f"token {error}") from None
     try:
         has_tls = any(each.scheme == "https" for each in servers.in_order())
-        access = Access(given.headers(), given.tls() if has_tls else None, timeout)
+        access = ConnectionSettings(given.headers(), given.tls() if has_tls else None, timeout)
     except ValueError as error:
         raise BadInput("ca", str(error)) from None
     attachment = Attachment(servers, access, seconds(first_wait, "first_wait"))

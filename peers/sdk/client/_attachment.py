@@ -19,12 +19,12 @@ from weakref import WeakSet
 from gossamer.gossip import set_module
 from gossamer.peers.model import BadInput, Reason, Unavailable, WaitTimeout
 
-from ._blocking_http import Access, Connection, why
-from ._failover import AccessDenied, NoAnswer, Peers, Unreachable, read_reply
+from ._blocking_http import Connection, ConnectionSettings, why
+from ._failover import AccessDenied, NoAnswer, PeerFailover, Unreachable, read_reply
 from ._leases import Leases, running_loop
-from ._peer_connection import EarlierRelease, Link
+from ._peer_connection import EarlierRelease, PeerConnection
 from ._replica import Replica, Topic
-from ._requests import Question, Result
+from ._requests import ApiRequest, Result
 
 Found = TypeVar("Found")
 
@@ -38,7 +38,7 @@ _STOPPED = Reason("stopped", "this program is no longer attached: its answers ar
 class Attachment:
     """The replica, the link and the leases of a program."""
 
-    def __init__(self, peers: Peers, access: Access, first_wait: float) -> None:
+    def __init__(self, peers: PeerFailover, access: ConnectionSettings, first_wait: float) -> None:
         self.peers = peers
         self.access = access
         self.replica = Replica()
@@ -49,11 +49,11 @@ class Attachment:
         """Those of `attach`."""
         self._first_wait = first_wait
         self._has_awaited_peer = False
-        self._link: Link | None = None
+        self._link: PeerConnection | None = None
         _attachments.add(self)
 
     @property
-    def link(self) -> Link:
+    def link(self) -> PeerConnection:
         """The link of this process; raises `Unavailable` after `close`."""
         if self.is_closed:
             raise stopped()
@@ -61,7 +61,9 @@ class Attachment:
             made = None
             with self.replica.lock:
                 if self._link is None:
-                    made = self._link = Link(self.peers, self.access, self.replica, self._moved)
+                    made = self._link = PeerConnection(
+                        self.peers, self.access, self.replica, self._moved
+                    )
             # Under gevent a start lets other greenlets run, so it must not hold the lock.
             if made is not None:
                 made.start()
@@ -191,7 +193,7 @@ class Attachment:
 
     # Requests
 
-    def ask(self, question: Question[Result]) -> Result:
+    def ask(self, question: ApiRequest[Result]) -> Result:
         """Send a request, and return its result."""
         if question.is_personal and len(self.peers.in_order()) > 1:
             raise BadInput("peers", "this operation is for one peer: attach to its address alone")
@@ -200,7 +202,7 @@ class Attachment:
             return self.ask_aside(question)
         return link.finish(link.submit(question, self.access.timeout))
 
-    def ask_aside(self, question: Question[Result], timeout: float = math.inf) -> Result:
+    def ask_aside(self, question: ApiRequest[Result], timeout: float = math.inf) -> Result:
         """Send a request that may take long over a second connection, so that changes go on."""
         with closing(self.connect(min(max(timeout, 0.001), _SLOW))) as connection:
             try:
@@ -218,7 +220,7 @@ class Attachment:
                 ) from None
         return read_reply(question, reply)
 
-    def connected(self) -> Link:
+    def connected(self) -> PeerConnection:
         """Return the link when it has a peer; raises `Unreachable`."""
         link = self.link
         self.wait(lambda: link.peer is not None or link.failure is not None, self.access.timeout)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from gossamer import __version__
 from gossamer.peers.system.inputs import Server, query_of
 
-from ._requests import Question, Reply
+from ._requests import ApiRequest, Reply
 
 if TYPE_CHECKING:
     import ssl
@@ -25,7 +25,7 @@ _BODY_MOST = 256 * 1024 * 1024
 _HEADERS_MOST = 100
 
 
-class Access(NamedTuple):
+class ConnectionSettings(NamedTuple):
     """How a program connects to its peers."""
 
     headers: dict[str, str]
@@ -36,7 +36,7 @@ class Access(NamedTuple):
 class Connection:
     """Its methods raise `OSError`, or `ValueError` for an answer that is not a peer's."""
 
-    def __init__(self, server: Server, access: Access, timeout: float) -> None:
+    def __init__(self, server: Server, access: ConnectionSettings, timeout: float) -> None:
         self.server = server
         self._access = access
         self._received = bytearray()
@@ -60,7 +60,7 @@ class Connection:
         """Close it without a word, so that a process with a copy of the socket can go on."""
         self.socket.close()
 
-    def send(self, question: Question[Any]) -> None:
+    def send(self, question: ApiRequest[Any]) -> None:
         """Send a request."""
         body = question.body
         headers = {

@@ -26,8 +26,8 @@ from gossamer.peers.model.api import Changing, KeyValueAccess, Operator, Reading
 from gossamer.peers.system.inputs import Credentials, Json, Server, clean_token
 
 from . import _kv_requests as key_questions, _requests as questions
-from ._failover import Failure, Peers, failure_of, reply_of, request_of
-from ._requests import Question, Reply
+from ._failover import Failure, PeerFailover, failure_of, reply_of, request_of
+from ._requests import ApiRequest, Reply
 from ._watches import (
     AsyncClientEventWatch,
     AsyncClientFollowing,
@@ -45,14 +45,14 @@ Given = ParamSpec("Given")
 Result = TypeVar("Result")
 
 
-class Asks(Generic[Given, Result]):
+class RequestMethod(Generic[Given, Result]):
     """A method that sends one request: a `Client` blocks for it, an `AsyncClient` awaits it.
 
     Its docstring is that of the operation, and then that of the function which describes the
     request.
     """
 
-    def __init__(self, describe: Callable[Given, Question[Result]]) -> None:
+    def __init__(self, describe: Callable[Given, ApiRequest[Result]]) -> None:
         self._describe = describe
 
     def __set_name__(self, owner: "type[_KeyMethods | _Methods]", name: str) -> None:
@@ -91,14 +91,14 @@ class _KeyMethods:
 
     _operations: tuple[type, ...] = (KeyValueAccess,)
 
-    get = Asks(key_questions.get)
-    keys = Asks(key_questions.keys)
-    items = Asks(key_questions.items)
-    history = Asks(key_questions.history)
-    conflicts = Asks(key_questions.conflicts)
-    put = Asks(key_questions.put)
-    put_all = Asks(key_questions.put_all)
-    delete = Asks(key_questions.delete)
+    get = RequestMethod(key_questions.get)
+    keys = RequestMethod(key_questions.keys)
+    items = RequestMethod(key_questions.items)
+    history = RequestMethod(key_questions.history)
+    conflicts = RequestMethod(key_questions.conflicts)
+    put = RequestMethod(key_questions.put)
+    put_all = RequestMethod(key_questions.put_all)
+    delete = RequestMethod(key_questions.delete)
 
 
 class ClientKeyValues(_KeyMethods):
@@ -130,26 +130,26 @@ class _Methods:
 
     _operations: tuple[type, ...] = (Reading, Changing, Operator)
 
-    lookup = Asks(questions.lookup)
-    find = Asks(questions.find)
-    services = Asks(questions.services)
-    members = Asks(questions.members)
-    events = Asks(questions.events)
-    info = Asks(questions.info)
-    register = Asks(questions.register)
-    deregister = Asks(questions.deregister)
-    heartbeat = Asks(questions.heartbeat)
-    report = Asks(questions.report)
-    report_check = Asks(questions.report_check)
-    set_status = Asks(questions.set_status)
-    clear_status = Asks(questions.clear_status)
-    accept_loss = Asks(questions.accept_loss)
-    forget = Asks(questions.forget)
-    begin_maintenance = Asks(questions.begin_maintenance)
-    end_maintenance = Asks(questions.end_maintenance)
-    join = Asks(questions.join)
-    part = Asks(questions.part)
-    leave = Asks(questions.leave)
+    lookup = RequestMethod(questions.lookup)
+    find = RequestMethod(questions.find)
+    services = RequestMethod(questions.services)
+    members = RequestMethod(questions.members)
+    events = RequestMethod(questions.events)
+    info = RequestMethod(questions.info)
+    register = RequestMethod(questions.register)
+    deregister = RequestMethod(questions.deregister)
+    heartbeat = RequestMethod(questions.heartbeat)
+    report = RequestMethod(questions.report)
+    report_check = RequestMethod(questions.report_check)
+    set_status = RequestMethod(questions.set_status)
+    clear_status = RequestMethod(questions.clear_status)
+    accept_loss = RequestMethod(questions.accept_loss)
+    forget = RequestMethod(questions.forget)
+    begin_maintenance = RequestMethod(questions.begin_maintenance)
+    end_maintenance = RequestMethod(questions.end_maintenance)
+    join = RequestMethod(questions.join)
+    part = RequestMethod(questions.part)
+    leave = RequestMethod(questions.leave)
 
     _http: Any
     _open: Callable[..., Any]
@@ -173,7 +173,7 @@ class _Methods:
         `timeout` bounds each step of a request, in seconds.
         Raises `BadInput` that names the argument.
         """
-        self._peers = Peers(peers)
+        self._peers = PeerFailover(peers)
         self._timeout = timeout
         try:
             access = Credentials(
@@ -237,7 +237,7 @@ class Client(_Methods):
     _http: httpx.Client
     _open = httpx.Client
 
-    def _ask(self, question: Question[Result]) -> Result:
+    def _ask(self, question: ApiRequest[Result]) -> Result:
         """Send the request to one peer after the other, until one answers."""
         steps = self._peers.attempt(question)
         try:
@@ -248,7 +248,7 @@ class Client(_Methods):
             result: Result = end.value
             return result
 
-    def _send(self, question: Question[Any], server: Server) -> Reply | Failure:
+    def _send(self, question: ApiRequest[Any], server: Server) -> Reply | Failure:
         try:
             return reply_of(self._http.request(**request_of(question, server)))
         except httpx.RequestError as error:
@@ -308,7 +308,7 @@ class AsyncClient(_Methods):
     def _watches(self) -> WeakSet[AsyncClientFollowing[Any]]:
         return WeakSet()
 
-    async def _ask(self, question: Question[Result]) -> Result:
+    async def _ask(self, question: ApiRequest[Result]) -> Result:
         """Send the request to one peer after the other, until one answers."""
         steps = self._peers.attempt(question)
         try:
@@ -319,7 +319,7 @@ class AsyncClient(_Methods):
             result: Result = end.value
             return result
 
-    async def _send(self, question: Question[Any], server: Server) -> Reply | Failure:
+    async def _send(self, question: ApiRequest[Any], server: Server) -> Reply | Failure:
         try:
             return reply_of(await self._http.request(**request_of(question, server)))
         except httpx.RequestError as error:

@@ -25,7 +25,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.inputs import Server, query_of, read_server, split_addresses
 
-from ._requests import Question, Reply, Result
+from ._requests import ApiRequest, Reply, Result
 
 if TYPE_CHECKING:
     import httpx
@@ -76,7 +76,7 @@ class Failure(NamedTuple):
     was_sent: bool
 
 
-class Peers:
+class PeerFailover:
     """The peers of a client, the preferred one first."""
 
     def __init__(self, written: str | Iterable[str] | None) -> None:
@@ -107,7 +107,7 @@ class Peers:
         if servers[0] == server:
             self._servers = servers[1:] + servers[:1]
 
-    def attempt(self, question: Question[Result]) -> Generator[Server, Reply | Failure, Result]:
+    def attempt(self, question: ApiRequest[Result]) -> Generator[Server, Reply | Failure, Result]:
         """Yield each peer to try, and receive the outcome; return the result or raise the error."""
         servers = self.in_order()
         if question.is_personal and len(servers) > 1:
@@ -155,7 +155,7 @@ def _is_early(reply: Reply) -> bool:
     return is_starting(codes or reply.headers.get("x-gossamer-reasons", "").split(", "))
 
 
-def read_reply(question: Question[Result], reply: Reply) -> Result:
+def read_reply(question: ApiRequest[Result], reply: Reply) -> Result:
     """Return the result in a reply, or raise the error in it."""
     # A lookup of an unknown service is an empty result, as with an embedded peer.
     is_empty = reply.status == 404 and "instances" in reply.document
@@ -174,7 +174,7 @@ def _read(text: str) -> Server:
 # Translates between questions and replies, and httpx.
 
 
-def request_of(question: Question[Any], server: Server) -> dict[str, Any]:
+def request_of(question: ApiRequest[Any], server: Server) -> dict[str, Any]:
     """Return the arguments of a request of httpx."""
     return {
         "method": question.method,

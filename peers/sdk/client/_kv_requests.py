@@ -19,10 +19,10 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.inputs import Json, path_of
 
-from ._requests import Question, Reply, if_match, securing
+from ._requests import ApiRequest, Reply, if_match, securing
 
 
-def get(key: str) -> Question[KeyValue | None]:
+def get(key: str) -> ApiRequest[KeyValue | None]:
     """Raises `Unavailable` if no peer is ready, and the one that answers has no value."""
 
     def read(reply: Reply) -> KeyValue | None:
@@ -34,28 +34,28 @@ def get(key: str) -> Question[KeyValue | None]:
             )
         return found[0] if found else None
 
-    return Question(path=path_of_key(key), query={"details": "true"}, read=read)
+    return ApiRequest(path=path_of_key(key), query={"details": "true"}, read=read)
 
 
-def keys(prefix: str = "") -> Question[KeyTuple[str]]:
+def keys(prefix: str = "") -> ApiRequest[KeyTuple[str]]:
     query = {"keys": "true", "recurse": "true"}
-    return Question(
+    return ApiRequest(
         path=path_of_key(prefix),
         query=query,
         read=lambda reply: KeyTuple(reply.document["keys"], _reasons(reply)),
     )
 
 
-def items(prefix: str = "") -> Question[KeyTuple[KeyValue]]:
-    return Question(path=path_of_key(prefix), query={"recurse": "true"}, read=_values)
+def items(prefix: str = "") -> ApiRequest[KeyTuple[KeyValue]]:
+    return ApiRequest(path=path_of_key(prefix), query={"recurse": "true"}, read=_values)
 
 
-def history(key: str) -> Question[KeyTuple[KeyValue]]:
-    return Question(path=path_of_key(key), query={"history": "true"}, read=_values)
+def history(key: str) -> ApiRequest[KeyTuple[KeyValue]]:
+    return ApiRequest(path=path_of_key(key), query={"history": "true"}, read=_values)
 
 
-def conflicts(prefix: str = "") -> Question[KeyTuple[KeyValue]]:
-    return Question(path=path_of_key(prefix), query={"conflicts": "true"}, read=_values)
+def conflicts(prefix: str = "") -> ApiRequest[KeyTuple[KeyValue]]:
+    return ApiRequest(path=path_of_key(prefix), query={"conflicts": "true"}, read=_values)
 
 
 def put(
@@ -68,13 +68,13 @@ def put(
     stamp: str | None = None,
     durable: bool | None = None,
     replicas: int | None = None,
-) -> Question[KeyValue]:
+) -> ApiRequest[KeyValue]:
     """With `durable` the peer answers when the value is on its disk, with `replicas` when this many
     other peers have it; if that takes too long, the value is written all the same.
     """
     usual = TEXT_TYPE if isinstance(value, str) else DEFAULT_TYPE
     expected = {"If-None-Match": "*"} if stamp == "" else if_match(stamp)
-    return Question(
+    return ApiRequest(
         method="PUT",
         path=path_of_key(key),
         query=_ends(ttl, instance) | securing(durable, replicas),
@@ -93,7 +93,7 @@ def put_all(
     instance: Instance | str | None = None,
     durable: bool | None = None,
     replicas: int | None = None,
-) -> Question[tuple[KeyValue, ...]]:
+) -> ApiRequest[tuple[KeyValue, ...]]:
     """Write up to 64 keys, of which every peer shows all or none; None deletes a key.
 
     The other arguments are as for `put`, and apply to each key.
@@ -103,7 +103,7 @@ def put_all(
     for key, value in values.items():
         if not isinstance(value, str | None):
             raise BadInput("values", f"the value of {key!r} must be text: write others with put")
-    return Question(
+    return ApiRequest(
         method="POST",
         path="/v1/kv",
         query=_ends(ttl, instance) | securing(durable, replicas),
@@ -118,12 +118,12 @@ def delete(
     stamp: str | None = None,
     durable: bool | None = None,
     replicas: int | None = None,
-) -> Question[bool]:
+) -> ApiRequest[bool]:
     """Delete a key; return whether it had a value.
 
     The arguments are as for `put`. Raises `BadInput`, `Changed` or `Unavailable`.
     """
-    return Question(
+    return ApiRequest(
         method="DELETE",
         path=path_of_key(key),
         query=securing(durable, replicas),

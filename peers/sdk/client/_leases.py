@@ -39,9 +39,9 @@ from gossamer.peers.system.inputs import Json
 
 from . import _requests as questions
 from ._failover import refusal
-from ._peer_connection import CATCH_UP, Link, log
+from ._peer_connection import CATCH_UP, PeerConnection, log
 from ._replica import Replica, Topic
-from ._requests import Question, Result
+from ._requests import ApiRequest, Result
 
 TTL = 10.0
 """The lease of a registration without `ttl`, in seconds."""
@@ -52,7 +52,7 @@ _BATCH = 20
 _FOLLOWED_MOST = 256
 
 
-def registration(service: str, fields: Json) -> Question[tuple[Instance, bool]]:
+def registration(service: str, fields: Json) -> ApiRequest[tuple[Instance, bool]]:
     """Return the request that registers; its result also says whether the instance is new."""
     given = dict(fields)
     more = {name: given.pop(name) for name in ("ip", "owner", "foreign") if name in given}
@@ -93,7 +93,7 @@ class Lease:
         """The seconds between two renewals."""
         return (self.instance.ttl or TTL) / 3
 
-    def report(self) -> Question[None] | None:
+    def report(self) -> ApiRequest[None] | None:
         """Return the request with the result of the program's check, if there is one."""
         if self.check is None or (result := self.check.result) is None:
             return None
@@ -101,13 +101,13 @@ class Lease:
         return questions.report_check(service, name, UNNAMED, result[0], output=result[1])
 
 
-def _heartbeats(leases: list[Lease]) -> Question[list[GossamerError | None]]:
+def _heartbeats(leases: list[Lease]) -> ApiRequest[list[GossamerError | None]]:
     """Return the request that renews leases; its result has the error for each, or None."""
     operations = [
         {"op": "heartbeat", "service": each.instance.service, "id": each.instance.id}
         for each in leases
     ]
-    return Question(
+    return ApiRequest(
         method="POST",
         path="/v1/batch",
         body={"operations": operations},
@@ -121,7 +121,7 @@ def _heartbeats(leases: list[Lease]) -> Question[list[GossamerError | None]]:
 class Leases:
     """All registrations of this process."""
 
-    def __init__(self, link: Link, replica: Replica, timeout: float) -> None:
+    def __init__(self, link: PeerConnection, replica: Replica, timeout: float) -> None:
         self.lock = threading.RLock()
         self.own: dict[tuple[str, str], Lease] = {}
         self._link = link
@@ -267,7 +267,7 @@ class Leases:
             if lease.due <= now + lease.period / 2:
                 lease.due = now + lease.period
                 due.setdefault(split_name(lease.instance.service)[0], []).append(lease)
-        asked: list[tuple[list[Lease], Question[Any]]] = []
+        asked: list[tuple[list[Lease], ApiRequest[Any]]] = []
         for alike in due.values():
             batches = (alike[at : at + _BATCH] for at in range(0, len(alike), _BATCH))
             asked += [(each, _heartbeats(each)) for each in batches]
@@ -321,7 +321,7 @@ class Leases:
                 questions.set_status(seen.service, seen.id, status, reason=reason, expires=left)
             )
 
-    def _ask(self, question: Question[Result]) -> Result:
+    def _ask(self, question: ApiRequest[Result]) -> Result:
         return self._link.finish(self._link.submit(question, self._timeout))
 
     def _note_failure(self, lease: Lease, error: GossamerError) -> None:

@@ -25,10 +25,10 @@ from typing import Any, Generic
 from gossamer.peers.model import GossamerError, Instance, KeyValue, Reason, Unavailable
 from gossamer.peers.system.inputs import Json, Server
 
-from ._blocking_http import Access, Connection, why
-from ._failover import MADE, AccessDenied, NoAnswer, Peers, Unreachable, read_reply, refusal
+from ._blocking_http import Connection, ConnectionSettings, why
+from ._failover import MADE, AccessDenied, NoAnswer, PeerFailover, Unreachable, read_reply, refusal
 from ._replica import TOPICS_MOST, Replica, Topic
-from ._requests import Question, Reply, Result
+from ._requests import ApiRequest, Reply, Result
 
 log = logging.getLogger("gossamer.client")
 
@@ -46,7 +46,7 @@ _NAMES_MOST = 256
 _JOBS_MOST = 64
 _BROKEN = (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError)
 
-CATCH_UP: Question[None] = Question(path="", read=lambda _: None)
+CATCH_UP: ApiRequest[None] = ApiRequest(path="", read=lambda _: None)
 """Sends nothing, and is done when the peer has the present topics."""
 
 
@@ -54,12 +54,12 @@ class EarlierRelease(Unavailable):
     """The peer is of a release to which programs cannot attach; nothing was changed."""
 
 
-class Job(Generic[Result]):
+class PendingRequest(Generic[Result]):
     """A request, from the thread that asks to the thread of the link."""
 
     result: Result
 
-    def __init__(self, question: Question[Result], timeout: float) -> None:
+    def __init__(self, question: ApiRequest[Result], timeout: float) -> None:
         self.question = question
         self.deadline = monotonic() + timeout
         self.error: GossamerError | None = None
@@ -75,19 +75,23 @@ class Job(Generic[Result]):
         self.done.set()
 
 
-class Link:
+class PeerConnection:
     """Keeps a replica up to date, and sends requests; any thread may call it."""
 
     def __init__(
-        self, peers: Peers, access: Access, replica: Replica, moved: Callable[[], object]
+        self,
+        peers: PeerFailover,
+        access: ConnectionSettings,
+        replica: Replica,
+        moved: Callable[[], object],
     ) -> None:
         """`moved` is called when another peer answers, or the same one anew."""
         self._peers = peers
         self._access = access
         self._replica = replica
         self._moved = moved
-        self._jobs: deque[Job[Any]] = deque()
-        self._answered: list[Job[Any]] = []  # changes that wait for the stream
+        self._jobs: deque[PendingRequest[Any]] = deque()
+        self._answered: list[PendingRequest[Any]] = []  # changes that wait for the stream
         self._followed: dict[str, Topic] = {}  # the topics of the session
         self._added: Sequence[str] = ()  # by the last request
         self._session: str | None = None
@@ -123,19 +127,19 @@ class Link:
         self._has_new_topics = True
         self._ring()
 
-    def submit(self, question: Question[Result], timeout: float) -> Job[Result]:
+    def submit(self, question: ApiRequest[Result], timeout: float) -> PendingRequest[Result]:
         """Begin a request; `finish` waits for it."""
         if isinstance(question.body, dict):
             try:
                 json.dumps(question.body, allow_nan=False)
             except (TypeError, ValueError) as error:
                 raise refusal(400, {"error": f"a value cannot be sent: {error}"}) from None
-        job = Job(question, timeout)
+        job = PendingRequest(question, timeout)
         self._jobs.append(job)
         self._ring()
         return job
 
-    def finish(self, job: Job[Result]) -> Result:
+    def finish(self, job: PendingRequest[Result]) -> Result:
         """Return the result of a request, or raise its error."""
         try:
             job.done.wait(max(job.deadline - monotonic(), 0))
@@ -270,7 +274,7 @@ class Link:
         self._connection = Connection(server, self._access, min(_CONNECT, self._access.timeout))
         return self._connection
 
-    def _ask(self, connection: Connection, job: Job[Any]) -> None:
+    def _ask(self, connection: Connection, job: PendingRequest[Any]) -> None:
         with self._replica.lock:
             if job.is_given_up:
                 return
@@ -353,7 +357,7 @@ class Link:
                 heard = monotonic()
         return True
 
-    def _follow_request(self) -> Question[None]:
+    def _follow_request(self) -> ApiRequest[None]:
         if self._session is None:
             self._followed, self._has_new_topics = {}, True
         body: Json = {"session": self._session}
@@ -373,7 +377,7 @@ class Link:
                     del followed[each]
                 followed.update({each: topics[each] for each in body["add"]})
         self._added = body.get("add", ())
-        return Question(method="POST", path="/v1/follow", body=body, read=lambda _: None)
+        return ApiRequest(method="POST", path="/v1/follow", body=body, read=lambda _: None)
 
     def _receive(self, connection: Connection, line: Json, batch: list[Any]) -> bool:
         """Read a line of the stream; return whether it has ended a batch."""

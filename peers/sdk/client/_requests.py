@@ -51,7 +51,7 @@ class Reply(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Question(Generic[Result_co]):
+class ApiRequest(Generic[Result_co]):
     """A request, and how its answer is read."""
 
     method: str = "GET"
@@ -70,7 +70,9 @@ class Question(Generic[Result_co]):
 
 
 @spelled_out(Filter.read)
-def lookup(service: str, *, all: bool = False, **filters: Unpack[FilterFields]) -> Question[Lookup]:
+def lookup(
+    service: str, *, all: bool = False, **filters: Unpack[FilterFields]
+) -> ApiRequest[Lookup]:
     asked = Filter.read(**filters)
     query: dict[str, object] = {
         "tag": [tag if wanted else f"!{tag}" for tag, wanted in asked.tags],
@@ -86,14 +88,14 @@ def lookup(service: str, *, all: bool = False, **filters: Unpack[FilterFields]) 
         index = int(reply.headers.get("x-gossamer-index", "0"))
         return Lookup.from_json(reply.document, index=index, filter=asked)  # type: ignore[arg-type]
 
-    return Question(path=path_of("services", service), query=query, read=read)
+    return ApiRequest(path=path_of("services", service), query=query, read=read)
 
 
-def find(service: str, id: str, *, owner: str | None = None) -> Question[Instance]:
-    return Question(path=_path(service, id), query={"owner": owner}, read=_instance)
+def find(service: str, id: str, *, owner: str | None = None) -> ApiRequest[Instance]:
+    return ApiRequest(path=_path(service, id), query={"owner": owner}, read=_instance)
 
 
-def services(namespace: str | None = None) -> Question[ServiceTuple]:
+def services(namespace: str | None = None) -> ApiRequest[ServiceTuple]:
     def read(reply: Reply) -> ServiceTuple:
         shown = reply.document
         unverified = shown.get("unverified", {})
@@ -103,7 +105,7 @@ def services(namespace: str | None = None) -> Question[ServiceTuple]:
         )
         return ServiceTuple(services, _reasons(reply))
 
-    return Question(path="/v1/services", query={"namespace": namespace or None}, read=read)
+    return ApiRequest(path="/v1/services", query={"namespace": namespace or None}, read=read)
 
 
 # Earlier versions do not send them.
@@ -112,15 +114,15 @@ def _reasons(reply: Reply) -> tuple[Reason, ...]:
     return read_reasons(shown) if "reasons" in shown else ()  # type: ignore[arg-type]
 
 
-def members() -> Question[MemberTuple]:
+def members() -> ApiRequest[MemberTuple]:
     def read(reply: Reply) -> MemberTuple:
         return MemberTuple(map(MemberInfo.from_json, reply.document["members"]), _reasons(reply))
 
-    return Question(path="/v1/members", read=read)
+    return ApiRequest(path="/v1/members", read=read)
 
 
-def info() -> Question[PeerInfo]:
-    return Question(
+def info() -> ApiRequest[PeerInfo]:
+    return ApiRequest(
         path="/v1/info",
         read=lambda reply: PeerInfo.from_json(reply.document),  # type: ignore[arg-type]
     )
@@ -129,7 +131,7 @@ def info() -> Question[PeerInfo]:
 @spelled_out(EventFilter.read)
 def events(
     *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
-) -> Question[list[HistoryEvent]]:
+) -> ApiRequest[list[HistoryEvent]]:
     """Return the events that the peer has kept, the latest last.
 
     `since` is the id of an event: only later ones are returned. If some of these are gone, or the
@@ -137,7 +139,7 @@ def events(
     Without it, `last` is the most events that you want.
     """
     wanted = EventFilter.read(**filters)
-    return Question(
+    return ApiRequest(
         path="/v1/events",
         query=events_query(since, last, wanted),
         read=lambda reply: [
@@ -161,7 +163,7 @@ def register(
     durable: bool | None = None,
     replicas: int | None = None,
     **fields: Unpack[RegistrationFields],
-) -> Question[Instance]:
+) -> ApiRequest[Instance]:
     """Register an instance, or replace it, at the peer that answers.
 
     Give an `address` if the service runs on another host than that peer, and an `id` so that the
@@ -175,7 +177,7 @@ def register(
     name, stamp = body.pop("id", None), body.pop("stamp", None)
     if "tags" in body:
         body["tags"] = _listed(body["tags"])
-    return Question(
+    return ApiRequest(
         query=securing(durable, replicas),
         method="POST" if name is None else "PUT",
         path=path_of("services", service, "instances") if name is None else _path(service, name),
@@ -193,10 +195,10 @@ def securing(durable: bool | None, replicas: int | None) -> dict[str, object]:
 
 
 @spelled_out()
-def deregister(service: str, id: str, **fields: Unpack[DeregisterFields]) -> Question[Instance]:
+def deregister(service: str, id: str, **fields: Unpack[DeregisterFields]) -> ApiRequest[Instance]:
     """`NotFound` may also mean that the answer of the peer that did it was lost."""
     check_arguments(fields, DeregisterFields.__annotations__)
-    return Question(
+    return ApiRequest(
         method="DELETE",
         path=_path(full_name(service, fields.get("namespace")), id),
         query={"owner": fields.get("owner"), "drain": fields.get("drain")},
@@ -205,49 +207,49 @@ def deregister(service: str, id: str, **fields: Unpack[DeregisterFields]) -> Que
     )
 
 
-def heartbeat(service: str, id: str) -> Question[None]:
-    return Question(method="PUT", path=_path(service, id, "heartbeat"), read=lambda _: None)
+def heartbeat(service: str, id: str) -> ApiRequest[None]:
+    return ApiRequest(method="PUT", path=_path(service, id, "heartbeat"), read=lambda _: None)
 
 
 def report(
     service: str, id: str, status: KnownStatus, *, output: str | None = None
-) -> Question[Instance]:
+) -> ApiRequest[Instance]:
     body = {"status": status, "output": output}
-    return Question(method="PUT", path=_path(service, id, "report"), body=body, read=_instance)
+    return ApiRequest(method="PUT", path=_path(service, id, "report"), body=body, read=_instance)
 
 
 def report_check(
     service: str, id: str, check: str, status: CheckStatus, *, output: str | None = None
-) -> Question[None]:
+) -> ApiRequest[None]:
     body = {"status": status, "output": output}
     path = _path(service, id, "checks", check)
-    return Question(method="PUT", path=path, body=body, read=lambda _: None)
+    return ApiRequest(method="PUT", path=path, body=body, read=lambda _: None)
 
 
-def check_runs(service: str, id: str) -> Question[tuple[CheckRun, ...]]:
+def check_runs(service: str, id: str) -> ApiRequest[tuple[CheckRun, ...]]:
     def read(reply: Reply) -> tuple[CheckRun, ...]:
         shown = reply.document["checks"]
         return tuple(CheckRun(*(each[name] for name in CheckRun._fields)) for each in shown)
 
-    return Question(path=_path(service, id, "checks"), read=read)
+    return ApiRequest(path=_path(service, id, "checks"), read=read)
 
 
 @spelled_out()
 def set_status(
     service: str, id: str, status: KnownStatus, **fields: Unpack[StatusFields]
-) -> Question[Instance]:
+) -> ApiRequest[Instance]:
     check_arguments(fields, StatusFields.__annotations__)
     body = {"status": status, **fields}
-    return Question(method="PUT", path=_path(service, id, "status"), body=body, read=_instance)
+    return ApiRequest(method="PUT", path=_path(service, id, "status"), body=body, read=_instance)
 
 
-def clear_status(service: str, id: str) -> Question[Instance]:
-    return Question(method="DELETE", path=_path(service, id, "status"), read=_instance)
+def clear_status(service: str, id: str) -> ApiRequest[Instance]:
+    return ApiRequest(method="DELETE", path=_path(service, id, "status"), read=_instance)
 
 
-def accept_loss(service: str | None = None) -> Question[int]:
+def accept_loss(service: str | None = None) -> ApiRequest[int]:
     of = () if service is None else ("services", service)
-    return Question(
+    return ApiRequest(
         method="POST",
         path=path_of(*of, "accept-loss"),
         is_repeatable=False,
@@ -257,9 +259,9 @@ def accept_loss(service: str | None = None) -> Question[int]:
 
 def forget(
     name: str | None = None, *, dead: bool = False, never_heard: bool = False
-) -> Question[int]:
+) -> ApiRequest[int]:
     query = {"dead": "true" if dead else None, "never_heard": "true" if never_heard else None}
-    return Question(
+    return ApiRequest(
         method="DELETE",
         path=path_of("members") if name is None else path_of("members", name),
         query=query,
@@ -268,9 +270,9 @@ def forget(
     )
 
 
-def begin_maintenance(reason: str | None = None) -> Question[None]:
+def begin_maintenance(reason: str | None = None) -> ApiRequest[None]:
     """For a client of one peer."""
-    return Question(
+    return ApiRequest(
         method="PUT",
         path="/v1/maintenance",
         body={"reason": reason},
@@ -279,14 +281,16 @@ def begin_maintenance(reason: str | None = None) -> Question[None]:
     )
 
 
-def end_maintenance() -> Question[None]:
+def end_maintenance() -> ApiRequest[None]:
     """For a client of one peer."""
-    return Question(method="DELETE", path="/v1/maintenance", is_personal=True, read=lambda _: None)
+    return ApiRequest(
+        method="DELETE", path="/v1/maintenance", is_personal=True, read=lambda _: None
+    )
 
 
-def join(seeds: list[str] | tuple[str, ...]) -> Question[tuple[Address, ...]]:
+def join(seeds: list[str] | tuple[str, ...]) -> ApiRequest[tuple[Address, ...]]:
     """For a client of one peer."""
-    return Question(
+    return ApiRequest(
         method="POST",
         path="/v1/join",
         body={"addresses": _listed(seeds)},
@@ -297,8 +301,8 @@ def join(seeds: list[str] | tuple[str, ...]) -> Question[tuple[Address, ...]]:
     )
 
 
-def part(members: list[str] | tuple[str, ...]) -> Question[tuple[PartedMember, ...]]:
-    return Question(
+def part(members: list[str] | tuple[str, ...]) -> ApiRequest[tuple[PartedMember, ...]]:
+    return ApiRequest(
         method="POST",
         path="/v1/part",
         body={"members": _listed(members)},
@@ -307,12 +311,12 @@ def part(members: list[str] | tuple[str, ...]) -> Question[tuple[PartedMember, .
     )
 
 
-def leave() -> Question[None]:
+def leave() -> ApiRequest[None]:
     """Have the peer leave the mesh gracefully, and end; it has only begun when this returns.
 
     For a client of one peer.
     """
-    return Question(method="POST", path="/v1/leave", is_personal=True, read=lambda _: None)
+    return ApiRequest(method="POST", path="/v1/leave", is_personal=True, read=lambda _: None)
 
 
 def _path(service: str, id: str, *rest: str) -> str:

@@ -10,11 +10,11 @@ import httpx
 
 from gossamer.gossip import set_module
 from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
-from gossamer.peers.system.inputs import Events, Json, Server
+from gossamer.peers.system.inputs import EventStreamParser, Json, Server
 
-from ._failover import Failure, Peers, failure_of, reply_of, request_of
+from ._failover import Failure, PeerFailover, failure_of, reply_of, request_of
 from ._kv_requests import value_of
-from ._requests import Question, Reply
+from ._requests import ApiRequest, Reply
 
 Found = TypeVar("Found")
 
@@ -40,17 +40,17 @@ class WatchSource(NamedTuple, Generic[Found]):
 class _ResumedStream(Generic[Found]):
     """A stream of events from one peer; if that peer ends, the next one continues it."""
 
-    def __init__(self, peers: Peers, stream: WatchSource[Found], timeout: float) -> None:
+    def __init__(self, peers: PeerFailover, stream: WatchSource[Found], timeout: float) -> None:
         self._peers = peers
         self._stream = stream
-        self._question: Question[None] = Question(
+        self._question: ApiRequest[None] = ApiRequest(
             path=stream.path,
             query=stream.query,
             headers={"Accept": "text/event-stream"},
             read=lambda _: None,
         )
         self._timeout = httpx.Timeout(timeout, read=_SILENCE)
-        self._events = Events()
+        self._events = EventStreamParser()
         self._server: Server | None = None
         self._received = deque[Found]()
         self.closed = False
@@ -58,7 +58,7 @@ class _ResumedStream(Generic[Found]):
     def _request(self, server: Server) -> dict[str, Any]:
         self._server = server
         self._stream.begin()
-        last, self._events = self._events.id, Events()
+        last, self._events = self._events.id, EventStreamParser()
         request = {**request_of(self._question, server), "timeout": self._timeout}
         if self._stream.goes_on and last:
             self._events.id = last
@@ -82,7 +82,7 @@ class ClientFollowing(_ResumedStream[Found]):
     """An endless iterator over a stream, for programs with threads."""
 
     def __init__(
-        self, http: httpx.Client, peers: Peers, stream: WatchSource[Found], timeout: float
+        self, http: httpx.Client, peers: PeerFailover, stream: WatchSource[Found], timeout: float
     ) -> None:
         super().__init__(peers, stream, timeout)
         self._http = http
@@ -171,7 +171,11 @@ class AsyncClientFollowing(_ResumedStream[Found]):
     """As `ClientFollowing`, for `async for`."""
 
     def __init__(
-        self, http: httpx.AsyncClient, peers: Peers, stream: WatchSource[Found], timeout: float
+        self,
+        http: httpx.AsyncClient,
+        peers: PeerFailover,
+        stream: WatchSource[Found],
+        timeout: float,
     ) -> None:
         super().__init__(peers, stream, timeout)
         self._http = http

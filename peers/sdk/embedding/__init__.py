@@ -14,12 +14,12 @@ from ._blocking import (
 )
 from ._peer_methods import PeerMethods as PeerMethods
 from ._proxies import (
-    Awaits as Awaits,
-    Blocks as Blocks,
-    Calls as Calls,
-    Remote as Remote,
-    Shows as Shows,
-    Waits as Waits,
+    AsyncioProxy as AsyncioProxy,
+    BlockingProxy as BlockingProxy,
+    ProxiedAsyncMethod as ProxiedAsyncMethod,
+    ProxiedMethod as ProxiedMethod,
+    ProxiedProperty as ProxiedProperty,
+    ThreadProxy as ThreadProxy,
 )
 from ._thread import PeerThread as PeerThread, close_when_reloading as close_when_reloading
 

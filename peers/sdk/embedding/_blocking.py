@@ -22,12 +22,12 @@ from gossamer.peers.runtime.peer import Peer, refuse_trio
 from gossamer.peers.runtime.settings import PeerConfig
 
 from ._peer_methods import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
-from ._proxies import Blocks
+from ._proxies import BlockingProxy
 from ._thread import Held, PeerThread, close_when_reloading, peer_thread
-from ._thread_bridge import Bridge
+from ._thread_bridge import ThreadBridge
 
 
-class _ThreadedFollowing(WatchMethods[Found], Blocks):
+class _ThreadedFollowing(WatchMethods[Found], BlockingProxy):
     def __iter__(self) -> Self:
         return self
 
@@ -66,7 +66,7 @@ class ThreadedEventWatch(_ThreadedFollowing[HistoryEvent], EventWatchMethods):
     """
 
 
-class ThreadedKeyValues(RemoteKeyValues, Blocks):
+class ThreadedKeyValues(RemoteKeyValues, BlockingProxy):
     """The key-value store, for programs with threads."""
 
     def watch(self, prefix: str = "") -> ThreadedKeyWatch:
@@ -78,7 +78,7 @@ class ThreadedKeyValues(RemoteKeyValues, Blocks):
         return ThreadedKeyWatch(watch, self._bridge)
 
 
-class ThreadedPeer(PeerMethods, Blocks):
+class ThreadedPeer(PeerMethods, BlockingProxy):
     """A `Peer` in a thread of its own, whose methods may be called from any other.
 
     Lookups read memory directly; all other calls run in the peer's thread, which takes about a
@@ -86,7 +86,7 @@ class ThreadedPeer(PeerMethods, Blocks):
     Methods that wait take `timeout` in seconds, and raise `WaitTimeout` after it.
     """
 
-    def __init__(self, peer: Peer, bridge: Bridge, end: Callable[[], None]) -> None:
+    def __init__(self, peer: Peer, bridge: ThreadBridge, end: Callable[[], None]) -> None:
         super().__init__(peer, bridge)
         self._end = end
 
@@ -168,7 +168,7 @@ def run_in_thread(config: PeerConfig, *, network: Network | None = None) -> Iter
         peer.close()
 
 
-def await_start(thread: PeerThread[Held]) -> tuple[Held, Bridge]:
+def await_start(thread: PeerThread[Held]) -> tuple[Held, ThreadBridge]:
     """Return the peer or mesh of a thread once it runs; raise the error if it cannot start."""
     try:
         return thread.started.result()

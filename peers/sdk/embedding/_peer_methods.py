@@ -27,41 +27,41 @@ from gossamer.peers.runtime.encryption import KeyActions
 from gossamer.peers.runtime.peer import Following, KeyValues, Peer
 from gossamer.peers.runtime.settings import PeerConfig
 
-from ._proxies import Calls, Remote, Shows, Waits
+from ._proxies import ProxiedAsyncMethod, ProxiedMethod, ProxiedProperty, ThreadProxy
 
 
-class RemoteKeys(Remote[KeyActions]):
+class RemoteKeys(ThreadProxy[KeyActions]):
     """`KeyActions` from any thread."""
 
     _operations = MESH_KEYS
 
-    list = Calls(KeyActions.list)
-    add = Calls(KeyActions.add)
-    add_plain = Calls(KeyActions.add_plain)
-    use = Calls(KeyActions.use)
-    remove = Calls(KeyActions.remove)
+    list = ProxiedMethod(KeyActions.list)
+    add = ProxiedMethod(KeyActions.add)
+    add_plain = ProxiedMethod(KeyActions.add_plain)
+    use = ProxiedMethod(KeyActions.use)
+    remove = ProxiedMethod(KeyActions.remove)
 
 
-class RemoteKeyValues(Remote[KeyValues]):
+class RemoteKeyValues(ThreadProxy[KeyValues]):
     """`KeyValues` from any thread, without its watches."""
 
     _operations = KEY_VALUES
 
-    index = Shows[KeyValues, int](lambda kv: kv.index)
-    reasons = Shows[KeyValues, tuple[Reason, ...]](lambda kv: kv.reasons)
-    degraded = Shows[KeyValues, bool](lambda kv: kv.degraded)
-    get = Calls(KeyValues.get)
-    stamp = Calls(KeyValues.stamp)
-    keys = Calls(KeyValues.keys)
-    items = Calls(KeyValues.items)
-    each = Calls(KeyValues.each)
-    history = Calls(KeyValues.history)
-    conflicts = Calls(KeyValues.conflicts)
-    each_conflict = Calls(KeyValues.each_conflict)
-    put = Calls(KeyValues.put)
-    put_all = Calls(KeyValues.put_all)
-    delete = Calls(KeyValues.delete)
-    changed = Waits(KeyValues.changed)
+    index = ProxiedProperty[KeyValues, int](lambda kv: kv.index)
+    reasons = ProxiedProperty[KeyValues, tuple[Reason, ...]](lambda kv: kv.reasons)
+    degraded = ProxiedProperty[KeyValues, bool](lambda kv: kv.degraded)
+    get = ProxiedMethod(KeyValues.get)
+    stamp = ProxiedMethod(KeyValues.stamp)
+    keys = ProxiedMethod(KeyValues.keys)
+    items = ProxiedMethod(KeyValues.items)
+    each = ProxiedMethod(KeyValues.each)
+    history = ProxiedMethod(KeyValues.history)
+    conflicts = ProxiedMethod(KeyValues.conflicts)
+    each_conflict = ProxiedMethod(KeyValues.each_conflict)
+    put = ProxiedMethod(KeyValues.put)
+    put_all = ProxiedMethod(KeyValues.put_all)
+    delete = ProxiedMethod(KeyValues.delete)
+    changed = ProxiedAsyncMethod(KeyValues.changed)
 
 
 # A generator would measure in the thread that reads it.
@@ -71,26 +71,26 @@ def _metrics(peer: Peer) -> Sequence[Metric]:
 
 
 # `Finder` is the protocol of balancers: pyright does not see that the lines below fulfil it.
-class PeerMethods(Remote[Peer], Finder):
+class PeerMethods(ThreadProxy[Peer], Finder):
     """The methods of `Peer`, for programs that do not run on trio."""
 
     _operations = PEER
 
-    name = Shows[Peer, str](lambda peer: peer.name)
-    config = Shows[Peer, PeerConfig](lambda peer: peer.config)
-    address = Shows[Peer, Address](lambda peer: peer.address)
-    addresses = Shows[Peer, dict[str, tuple[Address, ...]]](lambda peer: peer.addresses)
-    http_address = Shows[Peer, Address | None](lambda peer: peer.http_address)
-    is_running = Shows[Peer, bool](lambda peer: peer.is_running)
+    name = ProxiedProperty[Peer, str](lambda peer: peer.name)
+    config = ProxiedProperty[Peer, PeerConfig](lambda peer: peer.config)
+    address = ProxiedProperty[Peer, Address](lambda peer: peer.address)
+    addresses = ProxiedProperty[Peer, dict[str, tuple[Address, ...]]](lambda peer: peer.addresses)
+    http_address = ProxiedProperty[Peer, Address | None](lambda peer: peer.http_address)
+    is_running = ProxiedProperty[Peer, bool](lambda peer: peer.is_running)
 
-    knows = Calls(Peer.knows)
-    traffic = Calls(Peer.traffic)
-    services = Calls(Peer.services)
-    condition = Calls(Peer.condition)
-    convergence = Calls(Peer.convergence)
+    knows = ProxiedMethod(Peer.knows)
+    traffic = ProxiedMethod(Peer.traffic)
+    services = ProxiedMethod(Peer.services)
+    condition = ProxiedMethod(Peer.condition)
+    convergence = ProxiedMethod(Peer.convergence)
 
     if TYPE_CHECKING:
-        # Pyright loses filters on the way through `Calls`.
+        # Pyright loses filters on the way through `ProxiedMethod`.
         def lookup(
             self, service: str, *, all: bool = False, **filters: Unpack[FilterFields]
         ) -> Lookup: ...
@@ -109,46 +109,46 @@ class PeerMethods(Remote[Peer], Finder):
         ) -> tuple[Instance, bool]: ...
         def register_or_replace(self, *args: Any, **fields: Any) -> Any: ...
     else:
-        lookup = Calls(Peer.lookup)
-        choose = Calls(Peer.choose)
-        register_or_replace = Calls(Peer.register_or_replace)
+        lookup = ProxiedMethod(Peer.lookup)
+        choose = ProxiedMethod(Peer.choose)
+        register_or_replace = ProxiedMethod(Peer.register_or_replace)
 
-    find = Calls(Peer.find)
-    index = Calls(Peer.index)
-    events = Calls(Peer.events)
-    info = Calls(Peer.info)
-    members = Calls(Peer.members)
-    metrics = Calls(_metrics)
-    statistics = Calls(Peer.statistics)
-    reload = Calls(Peer.reload)
+    find = ProxiedMethod(Peer.find)
+    index = ProxiedMethod(Peer.index)
+    events = ProxiedMethod(Peer.events)
+    info = ProxiedMethod(Peer.info)
+    members = ProxiedMethod(Peer.members)
+    metrics = ProxiedMethod(_metrics)
+    statistics = ProxiedMethod(Peer.statistics)
+    reload = ProxiedMethod(Peer.reload)
 
-    _register = Calls(Peer.register)
-    deregister = Calls(Peer.deregister)
-    heartbeat = Calls(Peer.heartbeat)
-    report = Calls(Peer.report)
-    report_check = Calls(Peer.report_check)
-    check_runs = Calls(Peer.check_runs)
-    set_status = Calls(Peer.set_status)
-    clear_status = Calls(Peer.clear_status)
-    accept_loss = Calls(Peer.accept_loss)
-    forget = Calls(Peer.forget)
-    begin_maintenance = Calls(Peer.begin_maintenance)
-    end_maintenance = Calls(Peer.end_maintenance)
-    request_leave = Calls(Peer.request_leave)
-    abort = Calls(Peer.abort)
-    crash = Calls(Peer.crash)
+    _register = ProxiedMethod(Peer.register)
+    deregister = ProxiedMethod(Peer.deregister)
+    heartbeat = ProxiedMethod(Peer.heartbeat)
+    report = ProxiedMethod(Peer.report)
+    report_check = ProxiedMethod(Peer.report_check)
+    check_runs = ProxiedMethod(Peer.check_runs)
+    set_status = ProxiedMethod(Peer.set_status)
+    clear_status = ProxiedMethod(Peer.clear_status)
+    accept_loss = ProxiedMethod(Peer.accept_loss)
+    forget = ProxiedMethod(Peer.forget)
+    begin_maintenance = ProxiedMethod(Peer.begin_maintenance)
+    end_maintenance = ProxiedMethod(Peer.end_maintenance)
+    request_leave = ProxiedMethod(Peer.request_leave)
+    abort = ProxiedMethod(Peer.abort)
+    crash = ProxiedMethod(Peer.crash)
 
-    drain = Waits(Peer.drain)
-    join = Waits(Peer.join)
-    joined = Waits(Peer.joined)
-    settled = Waits(Peer.settled)
-    changed = Waits(Peer.changed)
-    wait_for = Waits(Peer.wait_for)
-    part = Waits(Peer.part)
-    replicated = Waits(Peer.replicated)
-    secure = Waits(Peer.secure)
-    leave = Waits(Peer.leave)
-    left = Waits(Peer.left)
+    drain = ProxiedAsyncMethod(Peer.drain)
+    join = ProxiedAsyncMethod(Peer.join)
+    joined = ProxiedAsyncMethod(Peer.joined)
+    settled = ProxiedAsyncMethod(Peer.settled)
+    changed = ProxiedAsyncMethod(Peer.changed)
+    wait_for = ProxiedAsyncMethod(Peer.wait_for)
+    part = ProxiedAsyncMethod(Peer.part)
+    replicated = ProxiedAsyncMethod(Peer.replicated)
+    secure = ProxiedAsyncMethod(Peer.secure)
+    leave = ProxiedAsyncMethod(Peer.leave)
+    left = ProxiedAsyncMethod(Peer.left)
 
     @spelled_out(Registration, CheckPlan)
     def register(self, service: str, **fields: Unpack[ServiceFields]) -> Instance:
@@ -174,19 +174,19 @@ class EventWatchMethods:
     """The additional members of a watch of events."""
 
     # The type of the events does not say that the target is an `EventWatch`.
-    place = Shows[Any, str](lambda watch: watch.place)
+    place = ProxiedProperty[Any, str](lambda watch: watch.place)
 
 
-class WatchMethods(Remote[Following[Found]]):
+class WatchMethods(ThreadProxy[Following[Found]]):
     """A `Watch`, or a `KeyWatch`, for programs that do not run on trio."""
 
     _operations = WATCH
 
-    index = Shows[Following[Any], int](lambda watch: watch.index)
-    closed = Shows[Following[Any], bool](lambda watch: watch.closed)
-    wait = Waits(Following[Any].wait)
-    skip = Calls(Following[Any].skip)
-    close = Calls(Following[Any].close)
+    index = ProxiedProperty[Following[Any], int](lambda watch: watch.index)
+    closed = ProxiedProperty[Following[Any], bool](lambda watch: watch.closed)
+    wait = ProxiedAsyncMethod(Following[Any].wait)
+    skip = ProxiedMethod(Following[Any].skip)
+    close = ProxiedMethod(Following[Any].close)
 
     def __enter__(self) -> Self:
         return self

@@ -8,7 +8,7 @@ Each line of a list such as `PeerMethods` takes one member of the object:
 
 In which thread a method runs, and what its errors say, is in the table of operations
 (`peers/model/api/_operations.py`).
-The signature is that of the method; `Waits` adds the argument `timeout`.
+The signature is that of the method; `ProxiedAsyncMethod` adds the argument `timeout`.
 Type checkers see it through the overloads of `__get__`.
 """
 
@@ -37,7 +37,7 @@ import trio
 from gossamer.peers.model import BadInput, WaitTimeout, hide_self
 from gossamer.peers.model.api import Operation, Operations, Runs
 
-from ._thread_bridge import RAISE, Bridge
+from ._thread_bridge import RAISE, ThreadBridge
 
 Target = TypeVar("Target")
 Target_co = TypeVar("Target_co", covariant=True)
@@ -46,18 +46,18 @@ Result = TypeVar("Result")
 Result_co = TypeVar("Result_co", covariant=True)
 
 
-class Remote(Generic[Target_co]):
+class ThreadProxy(Generic[Target_co]):
     """Stands for an object of the peer's thread."""
 
     _operations: ClassVar[Operations]
     """Its rows in the table of operations."""
 
-    def __init__(self, target: Target_co, bridge: Bridge) -> None:
+    def __init__(self, target: Target_co, bridge: ThreadBridge) -> None:
         self._target = target
         self._bridge = bridge
 
 
-class Blocks:
+class BlockingProxy:
     """Methods that wait block the calling thread."""
 
     @staticmethod
@@ -69,7 +69,7 @@ class Blocks:
             outcome.cancel()  # after an interrupt; no effect on a finished call
 
 
-class Awaits:
+class AsyncioProxy:
     """Methods that wait are awaited under asyncio; cancelling the task ends the waiting."""
 
     @staticmethod
@@ -79,7 +79,7 @@ class Awaits:
         return await asyncio.wrap_future(begin())
 
 
-class Patient(Protocol[Given, Result_co]):
+class CallWithTimeout(Protocol[Given, Result_co]):
     """A call that waits: it takes the arguments of the method, and `timeout` in seconds.
 
     Raises `WaitTimeout` after that time; None waits without a limit.
@@ -92,7 +92,7 @@ class Patient(Protocol[Given, Result_co]):
     def __call__(self, *args: Any, timeout: float | None, **kwargs: Any) -> Result_co: ...
 
 
-class Shows(property, Generic[Target, Result]):
+class ProxiedProperty(property, Generic[Target, Result]):
     """A property that is read from memory."""
 
     def __init__(self, read: Callable[[Target], Result]) -> None:
@@ -103,32 +103,32 @@ class Shows(property, Generic[Target, Result]):
         @overload  # type: ignore[override]
         def __get__(self, here: None, kind: type) -> Self: ...
         @overload
-        def __get__(self, here: Remote[Target], kind: type) -> Result: ...
+        def __get__(self, here: ThreadProxy[Target], kind: type) -> Result: ...
         def __get__(self, here: Any, kind: type) -> Any: ...
 
 
-class Calls(Generic[Target, Given, Result]):
+class ProxiedMethod(Generic[Target, Given, Result]):
     """A method that returns at once."""
 
     def __init__(self, method: Callable[Concatenate[Target, Given], Result]) -> None:
         self._method = method
 
-    def __set_name__(self, owner: type[Remote[Any]], name: str) -> None:
+    def __set_name__(self, owner: type[ThreadProxy[Any]], name: str) -> None:
         self._name = name
         self._row = owner._operations[name.lstrip("_")]
 
     @overload
     def __get__(self, here: None, kind: type) -> Callable[Concatenate[Target, Given], Result]: ...
     @overload
-    def __get__(self, here: Remote[Target], kind: type) -> Callable[Given, Result]: ...
-    def __get__(self, here: Remote[Target] | None, kind: type) -> Callable[..., Result]:
+    def __get__(self, here: ThreadProxy[Target], kind: type) -> Callable[Given, Result]: ...
+    def __get__(self, here: ThreadProxy[Target] | None, kind: type) -> Callable[..., Result]:
         if here is None:
             return self._method
         # The next access finds it in the object, at the cost of the method itself.
         bound = here.__dict__[self._name] = self._bind(here._target, here._bridge)
         return bound
 
-    def _bind(self, target: Target, bridge: Bridge) -> Callable[..., Result]:
+    def _bind(self, target: Target, bridge: ThreadBridge) -> Callable[..., Result]:
         if self._row.runs is Runs.READS:
             return MethodType(self._method, target)
         reads = self._row.runs is Runs.ASKS
@@ -153,7 +153,7 @@ def _shown_as(bound: Callable[..., Result], method: Callable[..., Any]) -> Calla
     return bound
 
 
-class Waits(Generic[Target, Given, Result]):
+class ProxiedAsyncMethod(Generic[Target, Given, Result]):
     """An asynchronous method, which the program blocks for or awaits."""
 
     def __init__(
@@ -161,16 +161,18 @@ class Waits(Generic[Target, Given, Result]):
     ) -> None:
         self._method = method
 
-    def __set_name__(self, owner: type[Remote[Any]], name: str) -> None:
+    def __set_name__(self, owner: type[ThreadProxy[Any]], name: str) -> None:
         self._name = name
         self._row = owner._operations[name.lstrip("_")]
 
     @overload
     def __get__(self, here: None, kind: type) -> Callable[Concatenate[Target, Given], object]: ...
     @overload
-    def __get__(self, here: Blocks, kind: type) -> Patient[Given, Result]: ...
+    def __get__(self, here: BlockingProxy, kind: type) -> CallWithTimeout[Given, Result]: ...
     @overload
-    def __get__(self, here: Awaits, kind: type) -> Patient[Given, Coroutine[Any, Any, Result]]: ...
+    def __get__(
+        self, here: AsyncioProxy, kind: type
+    ) -> CallWithTimeout[Given, Coroutine[Any, Any, Result]]: ...
     def __get__(self, here: Any, kind: type) -> Callable[..., Any]:
         if here is None:
             return self._describe()
@@ -178,7 +180,10 @@ class Waits(Generic[Target, Given, Result]):
         return bound
 
     def _bind(
-        self, target: Target, bridge: Bridge, wait: Callable[[Callable[[], Future[Result]]], Any]
+        self,
+        target: Target,
+        bridge: ThreadBridge,
+        wait: Callable[[Callable[[], Future[Result]]], Any],
     ) -> Callable[..., Any]:
         def patient(*args: Any, timeout: float | None = None, **kwargs: Any) -> Any:
             if timeout is None and len(args) == self._timeout_position:

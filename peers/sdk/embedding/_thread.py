@@ -19,7 +19,7 @@ from gossamer.peers.runtime.peer import Peer, open_peer, require_threads
 from gossamer.peers.runtime.settings import PeerConfig, check_config
 from gossamer.peers.system.log import log_thread
 
-from ._thread_bridge import Bridge
+from ._thread_bridge import ThreadBridge
 
 Held = TypeVar("Held")
 
@@ -49,11 +49,11 @@ class PeerThread(Generic[Held]):
         self._name = name
         self._opening = opening
         self._loop = loop
-        self.started: Future[tuple[Held, Bridge]] = Future()
+        self.started: Future[tuple[Held, ThreadBridge]] = Future()
         """The running peer, or the error if it cannot start."""
         self.ended: Future[None] = Future()
         """Done when the peer has left and released its resources; has the error if one ended it."""
-        self._bridge: Bridge | None = None
+        self._bridge: ThreadBridge | None = None
         self._scope = trio.CancelScope()
         self._is_stopping = False
         self._process = os.getpid()
@@ -110,7 +110,7 @@ class PeerThread(Generic[Held]):
 
     async def _serve(self) -> None:
         with self._scope:
-            bridge = self._bridge = Bridge(self._name)
+            bridge = self._bridge = ThreadBridge(self._name)
             if self._is_stopping:
                 self._scope.cancel()
             async with self._opening() as held:

@@ -22,7 +22,7 @@ Result = TypeVar("Result")
 RAISE: Any = object()
 
 
-class Bridge:
+class ThreadBridge:
     """Carries calls into the thread that made it, which runs trio.
 
     When that thread has ended, a call returns `at_end`, or raises `Unavailable` without one.

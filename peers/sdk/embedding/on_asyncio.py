@@ -23,12 +23,12 @@ from gossamer.peers.runtime.peer import runs_trio
 from gossamer.peers.runtime.settings import PeerConfig
 
 from ._peer_methods import EventWatchMethods, Found, PeerMethods, RemoteKeyValues, WatchMethods
-from ._proxies import Awaits
+from ._proxies import AsyncioProxy
 from ._thread import Held, PeerThread, peer_thread
-from ._thread_bridge import Bridge
+from ._thread_bridge import ThreadBridge
 
 
-class _AsyncioFollowing(WatchMethods[Found], Awaits):
+class _AsyncioFollowing(WatchMethods[Found], AsyncioProxy):
     def __aiter__(self) -> Self:
         return self
 
@@ -66,7 +66,7 @@ class AsyncioEventWatch(_AsyncioFollowing[HistoryEvent], EventWatchMethods):
     """
 
 
-class AsyncioKeyValues(RemoteKeyValues, Awaits):
+class AsyncioKeyValues(RemoteKeyValues, AsyncioProxy):
     """The key-value store, for programs on asyncio."""
 
     def watch(self, prefix: str = "") -> AsyncioKeyWatch:
@@ -78,7 +78,7 @@ class AsyncioKeyValues(RemoteKeyValues, Awaits):
         return AsyncioKeyWatch(watch, self._bridge)
 
 
-class AsyncioPeer(PeerMethods, Awaits):
+class AsyncioPeer(PeerMethods, AsyncioProxy):
     """A `Peer` in a thread of its own, for programs on asyncio.
 
     Lookups read memory directly. Actions are plain calls, which block the loop for about a tenth of
@@ -134,7 +134,7 @@ async def open_peer(
 
 
 @asynccontextmanager
-async def hold(thread: PeerThread[Held]) -> AsyncIterator[tuple[Held, Bridge]]:
+async def hold(thread: PeerThread[Held]) -> AsyncIterator[tuple[Held, ThreadBridge]]:
     """Run a thread for as long as the block lasts, and give the block its peer or mesh."""
     try:
         await _done(thread.started)

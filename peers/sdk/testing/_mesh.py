@@ -9,7 +9,7 @@ from typing import Any, Final
 import trio
 
 from gossamer.peers.model import BadInput, format_address
-from gossamer.peers.runtime.peer import Brake, Peer, open_peer
+from gossamer.peers.runtime.peer import PauseSwitch, Peer, open_peer
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.sdk.embedding import WaitTimeout
 from gossamer.simulations import MemoryHost, MemoryNetwork, host_address
@@ -31,7 +31,7 @@ class _Slot:
 
     ip: str
     settings: dict[str, Any]
-    brake: Brake = field(default_factory=Brake)
+    brake: PauseSwitch = field(default_factory=PauseSwitch)
 
 
 class MemoryMesh:

@@ -7,14 +7,14 @@ from typing import Any, Generic, TypeVar
 from gossamer.peers.model.api import Operation, Operations, Runs
 from gossamer.peers.runtime.peer import Peer
 from gossamer.peers.sdk.embedding import (
-    Awaits,
-    Blocks,
-    Calls,
+    AsyncioProxy,
+    BlockingProxy,
     PeerMethods,
-    Remote,
-    Shows,
+    ProxiedAsyncMethod,
+    ProxiedMethod,
+    ProxiedProperty,
     ThreadedPeer,
-    Waits,
+    ThreadProxy,
 )
 from gossamer.peers.sdk.embedding.on_asyncio import AsyncioPeer
 
@@ -30,23 +30,23 @@ _MESH: Operations = {
 AnyPeer = TypeVar("AnyPeer", bound=PeerMethods)
 
 
-class MeshMethods(Remote[MemoryMesh], Generic[AnyPeer]):
+class MeshMethods(ThreadProxy[MemoryMesh], Generic[AnyPeer]):
     """The methods of `MemoryMesh`, for tests that do not run on trio."""
 
     _operations = _MESH
     _shown: dict[Peer, AnyPeer]
 
-    seeds = Shows[MemoryMesh, list[str]](lambda mesh: mesh.seeds)
-    cut = Calls(MemoryMesh.cut)
-    heal = Calls(MemoryMesh.heal)
-    crash = Calls(MemoryMesh.crash)
-    resume = Calls(MemoryMesh.resume)
-    host = Calls(MemoryMesh.host)
-    _pause = Calls(MemoryMesh.pause)
+    seeds = ProxiedProperty[MemoryMesh, list[str]](lambda mesh: mesh.seeds)
+    cut = ProxiedMethod(MemoryMesh.cut)
+    heal = ProxiedMethod(MemoryMesh.heal)
+    crash = ProxiedMethod(MemoryMesh.crash)
+    resume = ProxiedMethod(MemoryMesh.resume)
+    host = ProxiedMethod(MemoryMesh.host)
+    _pause = ProxiedMethod(MemoryMesh.pause)
 
-    agreed = Waits(MemoryMesh.agreed)
-    _start = Waits(MemoryMesh.start)
-    _restart = Waits(MemoryMesh.restart)
+    agreed = ProxiedAsyncMethod(MemoryMesh.agreed)
+    _start = ProxiedAsyncMethod(MemoryMesh.start)
+    _restart = ProxiedAsyncMethod(MemoryMesh.restart)
 
     @property
     def peers(self) -> list[AnyPeer]:
@@ -68,7 +68,7 @@ class MeshMethods(Remote[MemoryMesh], Generic[AnyPeer]):
         raise NotImplementedError
 
 
-class ThreadedMesh(MeshMethods[ThreadedPeer], Blocks):
+class ThreadedMesh(MeshMethods[ThreadedPeer], BlockingProxy):
     """A `MemoryMesh` in a thread, in real time. Methods that wait take `timeout`, and block."""
 
     def start(self, *, ip: str | None = None, **settings: Any) -> ThreadedPeer:
@@ -90,7 +90,7 @@ class ThreadedMesh(MeshMethods[ThreadedPeer], Blocks):
         return ThreadedPeer(peer, self._bridge, lambda: leave().result())
 
 
-class AsyncioMesh(MeshMethods[AsyncioPeer], Awaits):
+class AsyncioMesh(MeshMethods[AsyncioPeer], AsyncioProxy):
     """A `MemoryMesh` in a thread, in real time. Methods that wait take `timeout`; await them."""
 
     async def start(self, *, ip: str | None = None, **settings: Any) -> AsyncioPeer:

@@ -20,7 +20,7 @@ from gossamer.peers.model import format_address
 from gossamer.peers.system.http import RemoteEnd
 
 from ._calls import GrpcCall, GrpcStream, Outbox, Refused
-from ._thread_bridge import Crossing
+from ._thread_bridge import ThreadBridge
 from ._tls import TlsProxy
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ _SMALL = 64 * 1024
 _TRIM_AFTER = 1.0
 
 
-class Engine(grpc.GenericRpcHandler):
+class GrpcioServer(grpc.GenericRpcHandler):
     """The server at the addresses of one front."""
 
     def __init__(
@@ -52,8 +52,8 @@ class Engine(grpc.GenericRpcHandler):
         self._proxy = at if isinstance(at, TlsProxy) else None
         self._targets = [at.target] if isinstance(at, TlsProxy) else list(map(format_address, at))
         self._calls = calls
-        self._to_trio = Crossing(trio.lowlevel.current_trio_token().run_sync_soon)
-        self._to_loop: Crossing | None = None
+        self._to_trio = ThreadBridge(trio.lowlevel.current_trio_token().run_sync_soon)
+        self._to_loop: ThreadBridge | None = None
         self._is_stopping = False
         self._stopping = asyncio.Event()
         self._open = {"calls": 0, "streams": 0}
@@ -84,7 +84,7 @@ class Engine(grpc.GenericRpcHandler):
             with suppress(RuntimeError):  # the loop has ended
                 loop.call_soon_threadsafe(act)
 
-        self._to_loop = Crossing(wake)
+        self._to_loop = ThreadBridge(wake)
         if self._is_stopping:
             return
         server = grpc.aio.server(options=self._options())
@@ -219,7 +219,7 @@ class Engine(grpc.GenericRpcHandler):
         self._to_trio.post(partial(self._host.counts.update, (key,)))
 
     @property
-    def _into_loop(self) -> Crossing:
+    def _into_loop(self) -> ThreadBridge:
         assert self._to_loop is not None, "the loop has not begun"
         return self._to_loop
 

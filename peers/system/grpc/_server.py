@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.peers.model import ConfigError
-from gossamer.peers.system.http import CHANGES, AccessControl, HttpError, Turns
+from gossamer.peers.system.http import CHANGES, AccessControl, FairScheduler, HttpError
 from gossamer.peers.system.process import open_listeners
 
 from ._calls import GrpcCall, GrpcStream, Refused
@@ -21,7 +21,7 @@ from ._tls import TlsProxy, socket_prefix
 if TYPE_CHECKING:
     from gossamer.peers.model.api import Address, Metric
 
-    from ._grpcio_thread import Engine
+    from ._grpcio_thread import GrpcioServer
 
 _log = logging.getLogger("gossamer.grpc")
 
@@ -59,17 +59,17 @@ class GrpcHost:
         self.access = access
         self.counts = Counter[str]()
         # Many calls that arrive together are spread over several passes of trio's loop.
-        self._turns = Turns(CHANGES)
+        self._turns = FairScheduler(CHANGES)
         self._name = name
         self._extra = extra
 
-    async def load(self) -> "type[Engine]":
+    async def load(self) -> "type[GrpcioServer]":
         """Import the library; raises `ConfigError` if it is missing."""
 
-        def find() -> "type[Engine]":
-            from ._grpcio_thread import Engine
+        def find() -> "type[GrpcioServer]":
+            from ._grpcio_thread import GrpcioServer
 
-            return Engine
+            return GrpcioServer
 
         try:
             # This takes 0.2 s, in which the peer must answer pings.

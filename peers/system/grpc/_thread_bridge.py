@@ -10,7 +10,7 @@ from collections.abc import Callable
 Act = Callable[[], object]
 
 
-class Crossing:
+class ThreadBridge:
     """The way into one thread."""
 
     def __init__(self, wake: Callable[[Act], object]) -> None:

@@ -21,7 +21,7 @@ from tempfile import TemporaryDirectory
 import trio
 
 from gossamer.peers.model import format_address
-from gossamer.peers.system.http import AccessControl, RemoteEnd, TlsStream, Turns
+from gossamer.peers.system.http import AccessControl, FairScheduler, RemoteEnd, TlsStream
 
 from ._limits import GrpcLimits
 
@@ -62,7 +62,7 @@ class TlsProxy:
         self.clients: dict[str, tuple[RemoteEnd, str]] = {}
         """Each client and the name of its connection, by the library's name for it."""
         self._open: set[trio.CancelScope] = set()
-        self._turns = Turns()
+        self._turns = FairScheduler()
 
     async def serve(self, listeners: Sequence[trio.SocketListener]) -> None:
         """Serve until cancelled; the last messages of the library still arrive then."""

@@ -21,7 +21,7 @@ from ._handlers import (
     required_tag as required_tag,
     translating as translating,
 )
-from ._limits import CHANGES as CHANGES, HttpLimits as HttpLimits, Turns as Turns
+from ._limits import CHANGES as CHANGES, FairScheduler as FairScheduler, HttpLimits as HttpLimits
 from ._messages import (
     Answer as Answer,
     Handler as Handler,
@@ -54,7 +54,7 @@ from ._parsing import (
     read_object as read_object,
 )
 from ._request_checks import is_local as is_local
-from ._response_cache import SharedAnswers as SharedAnswers
+from ._response_cache import ResponseCache as ResponseCache
 from ._router import (
     Contract as Contract,
     Parameter as Parameter,

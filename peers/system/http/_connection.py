@@ -36,9 +36,9 @@ from ._limits import HttpLimits, OpenConnections
 from ._messages import Answer, Handler, HttpError, Pending, Request, Response, Streamed
 from ._mounts import Site
 from ._request_checks import RequestAdmission, unpack
-from ._response_writer import Answering, RefusalWords
+from ._response_writer import RefusalWords, ResponseWriter
 from ._sockets import receive, send_at_once
-from ._statistics import Counts
+from ._statistics import ServerCounters
 from ._tls import TlsStream
 
 _log = logging.getLogger("gossamer.http")
@@ -59,7 +59,7 @@ class Connection:
         stream: trio.abc.HalfCloseableStream,
         site: Site,
         limits: HttpLimits,
-        counts: Counts,
+        counts: ServerCounters,
         others: OpenConnections,
         client: RemoteEnd,
         access: AccessControl | None,
@@ -74,7 +74,7 @@ class Connection:
         self._is_followed = False  # whether its answer is an event stream
         self._phase: _Phase = "idle"
         self._buffered = 0  # bytes given to h11 since the head began; at least what it holds
-        self._answering = Answering(self._h11, counts)
+        self._answering = ResponseWriter(self._h11, counts)
         self._refusals = RefusalWords(site, limits)
         self._admission = RequestAdmission(self._refusals, self._answering, limits, client, access)
         self.since = trio.current_time()

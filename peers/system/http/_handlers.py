@@ -111,7 +111,7 @@ SECURING = (
 Secured = Callable[[Response], Answer]
 
 
-class Securing(Protocol):
+class DurabilityWaiter(Protocol):
     """Returns a function to await after a change; None if there is nothing to wait for."""
 
     def __call__(
@@ -120,7 +120,7 @@ class Securing(Protocol):
         """Raise an error if the peer cannot do this, before the change is made."""
 
 
-def read_securing(securing: Securing, request: Request) -> Secured:
+def read_securing(securing: DurabilityWaiter, request: Request) -> Secured:
     """Return a function that delays an answer; call this before the change, since it may raise."""
     query = request.arguments
     replicas = None

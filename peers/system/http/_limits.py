@@ -109,7 +109,7 @@ SMALL_BYTES = 1024
 _SHORT = 4096
 
 
-class Turns:
+class FairScheduler:
     """Lets tasks that are ready at the same time proceed one after another."""
 
     def __init__(self, requests: int = REQUESTS) -> None:
@@ -210,9 +210,9 @@ class OpenConnections:
         self._busy: OrderedDict[Connection, None] = OrderedDict()
         self._answering = 0
         self._large_bodies = 0
-        self.turns = Turns()
+        self.turns = FairScheduler()
         """The turns of all connections."""
-        self.changes = Turns(CHANGES)
+        self.changes = FairScheduler(CHANGES)
         """The turns of the requests that change something."""
 
     def admit(self, connection: "Connection") -> bool:

@@ -16,7 +16,7 @@ from ._limits import HttpLimits
 from ._messages import Handler, HttpError, Request, Response, find_header
 from ._namespaces import READS
 from ._parsing import parse_target
-from ._response_writer import Answering, RefusalWords
+from ._response_writer import RefusalWords, ResponseWriter
 from ._router import Scope, reading
 
 _ANONYMOUS = Caller(None, Scopes())
@@ -33,7 +33,7 @@ class RequestAdmission:
     def __init__(
         self,
         refusals: RefusalWords,
-        answering: Answering,
+        answering: ResponseWriter,
         limits: HttpLimits,
         client: RemoteEnd,
         access: AccessControl | None,

@@ -29,7 +29,7 @@ Making = Generator[None, None, Answer]
 """It yields after each slice, and returns the answer."""
 
 
-class SharedAnswers(Generic[Question, Answer]):
+class ResponseCache(Generic[Question, Answer]):
     """A cache of answers by question.
 
     It is bounded in number and in bytes, and drops the least recently used answer first.

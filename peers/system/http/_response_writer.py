@@ -16,7 +16,7 @@ from ._messages import Headers, HttpError, Response, Streamed
 from ._mounts import MountedRoutes, Site
 from ._parsing import guess_segments
 from ._router import NO_ROUTE
-from ._statistics import Counts
+from ._statistics import ServerCounters
 from ._tls import speaks_tls
 
 _log = logging.getLogger("gossamer.http")
@@ -27,13 +27,13 @@ _WITHOUT_CONTENT = frozenset({HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED})
 _NO_MOUNT = "none"
 
 
-class Answering:
+class ResponseWriter:
     """Writes the answers of a connection; `mount` and `route` are the target of the request.
 
     `protocol` is the state machine of h11, which the connection uses too.
     """
 
-    def __init__(self, protocol: h11.Connection, counts: Counts) -> None:
+    def __init__(self, protocol: h11.Connection, counts: ServerCounters) -> None:
         self.protocol = protocol
         self._counts = counts
         self._without_body = False

@@ -18,7 +18,7 @@ from ._connection import Connection
 from ._limits import HttpLimits, OpenConnections
 from ._messages import HttpError
 from ._mounts import Describer, Mount, MountedRoutes, Renaming, Site
-from ._statistics import SERVER, Counts, server_metrics
+from ._statistics import SERVER, ServerCounters, server_metrics
 from ._tls import TlsStream
 
 if TYPE_CHECKING:
@@ -39,13 +39,13 @@ class HttpServer:
         self,
         site: Site,
         limits: HttpLimits = HttpLimits(),
-        counts: Counts | None = None,
+        counts: ServerCounters | None = None,
         access: AccessControl | None = None,
         supervisor: Supervisor | None = None,
     ) -> None:
         self._site = site
         self._limits = limits
-        self._counts = Counts() if counts is None else counts
+        self._counts = ServerCounters() if counts is None else counts
         self._access = access
         self._open = OpenConnections(limits, self._counts)
         self._refusing = 0
@@ -186,7 +186,7 @@ class HttpFront:
         self._access = access
         self._supervisor = supervisor or Supervisor()
         self._limits = limits or HttpLimits.of_process()
-        self._counts = Counts()
+        self._counts = ServerCounters()
         self._server: HttpServer | None = None
 
     async def serve(

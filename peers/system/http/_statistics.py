@@ -120,7 +120,7 @@ _TIME_BOUNDS = (
 )  # fmt: skip
 
 
-class Counts(Counter[str]):
+class ServerCounters(Counter[str]):
     """The counters of one server by the keys of `SERVER`, and its answers by route."""
 
     def __init__(self) -> None:
@@ -141,7 +141,7 @@ class Counts(Counter[str]):
         self.answers[mount, route, 200] += 1
 
 
-def server_metrics(front: str, counts: Counts) -> Iterator[Metric]:
+def server_metrics(front: str, counts: ServerCounters) -> Iterator[Metric]:
     """Yield the metrics of one front; keys and labels name it."""
     for each in SERVER:
         labels = (("front", front), *each.labels)

@@ -13,7 +13,7 @@ from typing import Any
 
 import trio
 
-from ._limits import Turns
+from ._limits import FairScheduler
 
 _log = logging.getLogger("gossamer.http")
 
@@ -49,7 +49,7 @@ class TlsStream(trio.abc.HalfCloseableStream):
         self,
         transport: trio.abc.HalfCloseableStream,
         context: ssl.SSLContext,
-        turns: Turns,
+        turns: FairScheduler,
         address: str,
     ) -> None:
         self.transport = transport

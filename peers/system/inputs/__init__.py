@@ -15,7 +15,7 @@ from ._files import (
     name_foreign as name_foreign,
     parse_json as parse_json,
 )
-from ._server_sent_events import Events as Events
+from ._server_sent_events import EventStreamParser as EventStreamParser
 from ._urls import (
     Server as Server,
     has_name_form as has_name_form,

@@ -1,7 +1,7 @@
 """Parses a stream of server-sent events (`text/event-stream`)."""
 
 
-class Events:
+class EventStreamParser:
     """Reads server-sent events, line by line."""
 
     def __init__(self) -> None:

@@ -58,7 +58,7 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 
-class Troubled(Protocol):
+class ReportsProblems(Protocol):
     """A component that reports its own problems while it runs."""
 
     @property
@@ -74,7 +74,7 @@ class Supervisor:
         self._extra = {"peer": peer, "event": "Component"}
         self._wall = wall
         self._components: dict[str, _Component] = {}
-        self._troubled: list[Troubled] = []
+        self._troubled: list[ReportsProblems] = []
 
     @property
     def failing(self) -> tuple[FailingComponent, ...]:
@@ -93,7 +93,7 @@ class Supervisor:
                 found.setdefault(trouble.name, trouble)
         return tuple(found.values())
 
-    def ask(self, one: Troubled) -> None:
+    def ask(self, one: ReportsProblems) -> None:
         """Include the problems that this component reports in `failing`."""
         self._troubled.append(one)
 

@@ -14,7 +14,7 @@ import trio.lowlevel
 from trio.testing import MockClock
 
 from gossamer.cli.common.log import LogSettings, configure_logging
-from gossamer.cli.common.streams import Unhurried
+from gossamer.cli.common.streams import NonBlockingStream
 from gossamer.gossip import Member, MemberFailed, MemberJoined, Status
 from gossamer.peers import ConfigError
 from gossamer.peers.system.log import keep_log, log_event
@@ -119,7 +119,7 @@ def test_a_gap_has_a_line_in_the_form_of_the_log(
 ) -> None:
     """The line marks the place where a stuck collector or a full disk lost log lines."""
     with (tmp_path / "log").open("w+") as file:
-        stream = Unhurried(file.fileno())
+        stream = NonBlockingStream(file.fileno())
         configure_logging(format, "info", stream)  # type: ignore[arg-type]
         line = stream.describe(7)
     assert line.endswith("\n")

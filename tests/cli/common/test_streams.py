@@ -14,7 +14,7 @@ import pytest
 from real.command_line import LIMIT
 from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
 
-from gossamer.cli.common.streams import ROOM, Unhurried
+from gossamer.cli.common.streams import ROOM, NonBlockingStream
 
 pytestmark = pytest.mark.processes
 
@@ -123,7 +123,7 @@ def test_lines_that_nothing_reads_are_counted(stack: ExitStack) -> None:
     read, write = os.pipe()
     stack.callback(os.close, write)
     reader = stack.enter_context(os.fdopen(read, encoding="utf-8"))
-    log = Unhurried(write)
+    log = NonBlockingStream(write)
     line = "x" * 999 + "\n"
     written = 2 * ROOM // len(line)
     for _ in range(written):
@@ -163,7 +163,7 @@ def test_what_a_full_disk_refused_is_counted_when_there_is_room(
     """The file descriptor stays the same, as when a real disk gets free space."""
     full = os.open("/dev/full", os.O_WRONLY)
     stack.callback(os.close, full)
-    log = Unhurried(full)
+    log = NonBlockingStream(full)
     log.write("lost\n")
     log.finish(LIMIT)
     file = tmp_path / "log"

@@ -19,9 +19,9 @@ from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.gateways import _limited_process, _templates
 from gossamer.cli.gateways._output_file import CommandFailed, OutputFile, TextRefused
 from gossamer.cli.gateways._pools import Pools, PoolUncertain
-from gossamer.cli.gateways._render_loop import Keeping
-from gossamer.cli.gateways._service_watch import PoolFollowing
-from gossamer.cli.gateways._templates import Template, Unfit
+from gossamer.cli.gateways._render_loop import RenderLoop
+from gossamer.cli.gateways._service_watch import ServiceWatch
+from gossamer.cli.gateways._templates import RenderFailed, Template
 from gossamer.peers.model import Instance, Lookup, Reason, format_address
 from gossamer.testing import make_instance
 
@@ -76,7 +76,7 @@ def test_a_template_in_another_encoding_is_named_with_its_line(template: Path) -
     """The error also says what to do."""
     template.write_bytes(b"ok\n# gr\xf6\xdfe\n")
     with pytest.raises(
-        Unfit, match=r"^orders.j2, line 2: the file is not UTF-8: save it as UTF-8$"
+        RenderFailed, match=r"^orders.j2, line 2: the file is not UTF-8: save it as UTF-8$"
     ):
         Template(template)
 
@@ -194,7 +194,7 @@ def test_no_expression_lets_an_instance_write_configuration(
     """The check finds the instance's text after any operation of the template."""
     template.write_text(f"{{% for each in lookup('orders') %}}{{{{ {expression} }}}}{{% endfor %}}")
     bad = make_instance(port=9000, metadata={"team": "a;\ndeny all"})
-    with pytest.raises(Unfit, match="is not one plain word"):
+    with pytest.raises(RenderFailed, match="is not one plain word"):
         Template(template).render(pools_of(bad))
 
 
@@ -226,11 +226,11 @@ def test_bad_instances_of_several_services_are_found(template: Path) -> None:
 def test_a_pool_does_not_lose_its_last_instance_to_a_template(template: Path) -> None:
     """A gateway without servers refuses all requests, so it keeps the previous file instead."""
     bad = make_instance(metadata={"team": "a b"})
-    with pytest.raises(Unfit, match="line 3"):
+    with pytest.raises(RenderFailed, match="line 3"):
         Template(template).render(pools_of(bad))
     made = Template(template)
     assert made.render(pools_of(ONE, bad)) == file_of("10.0.0.1:8081;  # a")
-    with pytest.raises(Unfit, match="line 3"):
+    with pytest.raises(RenderFailed, match="line 3"):
         made.render(pools_of(bad))
     template.write_text(TEMPLATE.replace("}}\n", "| safe }}\n"))
     assert made.render(pools_of(bad)) == file_of("10.0.0.1:8080;  # a b")
@@ -249,7 +249,7 @@ def test_a_pool_does_not_lose_its_last_instance_to_a_template(template: Path) ->
 def test_a_template_that_fails_says_where(template: Path, text: str, why: str) -> None:
     """A template can use only the registry and the files beside it."""
     template.write_text(text)
-    with pytest.raises(Unfit, match=why):
+    with pytest.raises(RenderFailed, match=why):
         Template(template).render(pools_of(ONE))
 
 
@@ -298,21 +298,21 @@ async def test_a_check_leaves_out_the_instance_that_it_refuses(
     twin = make_instance(port=9999, metadata={"team": "t8661"})
     made, file = Template(template), OutputFile(out, check=check, reload=f"echo >> {reload}")
     pools = Pools()
-    following = PoolFollowing([], pools, lambda _: None)
+    following = ServiceWatch([], pools, lambda _: None)
     pools.take(Lookup("orders", [*many, twin]))
-    await Keeping(made, following, file).once(LIMIT)
+    await RenderLoop(made, following, file).once(LIMIT)
     assert out.read_text().count("server") == 9
     assert made.left_out.keys() == {("orders", many[6].id), ("orders", twin.id)}
     assert "the check refuses it" in made.left_out["orders", many[6].id]
     assert reload.read_text() == "\n"
 
     pools.take(Lookup("orders", [*many[1:], twin]))
-    await Keeping(made, following, file).once(LIMIT)
+    await RenderLoop(made, following, file).once(LIMIT)
     assert "8660" not in out.read_text()
 
     out.write_text("# t t\n# t t\n")
     with pytest.raises(NegativeAnswer, match="failed"):
-        await Keeping(made, following, OutputFile(out, check="false")).once(LIMIT)
+        await RenderLoop(made, following, OutputFile(out, check="false")).once(LIMIT)
     assert out.read_text() == "# t t\n# t t\n", "the check refuses everything"
 
 
@@ -324,7 +324,7 @@ async def test_what_was_good_may_be_refused_later(template: Path, tmp_path: Path
     many = [make_instance(port=port, metadata={"team": "a"}) for port in range(8660, 8670)]
     made, pools = Template(template), pools_of(*many[1:])
     file = OutputFile(out, check=f"! grep -f {gone} {out}")
-    keeping = Keeping(made, PoolFollowing([], pools, print), file)
+    keeping = RenderLoop(made, ServiceWatch([], pools, print), file)
     await keeping.once(LIMIT)
     assert out.read_text().count("server") == 9
     for pattern, others, left in ((":8665", many[:1], 8), (":866[59]", [], 6)):
@@ -348,7 +348,7 @@ async def test_a_spare_serves_when_the_others_are_refused(template: Path, tmp_pa
     pools = Pools()
     pools.take(Lookup("orders", [make_instance(port=8666), make_instance(port=1, weight=0)]))
     file = OutputFile(out, check=f"! grep 8666 {out} && grep =1 {out}")
-    await Keeping(Template(template), PoolFollowing([], pools, print), file).once(LIMIT)
+    await RenderLoop(Template(template), ServiceWatch([], pools, print), file).once(LIMIT)
     assert out.read_text() == "1=1 "
 
 
@@ -371,7 +371,7 @@ def test_a_template_without_an_end_is_refused(
     """A template fails if its output is too long."""
     monkeypatch.setattr(_templates, "_LONGEST", 1000)
     template.write_text(LOOPS.replace("BODY", "{{ b }}"))
-    with pytest.raises(Unfit, match="more than 1000 characters"):
+    with pytest.raises(RenderFailed, match="more than 1000 characters"):
         Template(template).render(pools_of(ONE))
 
 
@@ -388,7 +388,7 @@ async def test_a_template_has_a_limit_of_time(
     """Jinja computes the power while it reads the file."""
     monkeypatch.setattr(_limited_process, "SECONDS", 0.2)
     await trio.Path(template).write_text(text)
-    with pytest.raises(Unfit, match=r"it takes over 0\.2 s"):
+    with pytest.raises(RenderFailed, match=r"it takes over 0\.2 s"):
         await run_template(template)
 
 
@@ -397,7 +397,7 @@ async def test_a_template_has_a_limit_of_time(
 async def test_a_template_has_a_limit_of_memory(template: Path) -> None:
     """The text need not be printed."""
     await trio.Path(template).write_text("{{ ('x' * 2 ** 31) | length }}")
-    with pytest.raises(Unfit, match="line 1: it needs over 1024 MiB"):
+    with pytest.raises(RenderFailed, match="line 1: it needs over 1024 MiB"):
         await run_template(template)
 
 
@@ -434,11 +434,11 @@ async def test_a_template_cannot_ask_for_services_without_end(template: Path) ->
     async with open_peer(PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
         assert peer.http_address is not None
         at = read_peer(format_address(peer.http_address), {})
-        following = PoolFollowing([at], Pools(trusting=True), lambda _: None)
+        following = ServiceWatch([at], Pools(trusting=True), lambda _: None)
         async with trio.open_nursery() as nursery:
             await nursery.start(following.serve)
             with pytest.raises(UserError, match="at most 100 services"):
-                await Keeping(Template(template), following, None).once(LIMIT)
+                await RenderLoop(Template(template), following, None).once(LIMIT)
             nursery.cancel_scope.cancel()
 
 

@@ -19,9 +19,14 @@ from vendors.old_registry import ANSWERS, old_registry
 
 from gossamer.cli.importing._consul import Answer, ConsulRegistry
 from gossamer.cli.importing._entries import ForeignEntry
-from gossamer.cli.importing._eureka import Away, ForeignRegistry, Servers, read_servers
+from gossamer.cli.importing._eureka import (
+    EurekaServers,
+    ForeignRegistry,
+    RegistryUnavailable,
+    read_servers,
+)
 from gossamer.cli.importing._eureka_listing import ForeignListing, Unreadable
-from gossamer.cli.importing._instance_copies import Copies
+from gossamer.cli.importing._instance_copies import InstanceCopies
 from gossamer.cli.importing._polling import UntimedCopies
 
 FIRST, SECOND, FOURTH = (f"192.0.2.{number}:orders:8080" for number in (1, 2, 4))
@@ -184,8 +189,8 @@ def test_a_damaged_answer_is_none() -> None:
     """Damaged compressed data must not end the command."""
     with old_registry() as old:
         old.damages = True
-        with pytest.raises(Away):
-            Servers(read_servers([f"eureka://{old.url}"]), None).ask("apps")
+        with pytest.raises(RegistryUnavailable):
+            EurekaServers(read_servers([f"eureka://{old.url}"]), None).ask("apps")
 
 
 @pytest.mark.sockets
@@ -194,7 +199,7 @@ def test_the_clock_of_the_other_registry_may_be_wrong(ahead: float) -> None:
     """Each response has the server's time, which the command uses for leases."""
     with old_registry() as old:
         old.ahead = ahead
-        servers = Servers(read_servers([f"eureka://{old.url}"]), None)
+        servers = EurekaServers(read_servers([f"eureka://{old.url}"]), None)
         servers.ask("apps")
     assert servers.ahead == pytest.approx(ahead, abs=2)
     assert servers.now() == pytest.approx(time.time() + ahead, abs=2)
@@ -216,7 +221,7 @@ DAYS = 3 * 86_400
 
 def test_a_service_that_moves_to_the_mesh_and_back_is_never_lost() -> None:
     """A service's own registration wins; its lease is renewed only if it has since gone back."""
-    copies = Copies()
+    copies = InstanceCopies()
     assert copies.judge(entry(50), None, 0) == "copy"
     copies.copied["ORDERS", "one"] = 0
     assert copies.judge(entry(50), COPY, 30) == "copy"
@@ -230,7 +235,7 @@ def test_what_has_ended_in_the_mesh_comes_back_only_when_it_registers_anew(
     shown: dict[str, Any],
 ) -> None:
     """A server in self-preservation lists ended instances as long as it runs."""
-    copies = Copies()
+    copies = InstanceCopies()
     if shown is COPY:
         copies.copied["ORDERS", "one"] = 0
     copies.judge(entry(50), shown, 0)
@@ -242,7 +247,7 @@ def test_what_has_ended_in_the_mesh_comes_back_only_when_it_registers_anew(
 
 def test_a_server_that_takes_over_does_not_bring_back_what_has_ended() -> None:
     """The server shows new registration times, but the clients' own timestamps are old."""
-    copies = Copies()
+    copies = InstanceCopies()
     copies.judge(entry(50, "49"), OWN, 0)
     assert copies.judge(entry(50, "49"), None, 30) == "leave"
     assert copies.judge(entry(51, "49"), None, 60) == "leave"  # replicated a second later
@@ -253,7 +258,7 @@ def test_a_server_that_takes_over_does_not_bring_back_what_has_ended() -> None:
 
 def test_what_ended_before_the_command_began_stays_ended() -> None:
     """The peer remembers the end; the other registry's clock is a minute slow."""
-    copies = Copies()
+    copies = InstanceCopies()
     copies.ahead = -60
     copies.note_ends([(("ORDERS", "one"), "1970-01-01T00:10:00.000Z")])
     assert copies.judge(entry(530), None, 0) == "leave"
@@ -262,13 +267,13 @@ def test_what_ended_before_the_command_began_stays_ended() -> None:
 
 def test_who_is_in_both_registries_lives_by_the_newer_word() -> None:
     """At first, only the times show which registry its client uses."""
-    assert Copies().judge(entry(50), OWN, 0) == "leave"
-    assert Copies().judge(entry(150), OWN, 0) == "renew"
+    assert InstanceCopies().judge(entry(50), OWN, 0) == "leave"
+    assert InstanceCopies().judge(entry(150), OWN, 0) == "renew"
 
 
 def test_copies_that_a_restart_has_lost_come_back() -> None:
     """A peer without a data directory lost the copies; they were never deregistered."""
-    copies = Copies()
+    copies = InstanceCopies()
     copies.copied["ORDERS", "one"] = 0
     copies.start_anew()
     assert copies.judge(entry(50), None, 10) == "copy"
@@ -276,7 +281,7 @@ def test_copies_that_a_restart_has_lost_come_back() -> None:
 
 def test_a_restart_during_a_look_ends_nothing() -> None:
     """The command notices the restart in its next round; earlier ends remain valid."""
-    copies = Copies()
+    copies = InstanceCopies()
     copies.copied["ORDERS", "one"] = 0
     assert copies.judge(entry(50), None, 10) == "leave"
     copies.start_anew()
@@ -474,6 +479,6 @@ async def test_a_lower_index_of_consul_ends_nothing() -> None:
     await registry.fetch()
     assert set(registry.listing.take_changes().ended) == {("shop", "two@192.0.2.1")}
     consul.index, consul.nodes = 6, ()  # as for a token that has lost its rights
-    with pytest.raises(Away, match="CONSUL_HTTP_TOKEN"):
+    with pytest.raises(RegistryUnavailable, match="CONSUL_HTTP_TOKEN"):
         await registry.fetch()
     assert not registry.listing.take_changes().ended

@@ -15,7 +15,7 @@ from real.processes import Peers, RunningPeer, eventually, meanwhile, peers_in
 from real.web_servers import free_port
 from vendors.recorded_nacos import recorded_nacos
 
-from gossamer.cli.importing._eureka import Away
+from gossamer.cli.importing._eureka import RegistryUnavailable
 from gossamer.cli.importing._nacos import NacosServers
 from gossamer.peers.system.inputs import Credentials
 
@@ -90,9 +90,9 @@ async def test_a_user_logs_in_when_a_server_wants_one() -> None:
             servers = NacosServers([f"nacos://{old}"], Credentials(), user, "")
             return await servers.ask("v1/ns/instance/list?serviceName=x")
 
-        with pytest.raises(Away, match="set NACOS_USERNAME and NACOS_PASSWORD"):
+        with pytest.raises(RegistryUnavailable, match="set NACOS_USERNAME and NACOS_PASSWORD"):
             await ask(None)
-        with pytest.raises(Away, match="refuses NACOS_USERNAME") as refused:
+        with pytest.raises(RegistryUnavailable, match="refuses NACOS_USERNAME") as refused:
             await ask({"username": "nacos", "password": "wrong"})
         assert "wrong" not in str(refused.value)
         found = await ask({"username": "nacos", "password": "secret12"})

@@ -10,7 +10,7 @@ from gossamer.gossip import Key, KeyRing, Observer
 from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.peers import GossamerError
 from gossamer.peers.runtime.encryption import Keys
-from gossamer.peers.runtime.encryption._key_decisions import Decisions
+from gossamer.peers.runtime.encryption._key_decisions import KeyDecisions
 from gossamer.peers.state.records import KEYS_RECORD
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Mesh, SimulatedPeer
@@ -61,7 +61,7 @@ class KeyHolders:
         self._of: dict[str, Keys] = {}
         self._seals: dict[str, KeyedSeal] = {}
         self.files: dict[str, KeyRing | None] = {}
-        self._decisions: dict[str, Decisions] = {}
+        self._decisions: dict[str, KeyDecisions] = {}
         self.default = keys
         # Everything that any peer sealed.
         self.sealed: list[bytes] = []
@@ -116,7 +116,7 @@ class KeyHolders:
         keys = Keys(
             peer.gossip,
             self._seals[peer.name],
-            self._decisions.get(peer.name, Decisions()),
+            self._decisions.get(peer.name, KeyDecisions()),
             wall=peer.wall,
             save=partial(self._save, peer.name),
             now=self._mesh.now,
@@ -125,7 +125,7 @@ class KeyHolders:
         registry = Registry(peer.gossip, wall=peer.wall, families={KEYS_RECORD: keys})
         peer.followers += [registry, Observer(keys.handle_all)]
 
-    def _save(self, name: str, ring: KeyRing, decisions: Decisions) -> None:
+    def _save(self, name: str, ring: KeyRing, decisions: KeyDecisions) -> None:
         if name in self.full:
             raise GossamerError("no room is left on the disk")
         self.files[name] = ring

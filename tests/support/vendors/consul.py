@@ -9,7 +9,7 @@ from virtual.http_wire import Lab, Reply, Wire, serve_lab
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.consul.server import ConsulMount
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.system.http import HttpFront
 
 
@@ -53,9 +53,9 @@ class Client:
 
 
 @asynccontextmanager
-async def open_client(peer: Peer, access: Gatekeeper | None = None) -> AsyncIterator[Client]:
+async def open_client(peer: Peer, access: Authenticator | None = None) -> AsyncIterator[Client]:
     """Serve a peer's Consul API, and return a client of it."""
-    access = access or Gatekeeper(PeerConfig(name=peer.name))
+    access = access or Authenticator(PeerConfig(name=peer.name))
     kv, operator = access.guard_keys(peer.kv), access.guard_operator(peer)
     unseen = peer.kv._delete_unseen
     mount = ConsulMount(kv, operator, peer=peer.name, registry=peer, delete_unseen=unseen)

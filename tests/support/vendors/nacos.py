@@ -10,7 +10,7 @@ from virtual.http_wire import Lab, Reply, Wire, serve_lab
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.nacos.server import NacosFront
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 
 
 class Client:
@@ -64,7 +64,7 @@ async def open_client(
     peer: Peer, config: PeerConfig | None = None, *, address: str = ""
 ) -> AsyncIterator[Client]:
     """Serve Nacos' interface of a peer, and return a client of it."""
-    access = Gatekeeper(config or peer.config)
+    access = Authenticator(config or peer.config)
     front = NacosFront(
         peer,
         peer.kv,

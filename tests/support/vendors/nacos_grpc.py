@@ -10,7 +10,7 @@ import trio
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.nacos.server import NacosFront
 from gossamer.peers.fronts.nacos.server._grpc_payload import read_payload
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.system.grpc import GrpcCall, GrpcStream
 from gossamer.peers.system.http import HttpError, RemoteEnd
 
@@ -148,7 +148,7 @@ async def serving(
     peer: Peer, config: PeerConfig | None = None
 ) -> AsyncIterator[Callable[[], GrpcClient]]:
     """Run the interface of a peer without sockets; yield a function that returns new clients."""
-    access = Gatekeeper(config or peer.config)
+    access = Authenticator(config or peer.config)
     kv = access.guard_keys(peer.kv)
     front = NacosFront(peer, peer.kv, guarded_kv=kv, access=access, supervisor=peer.supervisor)
     ports = iter(range(40_000, 50_000))

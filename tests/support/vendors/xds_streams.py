@@ -16,7 +16,7 @@ from google.protobuf.json_format import MessageToDict, ParseDict
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.xds._discovery import Discovery
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.system.grpc import GrpcCall, GrpcStream
 from gossamer.peers.system.http import HttpError, RemoteEnd
 
@@ -48,7 +48,7 @@ class XdsStream:
         """That of the last response of each type."""
         response = DeltaDiscoveryResponse if delta else DiscoveryResponse
         self._sent = _Sent(response.FromString)
-        access = Gatekeeper(discovery._catalog.config)
+        access = Authenticator(discovery._catalog.config)
         headers = [("authorization", f"Bearer {token}")] if token else []
         call = GrpcCall(RemoteEnd(address="192.0.2.10"), "ipv4:192.0.2.10:1", headers, access)
         self._refusal: HttpError | None = None

@@ -13,7 +13,7 @@ import trio.testing
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeLimits, NativeMount
 from gossamer.peers.model.api import Catalog
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.system.http import (
     HttpError,
     HttpFront,
@@ -203,7 +203,7 @@ async def serve_lab(server: HttpServer) -> AsyncIterator[Lab]:
 
 @asynccontextmanager
 async def open_peer_lab(
-    peer: Peer, limits: NativeLimits = NativeLimits(), access: Gatekeeper | None = None
+    peer: Peer, limits: NativeLimits = NativeLimits(), access: Authenticator | None = None
 ) -> AsyncIterator[Lab]:
     """Serve a peer's native API until the block ends."""
     operator = peer if access is None else access.guard_operator(peer)

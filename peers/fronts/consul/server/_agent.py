@@ -35,7 +35,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._catalog import check_joined
-from ._ids import OWN_MOST, Ids, may_change
+from ._ids import OWN_MOST, IdIndex, may_change
 from ._mapping import (
     DATACENTER,
     Document,
@@ -69,7 +69,12 @@ class Agent:
     """The handlers of requests below `/v1/agent`, and of changes of the catalog."""
 
     def __init__(
-        self, catalog: Catalog, registry: Reading, nodes: Nodes, ids: Ids, maintenance: Maintenance
+        self,
+        catalog: Catalog,
+        registry: Reading,
+        nodes: Nodes,
+        ids: IdIndex,
+        maintenance: Maintenance,
     ) -> None:
         self._catalog = catalog
         self._registry = registry

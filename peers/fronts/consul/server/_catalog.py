@@ -7,14 +7,14 @@ import trio
 from gossamer.peers.model.api import Reading
 from gossamer.peers.system.http import Answer, Headers, HttpError, Pending, Query, Request, Response
 
-from ._lists import Listed, Lists, Question
+from ._lists import EncodedList, ListCache, ListQuery
 from ._requests import read_flag, read_query, read_wait
 
 
-class Reads:
+class CatalogHandlers:
     """The handlers of requests for lists."""
 
-    def __init__(self, catalog: Reading, lists: Lists, peer: str) -> None:
+    def __init__(self, catalog: Reading, lists: ListCache, peer: str) -> None:
         self._peer = peer
         self._catalog = catalog
         self._lists = lists
@@ -24,7 +24,7 @@ class Reads:
         query = read_query(request)
         if not kind.startswith("agent"):  # an agent lists its own services without a leader
             check_joined(self._catalog)
-        question = Question(
+        question = ListQuery(
             kind,
             request.namespace,
             request.parameters.get("name", ""),
@@ -40,7 +40,7 @@ class Reads:
             return _respond(question, found)
         return Pending(partial(self._wait, question, index, wait), abandoned=True)
 
-    async def _wait(self, question: Question, index: int | None, wait: float) -> Response:
+    async def _wait(self, question: ListQuery, index: int | None, wait: float) -> Response:
         found = await self._lists.wait(question)
         with trio.move_on_after(wait):
             while found.index == index:
@@ -49,7 +49,7 @@ class Reads:
         return _respond(question, found)
 
 
-def _respond(question: Question, found: Listed) -> Response:
+def _respond(question: ListQuery, found: EncodedList) -> Response:
     # The agent's lists cannot be followed at an agent of Consul either.
     headers = () if question.kind.startswith("agent") else show_index(found.index)
     return Response(200, found.body, headers=headers)

@@ -38,7 +38,7 @@ _Places = BoundedMap[tuple[str, str], tuple[str, str]]
 """By namespace and id of Consul: the full name of the service, and the id in the registry."""
 
 
-class Ids:
+class IdIndex:
     """The ids of services and checks at this peer, in all namespaces."""
 
     def __init__(self, registry: Reading, nodes: Nodes) -> None:

@@ -18,10 +18,10 @@ import trio
 
 from gossamer.peers.model import ALL_NAMESPACES, Instance, Unavailable, full_name, split_name
 from gossamer.peers.model.api import Reading
-from gossamer.peers.system.http import HttpError, SharedAnswers, encode_json
+from gossamer.peers.system.http import HttpError, ResponseCache, encode_json
 
 from ._filter import CHECK, ENTRY, IN_CATALOG, NODE, SERVICE, Predicate, read_filter
-from ._ids import Ids
+from ._ids import IdIndex
 from ._mapping import (
     Document,
     Node,
@@ -42,7 +42,7 @@ _PACE = 0.1
 _FILTERED_BYTES = 8 * 1024 * 1024
 
 
-class Item(NamedTuple):
+class ListItem(NamedTuple):
     """A part of a list."""
 
     name: str | None
@@ -52,7 +52,7 @@ class Item(NamedTuple):
     """The instance whose id the name is."""
 
 
-class Question(NamedTuple):
+class ListQuery(NamedTuple):
     """A list, with the conditions of a request."""
 
     kind: str
@@ -93,7 +93,7 @@ _OF_SERVICES = ("health/service", "catalog/service", "health/checks")
 
 
 @dataclass(slots=True, eq=False)
-class Listed:
+class EncodedList:
     """An encoded list."""
 
     index: int
@@ -119,35 +119,35 @@ class _Waiting:
     number: int = 0
 
 
-class Lists:
+class ListCache:
     """The present lists."""
 
-    def __init__(self, registry: Reading, nodes: Nodes, ids: Ids) -> None:
+    def __init__(self, registry: Reading, nodes: Nodes, ids: IdIndex) -> None:
         self._registry = registry
         self._nodes = nodes
         self._ids = ids
-        self._plain = SharedAnswers[Question, Listed]()
-        self._filtered = SharedAnswers[Question, Listed](size=_FILTERED_BYTES)
+        self._plain = ResponseCache[ListQuery, EncodedList]()
+        self._filtered = ResponseCache[ListQuery, EncodedList](size=_FILTERED_BYTES)
         self._begun = 0
-        self._waiting: dict[Question, _Waiting] = {}
+        self._waiting: dict[ListQuery, _Waiting] = {}
         self._due = trio.Event()
 
-    def _shared(self, question: Question) -> SharedAnswers[Question, Listed]:
+    def _shared(self, question: ListQuery) -> ResponseCache[ListQuery, EncodedList]:
         return self._filtered if question.where else self._plain
 
-    def at_once(self, question: Question) -> Listed | None:
+    def at_once(self, question: ListQuery) -> EncodedList | None:
         """Return a list if it is cached or short; None if the caller must wait for it."""
         kept = self._shared(question).find(question, self._is_new(question))
         if kept is not None or question.where:
             return kept
         return self._plain.make_at_once(question, self._encode(question))
 
-    async def wait(self, question: Question) -> Listed:
+    async def wait(self, question: ListQuery) -> EncodedList:
         """Return a list of this moment, or a later one; raises 400 for its filter."""
         making = partial(self._encode, question)
         return await self._shared(question).wait(question, self._is_new(question), making)
 
-    async def changed(self, question: Question, known: Listed) -> None:
+    async def changed(self, question: ListQuery, known: EncodedList) -> None:
         """Return when a list may have another index than a known one.
 
         Raises `Unavailable` when the peer stops.
@@ -195,18 +195,18 @@ class Lists:
         async for _ in self._registry.watch_events(kind="member", last=0):
             self._due.set()
 
-    def _seen(self, question: Question) -> int:
+    def _seen(self, question: ListQuery) -> int:
         version = self._nodes.version
         if question.service is not None:
             return self._registry.index(question.service)
         return self._registry.index(None) + version
 
-    def _is_new(self, question: Question) -> Callable[[Listed], bool]:
+    def _is_new(self, question: ListQuery) -> Callable[[EncodedList], bool]:
         # Round trips change without an index.
         seen, begun = None if question.near else self._seen(question), self._begun
         return lambda listed: listed.seen == seen or listed.number >= begun
 
-    def _encode(self, question: Question) -> Generator[None, None, Listed]:
+    def _encode(self, question: ListQuery) -> Generator[None, None, EncodedList]:
         seen, begun = self._seen(question), self._begun
         self._begun += 1
         pieces: list[bytes] = []
@@ -241,9 +241,9 @@ class Lists:
         last = self._shared(question).last(question)
         if last is not None and last.body == body:
             index = last.index
-        return Listed(index, seen, begun, body)
+        return EncodedList(index, seen, begun, body)
 
-    def _items(self, question: Question) -> Iterator[Item | None]:
+    def _items(self, question: ListQuery) -> Iterator[ListItem | None]:
         """Yield the items of a list, and None after other work, such as an instance without any."""
         kind, fits = question.kind, read_filter(question.where, FIELDS[question.kind])
         yield None
@@ -253,12 +253,12 @@ class Lists:
         peers, hosts = self._nodes.peers(), set[str | None]()
         if kind == "agent/checks":
             checks = peers[self._nodes.own].checks[1:]
-            yield from (Item(each["CheckID"], each) for each in checks if fits(each))
+            yield from (ListItem(each["CheckID"], each) for each in checks if fits(each))
         if kind in {"catalog/nodes", "health/node", "health/state"}:
             for node in peers.values():
                 for each in [node.document] if kind == "catalog/nodes" else node.checks:
                     is_asked = _has_meta(node, question) and _fits(each, question, fits)
-                    yield Item(None, each) if is_asked else None
+                    yield ListItem(None, each) if is_asked else None
         for service in self._registry.services(question.namespace):
             tags: dict[str, None] | None = None
             for item in self._of_service(service.name, question, fits):
@@ -267,19 +267,19 @@ class Lists:
                     tags |= dict.fromkeys(item.document)
                     yield None
                 elif item is not None and kind == "catalog/nodes":
-                    yield None if item.name in hosts else Item(None, item.document)
+                    yield None if item.name in hosts else ListItem(None, item.document)
                     hosts.add(item.name)
                 else:
                     yield item
             if tags is not None:
-                yield Item(split_name(service.name)[1], list(tags))
+                yield ListItem(split_name(service.name)[1], list(tags))
 
     def _of_service(
-        self, service: str, question: Question, fits: Predicate
-    ) -> Iterator[Item | None]:
+        self, service: str, question: ListQuery, fits: Predicate
+    ) -> Iterator[ListItem | None]:
         if question.near and question.service is not None:
             self._nodes.peers()  # with the latest round trips
-        later: list[tuple[float, Sequence[Item]]] = []
+        later: list[tuple[float, Sequence[ListItem]]] = []
         for instance in self._registry.lookup(service, all=True):
             try:
                 found = self._show(instance, question, fits)
@@ -295,17 +295,17 @@ class Lists:
         for _, found in sorted(later, key=lambda each: each[0]):
             yield from found
 
-    def _show_own(self, instance: Instance, kind: str, fits: Predicate) -> Sequence[Item]:
+    def _show_own(self, instance: Instance, kind: str, fits: Predicate) -> Sequence[ListItem]:
         """Return the items for an instance that was registered at this peer."""
         if not self._nodes.is_own(instance):
             return ()
         if kind == "agent/services":
             shown = show_own(instance, self._nodes.of(instance))
-            return (Item(shown["ID"], shown, instance),) if fits(shown) else ()
+            return (ListItem(shown["ID"], shown, instance),) if fits(shown) else ()
         checks = show_checks(instance, self._nodes.own)
-        return [Item(each["CheckID"], each, instance) for each in checks if fits(each)]
+        return [ListItem(each["CheckID"], each, instance) for each in checks if fits(each)]
 
-    def _show(self, instance: Instance, question: Question, fits: Predicate) -> Sequence[Item]:
+    def _show(self, instance: Instance, question: ListQuery, fits: Predicate) -> Sequence[ListItem]:
         """Return the items for one instance, if it meets the conditions."""
         if question.kind.startswith("agent"):
             return self._show_own(instance, question.kind, fits)
@@ -319,38 +319,38 @@ class Lists:
             return ()
         if kind == "catalog/nodes":
             is_asked = not node.checks and fits(node.document)  # peers have checks
-            return (Item(node.name, node.document),) if is_asked else ()
+            return (ListItem(node.name, node.document),) if is_asked else ()
         if kind.startswith("catalog"):
             shown = show_in_catalog(instance, node)
             if not fits(shown):
                 return ()
             if kind == "catalog/services":
-                return (Item(None, tags_of(instance)),)
+                return (ListItem(None, tags_of(instance)),)
             if kind == "catalog/node":
-                return (Item(shown["ServiceID"], show_service(instance, node), instance),)
-            return (Item(None, shown),)
+                return (ListItem(shown["ServiceID"], show_service(instance, node), instance),)
+            return (ListItem(None, shown),)
         checks = show_checks(instance, node.name)
         if kind != "health/service":
-            return [Item(None, each) for each in checks if _fits(each, question, fits)]
+            return [ListItem(None, each) for each in checks if _fits(each, question, fits)]
         # Lookups show an instance of a dead peer only as long as it is to be called.
         # The instances of a peer in maintenance have checks that say so.
         checks = [*({**each, "Status": "passing"} for each in node.checks[:1]), *checks]
         if question.passing and any(each["Status"] != "passing" for each in checks):
             return ()
         entry = {"Node": node.document, "Service": show_service(instance, node), "Checks": checks}
-        return (Item(None, entry),) if fits(entry) else ()
+        return (ListItem(None, entry),) if fits(entry) else ()
 
 
 def _seniority(instance: Instance) -> tuple[bool, float]:
     return not is_from_client(instance), instance.registered_at
 
 
-def _has_meta(node: Node, question: Question) -> bool:
+def _has_meta(node: Node, question: ListQuery) -> bool:
     metadata: Document = node.document["Meta"]
     return all(metadata.get(name) == value for name, value in question.meta)
 
 
-def _fits(document: Document, question: Question, fits: Predicate) -> bool:
+def _fits(document: Document, question: ListQuery, fits: Predicate) -> bool:
     """Whether a node or a check meets the conditions."""
     if question.kind == "health/node" and document["Node"] != question.name:
         return False

@@ -42,10 +42,10 @@ from gossamer.peers.system.http import (
 )
 
 from ._agent import Agent, Maintenance
-from ._catalog import Reads, show_index
-from ._ids import Ids
+from ._catalog import CatalogHandlers, show_index
+from ._ids import IdIndex
 from ._kv import WHY_NO_LOCKS, DeleteUnseen, Keys
-from ._lists import Lists
+from ._lists import ListCache
 from ._mapping import DATACENTER
 from ._nodes import Nodes
 from ._requests import in_slices, read_namespaces
@@ -139,12 +139,12 @@ class ConsulMount:
         self._peer = peer
         self._registry = registry
         self._nodes = Nodes(registry, peer)
-        self._ids = Ids(registry, self._nodes)
-        self._lists = Lists(registry, self._nodes, self._ids)
+        self._ids = IdIndex(registry, self._nodes)
+        self._lists = ListCache(registry, self._nodes, self._ids)
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
-        reads = Reads(catalog, self._lists, self._peer)
+        reads = CatalogHandlers(catalog, self._lists, self._peer)
         agent = Agent(catalog, self._registry, self._nodes, self._ids, self._maintenance)
         found: list[tuple[str, str, Handler]] = [
             ("GET", path, partial(reads.answer, path[1:].removesuffix("/{name}")))

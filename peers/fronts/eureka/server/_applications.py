@@ -42,7 +42,7 @@ Subject = tuple[str, str]
 
 
 @dataclass(slots=True, eq=False)
-class Shown:
+class CachedInstance:
     """An instance with its last change, and its encoded forms."""
 
     instance: Instance
@@ -71,7 +71,7 @@ class Change(NamedTuple):
     """When a change of an instance arrived, and its state since then."""
 
     at: float
-    shown: Shown
+    shown: CachedInstance
 
 
 class Applications:
@@ -89,7 +89,7 @@ class Applications:
         self._statuses: Counter[str] = Counter()
         # Versions begin with another number at each peer, and after each restart.
         self._first = secrets.randbelow(INT_MOST)
-        self.by_name: dict[str, dict[str, Shown]] = {}
+        self.by_name: dict[str, dict[str, CachedInstance]] = {}
         """Each application's instances by id."""
         self.changes: OrderedDict[Subject, Change] = OrderedDict()
         """The last change of each instance that changed recently, the oldest first."""
@@ -100,7 +100,7 @@ class Applications:
         self.registered: deque[tuple[float, Subject]] = deque(maxlen=LAST)
         self.cancelled: deque[tuple[float, Subject]] = deque(maxlen=LAST)
         for at, instance in catalog.ended():
-            shown = Shown(instance, "DELETED", time.time() + at - clock())
+            shown = CachedInstance(instance, "DELETED", time.time() + at - clock())
             self._keep((instance.service.upper(), instance.id), shown, at)
 
     @property
@@ -165,12 +165,12 @@ class Applications:
                 continue
         raise NotFound(f"application {app.upper()} has no instance {id!r}", field="id")
 
-    def show(self, app: str, id: str) -> Shown:
+    def show(self, app: str, id: str) -> CachedInstance:
         """As `find`, with the instance's last change."""
         instance = self.find(app, id)
         self.notice()
         shown = self.by_name.get(app.upper(), {}).get(id)
-        return shown if shown and shown.instance is instance else Shown(instance, "ADDED")
+        return shown if shown and shown.instance is instance else CachedInstance(instance, "ADDED")
 
     def has_ended(self, app: str, id: str, within: float) -> bool:
         """Whether an instance has ended within the last seconds."""
@@ -179,7 +179,7 @@ class Applications:
             return False
         return self._clock() - change.at < within
 
-    def leave_out(self, app: str, shown: Shown) -> None:
+    def leave_out(self, app: str, shown: CachedInstance) -> None:
         """Leave an instance that cannot be encoded out of all answers, until it changes."""
         instance = shown.instance
         self._aside.setdefault(app, {})[instance.id] = instance
@@ -209,7 +209,7 @@ class Applications:
             old = known.get(key)
             action = _compare(old, instance)
             if action is not None:
-                known[key] = shown = Shown(instance, action)
+                known[key] = shown = CachedInstance(instance, action)
                 self._statuses[instance.status] += 1
                 self._note((app, key), shown, old)
             elif old is not None:
@@ -219,7 +219,7 @@ class Applications:
         gone = [key for key in known if key not in found]
         for number, key in enumerate(gone, 1):
             old = known.pop(key)
-            self._note((app, key), Shown(old.instance, "DELETED", time.time()), old)
+            self._note((app, key), CachedInstance(old.instance, "DELETED", time.time()), old)
             if number % SLICE == 0:
                 yield
         if not known:
@@ -240,13 +240,13 @@ class Applications:
             del self._names[app]
         return found
 
-    def _note(self, subject: Subject, shown: Shown, old: Shown | None) -> None:
+    def _note(self, subject: Subject, shown: CachedInstance, old: CachedInstance | None) -> None:
         if old is not None:
             self._statuses[old.instance.status] -= 1
         self.updates += 1
         self._keep(subject, shown, self._clock())
 
-    def _keep(self, subject: Subject, shown: Shown, at: float) -> None:
+    def _keep(self, subject: Subject, shown: CachedInstance, at: float) -> None:
         self.changes.pop(subject, None)
         self.changes[subject] = Change(at, shown)
         if len(self.changes) > CHANGES:
@@ -268,7 +268,7 @@ def write_hashcode(statuses: Mapping[str, int]) -> str:
     return "".join(f"{name}_{count}_" for name, count in sorted(statuses.items()) if count)
 
 
-def _compare(old: Shown | None, instance: Instance) -> Action | None:
+def _compare(old: CachedInstance | None, instance: Instance) -> Action | None:
     """Return the action for clients; None if they see no difference, as with another owner."""
     if old is None or _registration_fields(old.instance) != _registration_fields(instance):
         return "ADDED"  # also for a repeated registration, as on Eureka's server

@@ -7,8 +7,8 @@ from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import HttpError, Request, Response
 
 from ._applications import Applications
-from ._reads import EurekaReads
-from ._writes import Writes
+from ._reads import ReadHandlers
+from ._writes import WriteHandlers
 
 
 class Handlers:
@@ -17,8 +17,8 @@ class Handlers:
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
         self.applications = Applications(catalog)
-        self.reads = EurekaReads(catalog, self.applications)
-        self.writes = Writes(catalog, self.applications)
+        self.reads = ReadHandlers(catalog, self.applications)
+        self.writes = WriteHandlers(catalog, self.applications)
 
     def show_status(self, request: Request) -> Response:
         """Return the state of this peer in Eureka's form."""

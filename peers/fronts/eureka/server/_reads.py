@@ -22,11 +22,11 @@ from gossamer.peers.system.http import (
     Pending,
     Request,
     Response,
-    SharedAnswers,
+    ResponseCache,
     shorten,
 )
 
-from ._applications import Applications, Change, Shown, Subject, write_hashcode
+from ._applications import Applications, CachedInstance, Change, Subject, write_hashcode
 
 Kind = Literal["apps", "delta", "app", "vip", "svip"]
 
@@ -40,7 +40,7 @@ COMPRESSED, COPIED = 250, 2000
 _LEVEL = 3
 
 
-class EurekaQuestion(NamedTuple):
+class EurekaQuery(NamedTuple):
     """The content of an answer, and its form."""
 
     kind: Kind
@@ -62,11 +62,11 @@ class Body(NamedTuple):
         return len(self.data)
 
 
-Groups = dict[str, list[Shown]]
+Groups = dict[str, list[CachedInstance]]
 """Instances by application."""
 
 
-class Bodies:
+class BodyCache:
     """A cache of answers."""
 
     def __init__(
@@ -77,9 +77,9 @@ class Bodies:
         """`set_aside` is called for each instance that cannot be encoded and so is left out."""
         self._applications = applications
         self._set_aside = set_aside
-        self._shared = SharedAnswers[EurekaQuestion, Body](answers=ANSWERS)
+        self._shared = ResponseCache[EurekaQuery, Body](answers=ANSWERS)
 
-    def at_once(self, question: EurekaQuestion) -> Body | None:
+    def at_once(self, question: EurekaQuery) -> Body | None:
         """Return the answer if it is cached or small; None if the caller must wait for it."""
         for _ in self._applications.refresh():
             return None
@@ -87,7 +87,7 @@ class Bodies:
         kept = self._shared.find(question, lambda body: body.state >= state)
         return kept or self._shared.make_at_once(question, self._make(question))
 
-    async def wait(self, question: EurekaQuestion) -> Body:
+    async def wait(self, question: EurekaQuery) -> Body:
         """Return an answer with the present state, or a later one."""
         for _ in self._applications.refresh():
             await trio.lowlevel.checkpoint()
@@ -96,7 +96,7 @@ class Bodies:
             question, lambda body: body.state >= state, lambda: self._make(question)
         )
 
-    def _make(self, question: EurekaQuestion) -> Generator[None, None, Body]:
+    def _make(self, question: EurekaQuery) -> Generator[None, None, Body]:
         """Return an answer; yield after each slice."""
         form, known = question.form, self._applications
         if question.kind in {"vip", "svip"}:
@@ -115,7 +115,7 @@ class Bodies:
         data = yield from _join(frame, groups, form, question.gzip)
         return Body(state, data, not groups)
 
-    def _select(self, question: EurekaQuestion) -> tuple[Frame, Groups]:
+    def _select(self, question: EurekaQuery) -> tuple[Frame, Groups]:
         """Return the frame and the instances of an answer, as of one moment."""
         kind, name, form, _ = question
         known = self._applications
@@ -207,13 +207,13 @@ _GZIP = ((b"Content-Encoding", b"gzip"),)
 _SMALL_LEVEL = 1
 
 
-class EurekaReads:
+class ReadHandlers:
     """The handlers of requests that only read."""
 
     def __init__(self, catalog: Catalog, applications: Applications) -> None:
         self._catalog = catalog
         self._applications = applications
-        self._bodies = Bodies(applications, self._set_aside)
+        self._bodies = BodyCache(applications, self._set_aside)
 
     def answer(self, kind: Kind, request: Request) -> Answer:
         """Return applications, their changes, or the instances of a virtual address."""
@@ -225,7 +225,7 @@ class EurekaReads:
         name = request.parameters.get("name", "")
         if kind == "app":
             name = name.upper()
-        question = EurekaQuestion(kind, name, read_form(request), takes_gzip(request))
+        question = EurekaQuery(kind, name, read_form(request), takes_gzip(request))
 
         async def wait() -> Response:
             return _respond(question, await self._bodies.wait(question))
@@ -247,7 +247,7 @@ class EurekaReads:
                 return self._respond_one(request, instances[wanted])
         raise NotFound(f"no application has an instance {shorten(wanted)!r}", field="id")
 
-    def _respond_one(self, request: Request, shown: Shown) -> Response:
+    def _respond_one(self, request: Request, shown: CachedInstance) -> Response:
         form = FORMS[read_form(request).xml, False]  # one instance is never compact
         try:
             piece = shown.encode(form)
@@ -282,7 +282,7 @@ class EurekaReads:
         self._catalog.set_aside(instance, error, by="eureka")
 
 
-def _respond(question: EurekaQuestion, body: Body) -> Response:
+def _respond(question: EurekaQuery, body: Body) -> Response:
     if question.kind == "app" and body.is_empty:
         raise HttpError(404, f"There is no application {shorten(question.name)}.")
     headers = _GZIP if question.gzip else ()

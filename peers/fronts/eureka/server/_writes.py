@@ -33,7 +33,7 @@ from ._errors import log_refusal
 LATE = 30.0
 
 
-class Writes:
+class WriteHandlers:
     """The handlers of requests that change instances."""
 
     def __init__(self, catalog: Catalog, applications: Applications) -> None:

@@ -20,7 +20,7 @@ from gossamer.peers.system.http import (
     encode_json,
 )
 
-from ._config_store import Past, Setting, Settings
+from ._config_store import ConfigRevision, ConfigStore, NacosConfig
 from ._pacing import Pacer
 from ._requests import Fields, agreed_namespace, need, read_namespace, read_number
 
@@ -51,7 +51,7 @@ def check_kept(fields: Mapping[str, object]) -> None:
 class ConfigurationRequests:
     """The handlers below `/cs`."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: ConfigStore) -> None:
         self._settings = settings
 
     def get(self, _: Request, fields: Fields) -> object:
@@ -244,7 +244,7 @@ def _page(fields: Fields, items: Sequence[T]) -> tuple[dict[str, int], Sequence[
     return frame, items[max(page - 1, 0) * size :][:size]
 
 
-def _describe(place: Place, found: Setting) -> dict[str, object]:
+def _describe(place: Place, found: NacosConfig) -> dict[str, object]:
     tenant, group, data_id = place
     return {
         "id": setting_key(*place),
@@ -259,7 +259,7 @@ def _describe(place: Place, found: Setting) -> dict[str, object]:
     }
 
 
-def _show_past(place: Place, number: int, past: Past) -> dict[str, object]:
+def _show_past(place: Place, number: int, past: ConfigRevision) -> dict[str, object]:
     written = show_moment(past.setting.modified_ms / 1000)
     return {
         **_describe(place, past.setting),

@@ -25,7 +25,7 @@ WHY_NO_CAS = (
 _DIGESTS = 10_000
 
 
-class Setting(NamedTuple):
+class NacosConfig(NamedTuple):
     """A configuration."""
 
     content: str
@@ -35,24 +35,24 @@ class Setting(NamedTuple):
     modified_ms: int
 
 
-def read_setting(found: KeyValue) -> Setting:
+def read_setting(found: KeyValue) -> NacosConfig:
     """Return the configuration in a key."""
     content = found.value.decode("utf-8", "replace")
     # Clients compare it with that of the text which they received.
     digest = md5(content.encode(), usedforsecurity=False).hexdigest()
-    return Setting(content, digest, type_of(found.content_type), round(found.written_at * 1000))
+    return NacosConfig(content, digest, type_of(found.content_type), round(found.written_at * 1000))
 
 
-class Past(NamedTuple):
+class ConfigRevision(NamedTuple):
     """An earlier text of a configuration, or one that lost to another writer."""
 
-    setting: Setting
+    setting: NacosConfig
     by: str
     is_deleted: bool
     is_conflict: bool
 
 
-class Settings:
+class ConfigStore:
     """The configurations of the mesh as clients of Nacos see them."""
 
     def __init__(self, kv: KeyValueAccess, *, own: KeyValueAccess | None = None) -> None:
@@ -62,7 +62,7 @@ class Settings:
         self._digests = BoundedMap[str, str](_DIGESTS)
         self._subscribers = Subscribers[str]()
 
-    def get(self, tenant: str, group: str, data_id: str) -> Setting | None:
+    def get(self, tenant: str, group: str, data_id: str) -> NacosConfig | None:
         """Return a configuration; None if there is none."""
         found = self._kv.get(setting_key(tenant, group, data_id))
         return None if found is None else read_setting(found)
@@ -83,13 +83,13 @@ class Settings:
             if place is not None:
                 yield place[1:]
 
-    def past(self, tenant: str, group: str, data_id: str) -> list[Past]:
+    def past(self, tenant: str, group: str, data_id: str) -> list[ConfigRevision]:
         """Return the last writes of a configuration, the latest first, and then its conflicts."""
         key = setting_key(tenant, group, data_id)
         writes = [(each, False) for each in self._kv.history(key)]
         lost = [(each, True) for each in self._kv.conflicts(key) if each.key == key]
         return [
-            Past(read_setting(each), each.by, each.is_deleted, is_conflict)
+            ConfigRevision(read_setting(each), each.by, each.is_deleted, is_conflict)
             for each, is_conflict in writes + lost
         ]
 

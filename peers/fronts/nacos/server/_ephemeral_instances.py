@@ -28,7 +28,7 @@ Place = tuple[str, str]
 """The full name of a service, and the id of an instance."""
 
 
-class Lives:
+class EphemeralInstances:
     """The instances of all connections of this peer."""
 
     def __init__(self, catalog: Catalog) -> None:

@@ -11,14 +11,14 @@ from gossamer.peers.system.grpc import GrpcHost, GrpcLimits
 from gossamer.peers.system.http import AccessControl, HttpFront
 from gossamer.peers.system.process import Supervisor, open_listeners
 
-from ._config_store import Settings
+from ._config_store import ConfigStore
 from ._grpc_clients import Clients
 from ._grpc_payload import MESSAGE_BYTES
 from ._grpc_requests import Requests
 from ._login import NacosAccess
 from ._mount import NacosMount
 from ._naming import Naming
-from ._protect_thresholds import Services
+from ._protect_thresholds import ProtectThresholds
 
 # Clients add it to the port of HTTP, which is all that they are told.
 _ABOVE = 1000
@@ -40,11 +40,11 @@ class NacosFront:
         supervisor: Supervisor,
     ) -> None:
         """`catalog` and `kv` are the peer's own, for work between requests."""
-        services = Services(guarded_kv, own=kv)
+        services = ProtectThresholds(guarded_kv, own=kv)
         naming = Naming(
             access.guard(catalog, lambda _: ()), own=catalog, protect=services.protect_threshold
         )
-        settings, nacos_access = Settings(guarded_kv, own=kv), NacosAccess(access)
+        settings, nacos_access = ConfigStore(guarded_kv, own=kv), NacosAccess(access)
         self.mount = NacosMount(naming, settings, services, nacos_access)
         self.http = HttpFront(
             [self.mount], name=self.name, access=nacos_access, supervisor=supervisor

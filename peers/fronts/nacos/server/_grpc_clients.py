@@ -46,7 +46,7 @@ class Unregistered(GossamerError):
         super().__init__("Connection is unregistered.")
 
 
-class Right(NamedTuple):
+class RequiredScope(NamedTuple):
     """A scope that something of a connection needs, and the token that came with it."""
 
     token: str
@@ -61,7 +61,7 @@ class Followed:
         self,
         client: "Client",
         kind: str,
-        right: Right,
+        right: RequiredScope,
         make: Callable[[], Mapping[str, object] | None],
         shared: Hashable = None,
     ) -> None:
@@ -98,7 +98,7 @@ class Client:
         self.is_over = False
         self.refusal: HttpError | None = None
         """Why it has lost its connection, if that is for lack of a right."""
-        self.registered: dict[str, Right] = {}
+        self.registered: dict[str, RequiredScope] = {}
         """What its instances need, by the names of their services."""
         # The scopes of each token that it has used, when they were last checked.
         self._scopes: dict[str, Scopes] = {}
@@ -221,7 +221,7 @@ class Client:
             self.leave(key)
 
 
-class Pushes:
+class GrpcPushes:
     """Collects what has changed, so that several changes become one push."""
 
     def __init__(self, delay: float) -> None:
@@ -257,8 +257,8 @@ class Clients:
         self._arrived = trio.Event()
         # Also those before their setup, and those beside a later stream of their connection.
         self._streaming: dict[Client, None] = {}
-        self.services = Pushes(0.3)
-        self.settings = Pushes(0.05)
+        self.services = GrpcPushes(0.3)
+        self.settings = GrpcPushes(0.05)
 
     async def find(self, call: GrpcCall) -> Client:
         """Return the client of a call; raises `Unregistered`.

@@ -11,8 +11,8 @@ from gossamer.peers.system.grpc import GrpcCall
 from gossamer.peers.system.http import HttpError, current_caller, shorten
 
 from ._config_routes import check_kept
-from ._config_store import Settings
-from ._grpc_clients import Client, Clients, Followed, Right, Unregistered, connection_id
+from ._config_store import ConfigStore
+from ._grpc_clients import Client, Clients, Followed, RequiredScope, Unregistered, connection_id
 from ._grpc_payload import SMALL_BYTES, Malformed, Oversized, read_envelope, write_payload
 from ._naming import Naming, Service
 from ._pacing import Pacer, take_turn
@@ -27,12 +27,12 @@ class _Request(NamedTuple):
     fields: Fields
     token: str
 
-    def require(self, verb: str, name: str) -> Right:
+    def require(self, verb: str, name: str) -> RequiredScope:
         """Raise 401 or 403 if the caller lacks a scope; the result is for later checks."""
         current_caller().require(verb, name)
-        return Right(self.token, verb, name)
+        return RequiredScope(self.token, verb, name)
 
-    def reading(self, namespace: str) -> Right:
+    def reading(self, namespace: str) -> RequiredScope:
         return self.require(*reading(namespace))
 
 
@@ -53,7 +53,7 @@ class Requests:
     """Answers requests with the services and configurations of the mesh."""
 
     def __init__(
-        self, catalog: Catalog, naming: Naming, settings: Settings, clients: Clients
+        self, catalog: Catalog, naming: Naming, settings: ConfigStore, clients: Clients
     ) -> None:
         self._catalog = catalog
         self._naming = naming
@@ -256,7 +256,11 @@ class _Setting(Followed):
     """A configuration that a client follows."""
 
     def __init__(
-        self, client: Client, right: Right, settings: Settings, place: tuple[str, str, str]
+        self,
+        client: Client,
+        right: RequiredScope,
+        settings: ConfigStore,
+        place: tuple[str, str, str],
     ) -> None:
         super().__init__(client, "ConfigChangeNotifyRequest", right, self._notify)
         self._settings = settings

@@ -16,7 +16,7 @@ from gossamer.peers.model import BadInput, NotFound
 from gossamer.peers.system.http import HttpError, Request
 
 from ._naming import Naming
-from ._protect_thresholds import Services
+from ._protect_thresholds import ProtectThresholds
 from ._requests import (
     Fields,
     need,
@@ -26,7 +26,7 @@ from ._requests import (
     read_number,
     read_service,
 )
-from ._udp_push import Pushes
+from ._udp_push import UdpPushes
 
 _TAKEN, _UNKNOWN = 10200, 20404
 # Nacos' own range; gRPC has none.
@@ -36,7 +36,7 @@ _WEIGHT_MOST = 10_000
 class InstanceRequests:
     """The handlers below `/ns`."""
 
-    def __init__(self, naming: Naming, services: Services, pushes: Pushes) -> None:
+    def __init__(self, naming: Naming, services: ProtectThresholds, pushes: UdpPushes) -> None:
         self._naming = naming
         self._services = services
         self._pushes = pushes

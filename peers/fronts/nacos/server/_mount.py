@@ -23,11 +23,11 @@ from gossamer.peers.system.http import (
 )
 
 from ._config_routes import ConfigurationRequests
-from ._config_store import Settings
+from ._config_store import ConfigStore
 from ._instances import InstanceRequests
 from ._login import NacosAccess
 from ._naming import Naming
-from ._protect_thresholds import Services
+from ._protect_thresholds import ProtectThresholds
 from ._requests import (
     NAMESPACE,
     Fields,
@@ -37,7 +37,7 @@ from ._requests import (
     read_fields,
     wrapped,
 )
-from ._udp_push import Pushes
+from ._udp_push import UdpPushes
 
 _HEALTH = {
     "/v1/console/health": "OK",
@@ -63,13 +63,17 @@ class NacosMount:
     )
 
     def __init__(
-        self, naming: Naming, settings: Settings, services: Services, access: NacosAccess
+        self,
+        naming: Naming,
+        settings: ConfigStore,
+        services: ProtectThresholds,
+        access: NacosAccess,
     ) -> None:
         self._naming = naming
         self._settings = settings
         self._services = services
         self._access = access
-        self._pushes = Pushes(naming, access)
+        self._pushes = UdpPushes(naming, access)
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""

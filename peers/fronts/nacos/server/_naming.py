@@ -36,7 +36,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import BoundedMap, Catalog, register_lasting
 
-from ._ephemeral_instances import Lives
+from ._ephemeral_instances import EphemeralInstances
 from ._subscribers import Subscribers
 
 # In seconds.
@@ -95,7 +95,7 @@ class Naming:
         self._catalog = catalog
         self._protect = protect
         self._own = own or catalog
-        self._lives = Lives(self._own)
+        self._lives = EphemeralInstances(self._own)
         self._listed = BoundedMap[str, _Listed](_LISTS)
         self._subscribers = Subscribers[str]()
         # The namespaces with instances that send their beats to this peer.

@@ -5,7 +5,7 @@ from time import perf_counter
 
 import trio
 
-from gossamer.peers.system.http import Turns, encode_json
+from gossamer.peers.system.http import FairScheduler, encode_json
 
 # In seconds.
 _SLICE = 0.005
@@ -14,13 +14,13 @@ _ITEMS = 200
 _NESTED = frozenset({dict, list})
 
 # Shared by all long work of a loop: a hundred requests must not take a slice each in one pass.
-_turns = trio.lowlevel.RunVar[Turns | None]("gossamer_nacos_turns")
+_turns = trio.lowlevel.RunVar[FairScheduler | None]("gossamer_nacos_turns")
 
 
 async def take_turn() -> None:
     """Return when this task may work for a slice."""
     if (turns := _turns.get(None)) is None:
-        _turns.set(turns := Turns())
+        _turns.set(turns := FairScheduler())
     await turns.take()
 
 

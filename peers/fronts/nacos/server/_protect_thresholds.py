@@ -9,7 +9,7 @@ from ._naming import Service
 _PREFIX = "nacos-protect"
 
 
-class Services:
+class ProtectThresholds:
     """The settings of services, which few users have."""
 
     def __init__(self, kv: KeyValueAccess, *, own: KeyValueAccess | None = None) -> None:

@@ -47,7 +47,7 @@ class _Subscription(NamedTuple):
     end: Callable[[], None]
 
 
-class Pushes:
+class UdpPushes:
     """The clients that want datagrams."""
 
     def __init__(self, naming: Naming, access: NacosAccess) -> None:

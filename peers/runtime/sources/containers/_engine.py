@@ -17,12 +17,12 @@ import trio
 from gossamer.peers.model import BadInput, ConfigError, Registration, parse_address
 from gossamer.peers.runtime.sources import (
     Api,
+    ApiRefusal,
     ApiStream,
-    Offer,
+    ApiUnavailable,
     Reconciler,
-    Refusal,
     RemoteSource,
-    Unanswered,
+    SourceInstance,
 )
 from gossamer.peers.system.inputs import at_home
 from gossamer.peers.system.log import logger
@@ -83,7 +83,7 @@ class ContainerSource(RemoteSource):
         self._host = socket.gethostname()
         # By the containers' ids; missing details are read with the next list.
         self._known: dict[str, Mapping[str, Any]] = {}
-        self._offers: dict[str, tuple[Offer, ...]] = {}
+        self._offers: dict[str, tuple[SourceInstance, ...]] = {}
         # Whether a container only keeps the network of others.
         self._keeps: dict[str, bool] = {}
 
@@ -105,7 +105,7 @@ class ContainerSource(RemoteSource):
         try:
             oldest = tuple(map(int, str(said.get("MinAPIVersion") or "0").split(".")))
         except (AttributeError, ValueError) as error:
-            raise Unanswered(f"its version has another shape ({error!r})") from None
+            raise ApiUnavailable(f"its version has another shape ({error!r})") from None
         return "/v" + ".".join(map(str, max(oldest, _VERSION)))
 
     async def _look(self, reconciler: Reconciler) -> None:
@@ -135,13 +135,13 @@ class ContainerSource(RemoteSource):
         try:
             return [str(each["Id"]) for each in listed]
         except (KeyError, TypeError) as error:
-            raise Unanswered(f"its list has another shape ({error!r})") from None
+            raise ApiUnavailable(f"its list has another shape ({error!r})") from None
 
     async def _inspect(self, name: str) -> Mapping[str, Any]:
         """Return the engine's description of a container; empty if it is not usable."""
         try:
             found = await self._api.get(f"{self._version}/containers/{quote(name)}/json")
-        except Refusal as error:
+        except ApiRefusal as error:
             if error.status == 404:
                 return {}  # it has just ended, or not fully started; an event will follow
             raise
@@ -163,7 +163,7 @@ class ContainerSource(RemoteSource):
             return exposed
         try:
             image = await self._api.get(f"{self._version}/images/{quote(container['Image'])}/json")
-        except Refusal:  # an image may be removed while its containers run
+        except ApiRefusal:  # an image may be removed while its containers run
             return exposed
         return (image.get("Config") or {}).get("ExposedPorts")
 
@@ -171,7 +171,7 @@ class ContainerSource(RemoteSource):
         if name not in self._keeps:
             try:
                 said = await self._api.get(f"{_PODMAN}/containers/{quote(name)}/json")
-            except Refusal:
+            except ApiRefusal:
                 said = {}
             self._keeps[name] = isinstance(said, dict) and said.get("IsInfra") is True
         return self._keeps[name]
@@ -211,7 +211,7 @@ class ContainerSource(RemoteSource):
     def _concerns(self, event: Any) -> bool:
         """Whether an event changes a container, which is then read again."""
         if event is None:
-            raise Unanswered("the stream of events has ended")
+            raise ApiUnavailable("the stream of events has ended")
         try:
             action, name = str(event["Action"]), event["Actor"]["ID"]
         except (KeyError, TypeError):
@@ -222,9 +222,9 @@ class ContainerSource(RemoteSource):
         return True
 
 
-def _unclaimed(found: Unclaimed) -> Offer:
+def _unclaimed(found: Unclaimed) -> SourceInstance:
     """Return an offer that names, in the log, a port of a pod without a known container."""
     name, containers = f"SERVICE_{found.port}_NAME", " and ".join(found.containers)
     said = f"port {found.port} is published for {containers}; set {name} at the one that serves it"
     wanted = Registration(service=found.containers[0], port=found.port)
-    return Offer(wanted, problem=BadInput(name, said))
+    return SourceInstance(wanted, problem=BadInput(name, said))

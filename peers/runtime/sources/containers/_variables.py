@@ -27,7 +27,7 @@ from gossamer.peers.model import (
     KnownStatus,
     Registration,
 )
-from gossamer.peers.runtime.sources import Offer
+from gossamer.peers.runtime.sources import SourceInstance
 
 _PREFIX = "SERVICE_"
 _OF_PORT = re.compile(r"(\d{1,5})_(.+)")
@@ -66,7 +66,7 @@ def offers_of(
     *,
     only: frozenset[int] | None = None,
     explicit: bool = False,
-) -> Iterator[Offer]:
+) -> Iterator[SourceInstance]:
     """Yield the services of a container, as the engine describes it: all, or of these ports.
 
     With `explicit`, ports without a variable for the name are left out.
@@ -101,10 +101,10 @@ def offers_of(
         try:
             checks = tuple(_checks(said))
         except BadInput as error:
-            yield Offer(wanted, problem=error)
+            yield SourceInstance(wanted, problem=error)
         else:
             checked = replace(wanted, checks=checks)
-            yield Offer(checked) if checks else Offer(wanted, status, output)
+            yield SourceInstance(checked) if checks else SourceInstance(wanted, status, output)
 
 
 def _is_field(key: str) -> bool:

@@ -14,7 +14,7 @@ import trio
 
 from gossamer.peers.model import ConfigError, FailingComponent, Registration, one_name
 from gossamer.peers.model.api import Catalog, Metric
-from gossamer.peers.runtime.sources import Offer, Reconciler
+from gossamer.peers.runtime.sources import Reconciler, SourceInstance
 from gossamer.peers.system.files import read_file
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import describe_fault, ends_peer, name_some
@@ -222,7 +222,7 @@ class FileSource:
     def _offer_all(self, reconciler: Reconciler) -> None:
         self._doubles.clear()
         is_complete = all(each.services is not None for each in self._files.values())
-        reconciler.want(map(Offer, self._services()), complete=is_complete)
+        reconciler.want(map(SourceInstance, self._services()), complete=is_complete)
 
     def _services(self) -> Iterator[Registration]:
         """Yield all services; if two files define the same one, the first file counts."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gossamer.peers.model import ConfigError, check_port
-from gossamer.peers.runtime.sources import Unanswered
+from gossamer.peers.runtime.sources import ApiUnavailable
 
 _ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
@@ -44,7 +44,7 @@ class Cluster:
         try:
             context = ssl.create_default_context(cafile=self.account / "ca.crt")
         except (OSError, ssl.SSLError) as error:
-            raise Unanswered(f"{self.account}/ca.crt cannot be used ({error})") from None
+            raise ApiUnavailable(f"{self.account}/ca.crt cannot be used ({error})") from None
         # The certificates of many clusters do not pass the strict checks of Python 3.13.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         # The cluster's authority may be an intermediate one, whose root the pod does not have.
@@ -60,4 +60,4 @@ class Cluster:
         try:
             return (self.account / name).read_text().strip()
         except (OSError, UnicodeDecodeError) as error:
-            raise Unanswered(f"{self.account / name} cannot be read ({error})") from None
+            raise ApiUnavailable(f"{self.account / name} cannot be read ({error})") from None

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from gossamer.peers.model import KnownStatus, Registration
-from gossamer.peers.runtime.sources import Offer
+from gossamer.peers.runtime.sources import SourceInstance
 
 # Reads EndpointSlices.
 #
@@ -50,9 +50,9 @@ class Slice:
     ports: Mapping[str, int]
     """By name; a single port may have an empty one."""
     endpoints: tuple[SliceEndpoint, ...]
-    _offers: dict[str, tuple[Offer, ...]] = field(default_factory=dict)
+    _offers: dict[str, tuple[SourceInstance, ...]] = field(default_factory=dict)
 
-    def offers(self, port: str) -> tuple[Offer, ...]:
+    def offers(self, port: str) -> tuple[SourceInstance, ...]:
         """Return the instances with the port of this name.
 
         They are cached: of a large service, most slices stay the same.
@@ -65,7 +65,7 @@ class Slice:
         """Return the id of an instance, unique within its service."""
         return f"{self.namespace}.{endpoint.name}"
 
-    def _offer(self, endpoint: SliceEndpoint, port: str) -> Offer:
+    def _offer(self, endpoint: SliceEndpoint, port: str) -> SourceInstance:
         node = {} if endpoint.node is None else {"node": endpoint.node}
         wanted = Registration(
             service=self.label or self.service,
@@ -76,7 +76,7 @@ class Slice:
             zone=endpoint.zone,
             metadata={"namespace": self.namespace, **node},
         )
-        return Offer(wanted, endpoint.status, endpoint.why)
+        return SourceInstance(wanted, endpoint.status, endpoint.why)
 
 
 def read_slice(piece: Mapping[str, Any]) -> Slice:
@@ -138,7 +138,7 @@ _ASIDE = frozenset(
 class Service(NamedTuple):
     """The instances of one Service."""
 
-    offers: Sequence[Offer] = ()
+    offers: Sequence[SourceInstance] = ()
     left_out: Mapping[str, str] = {}
     """The pods that are left out, or the Service itself, with the reasons."""
     guess: str = ""
@@ -202,9 +202,9 @@ def find_unlabelled(listed: Any, known: Collection[tuple[str, str]]) -> dict[str
     return found
 
 
-def merge(offers: Iterable[Offer]) -> Iterable[Offer]:
+def merge(offers: Iterable[SourceInstance]) -> Iterable[SourceInstance]:
     """Return one offer for each pod: with an address of IPv4 if it has one, and `UP` if any is."""
-    best: dict[object, Offer] = {}
+    best: dict[object, SourceInstance] = {}
     for offer in offers:
         before = best.get(offer.key)
         if before is None or _rank(offer) > _rank(before):
@@ -212,7 +212,7 @@ def merge(offers: Iterable[Offer]) -> Iterable[Offer]:
     return best.values()
 
 
-def _rank(offer: Offer) -> tuple[bool, bool]:
+def _rank(offer: SourceInstance) -> tuple[bool, bool]:
     return ":" not in (offer.registration.address or ""), offer.status == "UP"
 
 

@@ -14,11 +14,11 @@ import trio
 
 from gossamer.peers.runtime.sources import (
     Api,
+    ApiRefusal,
     ApiStream,
+    ApiUnavailable,
     Reconciler,
-    Refusal,
     RemoteSource,
-    Unanswered,
 )
 from gossamer.peers.system.log import logger
 
@@ -81,7 +81,7 @@ class KubernetesSource(RemoteSource):
                 await self._watch(reconciler)
                 with trio.move_on_after(_BREATH) as self._hurry:
                     await trio.sleep_forever()
-        except Refusal as error:
+        except ApiRefusal as error:
             if error.status == _FORBIDDEN and not self._is_stale:
                 self._note(str(error), "changes are noticed up to 30 s late")
             elif error.status != _GONE:
@@ -101,7 +101,7 @@ class KubernetesSource(RemoteSource):
         try:
             await self._read_pages()
             self._sees_all = True
-        except Refusal as error:
+        except ApiRefusal as error:
             if error.status != _FORBIDDEN or self._sees_all:
                 raise
             self._scope = f"/namespaces/{self._cluster.namespace}"
@@ -118,7 +118,7 @@ class KubernetesSource(RemoteSource):
                 self._version = str(page["metadata"]["resourceVersion"])
                 more = page["metadata"].get("continue")
             except (AttributeError, KeyError, TypeError) as error:
-                raise Unanswered(f"its list has another shape ({error!r})") from None
+                raise ApiUnavailable(f"its list has another shape ({error!r})") from None
             if not more:
                 break
             rest = {"continue": more}
@@ -141,7 +141,7 @@ class KubernetesSource(RemoteSource):
                 while await self._await_change(changes):
                     self._offer_all(reconciler)
         if self._hurry.cancelled_caught and not self._is_stale:
-            raise Unanswered("its connection is dead")
+            raise ApiUnavailable("its connection is dead")
 
     async def _await_change(self, changes: ApiStream) -> bool:
         """Apply the next change, and those that follow closely; return whether there was one."""
@@ -164,7 +164,7 @@ class KubernetesSource(RemoteSource):
         try:
             kind, piece = change["type"], change["object"]
             if kind == "ERROR":
-                raise Refusal(piece.get("code", 0), str(piece.get("message")))
+                raise ApiRefusal(piece.get("code", 0), str(piece.get("message")))
             version = str(piece["metadata"]["resourceVersion"])
             if kind != "BOOKMARK":
                 self._has_changed = True
@@ -172,7 +172,7 @@ class KubernetesSource(RemoteSource):
                 if kind != "DELETED":
                     self._read(piece, self._slices)
         except (AttributeError, KeyError, TypeError) as error:
-            raise Unanswered(f"a change has another shape ({error!r})") from None
+            raise ApiUnavailable(f"a change has another shape ({error!r})") from None
         self._version = version
 
     def _read(self, piece: Any, slices: dict[str, Slice]) -> None:
@@ -207,7 +207,7 @@ class KubernetesSource(RemoteSource):
             listed = await self._api.get(self._target(_SERVICES, resourceVersion=0))
             known = {(each.namespace, each.service) for each in self._slices.values()}
             self._unlabelled = find_unlabelled(listed, known)
-        except Refusal as error:
+        except ApiRefusal as error:
             if error.status == _FORBIDDEN and self._may_list_services:
                 self._may_list_services = False
                 extra = {"peer": self._peer, "about": self._where, "topic": self.name}
@@ -217,7 +217,7 @@ class KubernetesSource(RemoteSource):
                     extra=extra,
                 )
             return
-        except (AttributeError, KeyError, TypeError, Unanswered):
+        except (AttributeError, KeyError, TypeError, ApiUnavailable):
             return  # the next watch reports the same error
         reconciler.leave_out(self._unlabelled | self._lacking)
 

@@ -11,9 +11,9 @@ from hypothesis import given, settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 from samples.balanced import instance, lookup
 
-from gossamer.peers.balancing.policies import PICKERS, Pool, Rules, Target
+from gossamer.peers.balancing.policies import PICKERS, Pool, PoolRules, Target
 from gossamer.peers.balancing.policies._picker import Picker
-from gossamer.peers.balancing.policies._pool import Latencies
+from gossamer.peers.balancing.policies._pool import LatencyHistogram
 from gossamer.peers.model import Filter, Instance, Lookup, NoInstanceError
 
 
@@ -28,7 +28,7 @@ def shares(pool: Pool, found: Lookup, now: float = 0.0, calls: int = 4000) -> di
 
 
 def pool(policy: str = "weighted", **rules: Any) -> Pool:
-    return Pool(Rules(PICKERS[policy], **rules), random.Random(1))
+    return Pool(PoolRules(PICKERS[policy], **rules), random.Random(1))
 
 
 def test_five_failures_in_a_row_eject_until_the_time_is_over() -> None:
@@ -80,7 +80,7 @@ def test_a_service_that_fails_altogether_costs_few_tables() -> None:
         made.append(len(targets))
         return PICKERS["ring"](targets, rng)
 
-    balanced = Pool(Rules(make, failures=1), random.Random(1))
+    balanced = Pool(PoolRules(make, failures=1), random.Random(1))
     found = lookup(*map(instance, range(1, 301)))
     for call in range(500):
         now = call / 50
@@ -163,7 +163,7 @@ def test_a_quantile_of_latencies_is_an_eighth_too_high_at_most(
     seconds: list[float], share: float
 ) -> None:
     """The given share of the calls was answered within this time."""
-    latencies = Latencies()
+    latencies = LatencyHistogram()
     for each in seconds:
         latencies.add(each)
     exact = sorted(seconds)[ceil(share * len(seconds)) - 1]
@@ -174,7 +174,7 @@ def test_a_quantile_of_latencies_is_an_eighth_too_high_at_most(
 
 def test_latencies_are_forgotten() -> None:
     """After some thousand calls, old latencies do not count any more. The memory does not grow."""
-    latencies = Latencies()
+    latencies = LatencyHistogram()
     for seconds in (1.0, 0.001):
         for number in range(20_000):
             latencies.add(seconds + number / 1e7)

@@ -8,7 +8,7 @@ from vendors.consul import Client, open_client
 from virtual.whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 
 TOKENS = """
 [writer]
@@ -23,7 +23,7 @@ async def test_the_token_of_consuls_clients_has_the_rights_of_its_file(
     file = tmp_path / "tokens"
     file.write_text(TOKENS)
     file.chmod(0o600)
-    access = Gatekeeper(PeerConfig(name="p1", http_token_file=file))
+    access = Authenticator(PeerConfig(name="p1", http_token_file=file))
     async with open_client(await town.start(1), access) as client:
         ours = {"X_Consul_Token": "w" * 24}
         web = {"Name": "web", "Port": 80}

@@ -11,11 +11,11 @@ from vendors.consul import Client, open_client
 from virtual.whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.fronts.consul.server._ids import Ids
-from gossamer.peers.fronts.consul.server._lists import Lists, Question
+from gossamer.peers.fronts.consul.server._ids import IdIndex
+from gossamer.peers.fronts.consul.server._lists import ListCache, ListQuery
 from gossamer.peers.fronts.consul.server._nodes import Nodes
 from gossamer.peers.model import Registration
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 
 SCOPES = {
     "a": ["register:orders"],
@@ -31,18 +31,18 @@ DB = {"Name": "db", "Port": 1}
 
 
 @pytest.fixture
-async def access(tmp_path: Path) -> Gatekeeper:
+async def access(tmp_path: Path) -> Authenticator:
     file = tmp_path / "tokens"
     file.write_text(
         "".join(f'[{name}]\ntoken = "{name * 24}"\nscopes = {v}\n' for name, v in SCOPES.items())
     )
     file.chmod(0o600)
-    return Gatekeeper(PeerConfig(name="p1", http_token_file=file), token_parameter="token")
+    return Authenticator(PeerConfig(name="p1", http_token_file=file), token_parameter="token")
 
 
 @pytest.fixture
 async def guarded(
-    peer: Peer, access: Gatekeeper, autojump_clock: MockClock
+    peer: Peer, access: Authenticator, autojump_clock: MockClock
 ) -> AsyncIterator[Client]:
     async with open_client(peer, access) as client:
         yield client
@@ -54,7 +54,7 @@ async def test_the_id_of_another_client_is_refused_before_anything_changes(
     taken: dict[str, Any],
     restarts: bool,
     peer: Peer,
-    access: Gatekeeper,
+    access: Authenticator,
     guarded: Client,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -110,7 +110,7 @@ async def test_without_tokens_a_check_keeps_its_id_too(
 
 
 async def test_an_id_from_another_interface_hides_no_service(
-    peer: Peer, access: Gatekeeper, guarded: Client
+    peer: Peer, access: Authenticator, guarded: Client
 ) -> None:
     await guarded.put(REGISTER, ORDERS, **A)
     for service in ("mine", "zoo"):
@@ -219,8 +219,8 @@ async def test_the_list_of_a_namespace_wakes_whoever_came_first(
 
 async def test_a_follower_can_be_started_again(peer: Peer, autojump_clock: MockClock) -> None:
     nodes = Nodes(peer, peer.name)
-    lists = Lists(peer, nodes, Ids(peer, nodes))
-    question = Question("catalog/services", "staging")
+    lists = ListCache(peer, nodes, IdIndex(peer, nodes))
+    question = ListQuery("catalog/services", "staging")
     for name in ("a", "b"):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(lists.follow)
@@ -237,8 +237,8 @@ async def test_a_list_ends_although_the_registry_changes_meanwhile(
     peer: Peer, autojump_clock: MockClock
 ) -> None:
     nodes = Nodes(peer, peer.name)
-    lists = Lists(peer, nodes, Ids(peer, nodes))
-    question = Question("catalog/services", where="ServicePort == 1")  # it takes several slices
+    lists = ListCache(peer, nodes, IdIndex(peer, nodes))
+    question = ListQuery("catalog/services", where="ServicePort == 1")  # it takes several slices
     found = []
 
     async def read() -> None:

@@ -9,7 +9,7 @@ from vendors.consul import open_client
 from virtual.whole_peers import Town, until
 
 from gossamer.peers import PeerConfig
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 
 
 async def test_the_end_of_a_maintenance_wins(town: Town, autojump_clock: MockClock) -> None:
@@ -43,7 +43,9 @@ async def test_a_deletion_wins_as_far_as_the_token_allows_it(
     town.network.cut(["10.0.0.1"], ["10.0.0.2"])
     other.kv.put_all(dict.fromkeys(["app/host", "app/port", "other"], "value"))
     await trio.sleep(1)
-    async with open_client(here, Gatekeeper(PeerConfig(name="p1", http_token_file=file))) as client:
+    async with open_client(
+        here, Authenticator(PeerConfig(name="p1", http_token_file=file))
+    ) as client:
         reply = await client.wire.ask("DELETE", f"/v1/kv/{path}", X_Consul_Token="w" * 24)
         assert reply.status == 200
     town.network.heal()

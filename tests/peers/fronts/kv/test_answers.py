@@ -8,7 +8,7 @@ import trio
 from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.kv._answers import SLICE_BYTES, Listed, ListQuestion, Lists
+from gossamer.peers.fronts.kv._answers import SLICE_BYTES, EncodedList, ListCache, ListQuery
 
 
 @pytest.fixture
@@ -19,14 +19,14 @@ async def peer() -> AsyncIterator[Peer]:
 
 async def test_all_who_ask_the_same_get_the_same_bytes(peer: Peer) -> None:
     """A list is encoded again only after a change."""
-    lists = Lists(peer.kv)
+    lists = ListCache(peer.kv)
     peer.kv.put("app/1", "one")
-    first = lists.at_once(ListQuestion("app/"))
+    first = lists.at_once(ListQuery("app/"))
     assert first is not None
-    assert lists.at_once(ListQuestion("app/")) is first
-    assert await lists.wait(ListQuestion("app/")) is first
+    assert lists.at_once(ListQuery("app/")) is first
+    assert await lists.wait(ListQuery("app/")) is first
     peer.kv.put("app/1", "two")
-    second = await lists.wait(ListQuestion("app/"))
+    second = await lists.wait(ListQuery("app/"))
     assert json.loads(second.body)["items"][0]["value"] == "two"
 
 
@@ -36,11 +36,11 @@ async def test_a_long_list_shows_one_moment(peer: Peer) -> None:
     value = "x" * SLICE_BYTES
     for key in keys:
         peer.kv.put(key, value)
-    lists, found = Lists(peer.kv), list[Listed]()
-    assert lists.at_once(ListQuestion("")) is None
+    lists, found = ListCache(peer.kv), list[EncodedList]()
+    assert lists.at_once(ListQuery("")) is None
 
     async def ask() -> None:
-        found.append(await lists.wait(ListQuestion("")))
+        found.append(await lists.wait(ListQuery("")))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ask)
@@ -53,4 +53,4 @@ async def test_a_long_list_shows_one_moment(peer: Peer) -> None:
     first, second = found
     assert first is second
     assert [each["value"] for each in json.loads(first.body)["items"]] == [value] * 10
-    assert json.loads((await lists.wait(ListQuestion(""))).body) == {"items": []}
+    assert json.loads((await lists.wait(ListQuery(""))).body) == {"items": []}

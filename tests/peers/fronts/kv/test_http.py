@@ -15,7 +15,7 @@ from virtual.whole_peers import open_town
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
 from gossamer.peers.model import KV_VALUE_BYTES, Reason
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.system.http import HttpFront
 
 TOKENS = """
@@ -244,7 +244,7 @@ async def test_scopes_are_prefixes(peer: Peer, tmp_path: Path) -> None:
     path = tmp_path / "tokens.toml"
     path.write_text(TOKENS)
     path.chmod(0o600)
-    access = Gatekeeper(PeerConfig(name="p1", http_token_file=path))
+    access = Authenticator(PeerConfig(name="p1", http_token_file=path))
     peer.kv.put("app/a", "1")
     front = HttpFront([KeyValueMount(access.guard_keys(peer.kv))], access=access)
     async with serve_lab(front.server(peer)) as lab:
@@ -272,7 +272,7 @@ async def test_traffic_rules_need_a_scope_of_their_own(tmp_path: Path, peer: Pee
     path = tmp_path / "tokens.toml"
     path.write_text(TOKENS)
     path.chmod(0o600)
-    access = Gatekeeper(PeerConfig(name="p1", http_token_file=path))
+    access = Authenticator(PeerConfig(name="p1", http_token_file=path))
     front = HttpFront([KeyValueMount(access.guard_keys(peer.kv))], access=access)
     token = {"Authorization": "Bearer writer-secret-0123456789"}
     rules = "/v1/kv/gossamer/traffic/"
@@ -310,7 +310,7 @@ async def test_a_lost_scope_ends_what_it_has_begun(
     path = tmp_path / "tokens.toml"
     path.write_text(TOKENS)
     path.chmod(0o600)
-    access = Gatekeeper(PeerConfig(name="p1", http_token_file=path))
+    access = Authenticator(PeerConfig(name="p1", http_token_file=path))
     async with open_town() as town:
         peer = await town.start(1)
         peer.kv.put("app/a", "1")

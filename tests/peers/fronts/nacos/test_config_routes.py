@@ -10,7 +10,7 @@ from vendors.nacos import Client
 from virtual.whole_peers import Town, until
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.nacos.server import Settings
+from gossamer.peers.fronts.nacos.server import ConfigStore
 
 ONE = {"dataId": "a.yaml", "group": "shop"}
 KEY = "nacos/public/shop/a.yaml"
@@ -121,12 +121,12 @@ async def test_both_texts_of_a_cut_are_there_after_it(
     peers = [one, other] = await town.start_many(2)
     town.network.cut(("10.0.0.1",), ("10.0.0.2",))
     await trio.sleep(1)
-    Settings(one.kv).publish("", "shop", "a.yaml", "of one")
+    ConfigStore(one.kv).publish("", "shop", "a.yaml", "of one")
     await trio.sleep(1)
-    Settings(other.kv).publish("", "shop", "a.yaml", "of the other")
+    ConfigStore(other.kv).publish("", "shop", "a.yaml", "of the other")
     town.network.heal()
     await until(lambda: all(each.kv.conflicts(KEY) for each in peers), 120)
-    for each in map(Settings, (one.kv, other.kv)):
+    for each in map(ConfigStore, (one.kv, other.kv)):
         present = each.get("", "shop", "a.yaml")
         assert present is not None
         past = each.past("", "shop", "a.yaml")

@@ -11,7 +11,7 @@ from virtual.http_wire import Wire, open_peer_lab
 from virtual.whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 
 EVENTS = "/v1/events"
 
@@ -116,7 +116,7 @@ async def test_a_token_sees_events_of_the_keys_that_it_may_read(
         tokens.chmod(0o600)
 
     allow("read", "kv:read:app/")
-    access = Gatekeeper(PeerConfig(name="p1", http_token_file=tokens))
+    access = Authenticator(PeerConfig(name="p1", http_token_file=tokens))
     given = {"Authorization": "Bearer app-secret-0123456789"}
     async with open_peer_lab(peer, access=access) as lab:
         wire, stream = lab.connect(), lab.connect()

@@ -15,7 +15,7 @@ from virtual.whole_peers import open_town, until
 from gossamer.peers import PeerConfig
 from gossamer.peers.fronts.eureka.server import EurekaMount
 from gossamer.peers.fronts.native import NativeMount
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.runtime.health import read_checks, stays_at
 from gossamer.peers.runtime.health._runner import CheckResult
 from gossamer.peers.system.http import HttpFront, Mount
@@ -50,7 +50,7 @@ async def lab(tmp_path: Path) -> AsyncIterator[Lab]:
     async with open_town() as town:
         peer = await town.start(1)
         peer.register("orders", port=1, id="a")
-        access = Gatekeeper(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
+        access = Authenticator(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
         async with open_peer_lab(peer, access=access) as lab:
             yield lab
 
@@ -122,7 +122,7 @@ async def test_an_operation_without_a_scope_is_refused(tmp_path: Path, operation
     """Callers cannot use a new operation of a peer until its row in the table gives it a scope."""
     async with open_town() as town:
         peer = await town.start(1)
-        access = Gatekeeper(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
+        access = Authenticator(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
         for guarded in (access.guard_operator(peer), access.guard(peer, lambda _: ())):
             with pytest.raises(AttributeError, match="is not for callers"):
                 getattr(guarded, operation)
@@ -292,7 +292,7 @@ async def test_what_is_done_to_the_peer_is_logged(
     async with open_town() as town:
         peer, _ = await town.start(1), await town.start(2, join=())
         peer.register("orders", port=1, id="a")
-        access = Gatekeeper(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
+        access = Authenticator(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
         async with open_peer_lab(peer, access=access) as lab:
             wire, target = lab.connect(), "/v1/services/orders/instances/a"
             with caplog.at_level(logging.INFO, "gossamer.http"):
@@ -324,7 +324,7 @@ async def test_eurekas_clients_have_tokens_in_their_urls(tmp_path: Path) -> None
     """
     async with open_town() as town:
         peer = await town.start(1)
-        access = Gatekeeper(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
+        access = Authenticator(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
         front = HttpFront([EurekaMount()], access=access)
         async with serve_lab(front.server(peer)) as lab:
             wire = lab.connect()
@@ -351,7 +351,7 @@ async def test_a_virtual_address_needs_its_scope(tmp_path: Path) -> None:
     """
     async with open_town() as town:
         peer = await town.start(1)
-        access = Gatekeeper(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
+        access = Authenticator(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
         mounts: list[Mount] = [NativeMount(access.guard_operator(peer)), EurekaMount()]
         async with serve_lab(HttpFront(mounts, access=access).server(peer)) as lab:
             wire = lab.connect()
@@ -382,7 +382,7 @@ async def test_a_revoked_token_ends_what_it_has_begun(
     async with open_town() as town:
         peer = await town.start(1)
         peer.register("orders", port=1, id="a")
-        access = Gatekeeper(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
+        access = Authenticator(PeerConfig(name="p1", http_token_file=token_file(tmp_path)))
         async with open_peer_lab(peer, access=access) as lab:
             stream, poll = lab.connect(), lab.connect()
             await stream.send("GET", "/v1/watch?service=orders", Authorization=f"Bearer {READER}")

@@ -21,7 +21,7 @@ from gossamer.peers.fronts.native import NativeMount
 from gossamer.peers.fronts.prometheus import PrometheusMount
 from gossamer.peers.model import FailingComponent
 from gossamer.peers.model.api import PEER, within
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.system.http import (
     Caller,
     HttpError,
@@ -52,7 +52,7 @@ class Guarded:
 
     peer: Peer
     file: Path
-    access: Gatekeeper
+    access: Authenticator
     lab: Lab
 
     async def ask(
@@ -85,7 +85,7 @@ async def site(tmp_path: Path) -> AsyncIterator[Guarded]:
         for port, namespace in enumerate(("", "red", "blue"), 1):
             made = peer.register("orders", id="a", port=port, namespace=namespace)
             peer.kv.put(RULES + made.service, f"retries = {port}")
-        access = Gatekeeper(PeerConfig(name="p1", http_token_file=file))
+        access = Authenticator(PeerConfig(name="p1", http_token_file=file))
         mounts = [
             NativeMount(access.guard_operator(peer)),
             KeyValueMount(access.guard_keys(peer.kv)),

@@ -14,7 +14,7 @@ from virtual.http_wire import Lab, Wire, open_peer_lab
 from virtual.whole_peers import open_town
 
 from gossamer.peers import ConfigError, PeerConfig
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 
 
 @pytest.fixture
@@ -24,9 +24,9 @@ def server(tmp_path: Path) -> Path:
 
 
 @asynccontextmanager
-async def open_lab(**settings: Any) -> AsyncIterator[tuple[Lab, Gatekeeper]]:
+async def open_lab(**settings: Any) -> AsyncIterator[tuple[Lab, Authenticator]]:
     async with open_town() as town:
-        access = Gatekeeper(PeerConfig(name="p1", **settings))
+        access = Authenticator(PeerConfig(name="p1", **settings))
         async with open_peer_lab(await town.start(1), access=access) as lab:
             yield lab, access
 
@@ -174,7 +174,7 @@ def test_files_that_do_not_fit_are_named(server: Path, tmp_path: Path) -> None:
     ):
         config = PeerConfig(name="p1", http_cert=cert, http_key=key, http_client_ca=ca)
         with pytest.raises(ConfigError) as caught:
-            Gatekeeper(config)
+            Authenticator(config)
         assert caught.value.field == field
         assert says in str(caught.value)
 

@@ -10,7 +10,7 @@ from manual import manual_page
 from trio.testing import MockClock
 
 from gossamer.peers import ConfigError, PeerConfig
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.runtime.access._token_file import read_tokens
 from gossamer.peers.system.http import HERE, HttpError, Request
 
@@ -69,7 +69,7 @@ def test_the_documented_files_are_read(tmp_path: Path) -> None:
     assert tokens.anonymous.allow("register", "orders")
 
 
-def allows(gatekeeper: Gatekeeper, secret: str) -> bool:
+def allows(gatekeeper: Authenticator, secret: str) -> bool:
     request = Request("GET", (), "", [(b"authorization", f"Bearer {secret}".encode())])
     try:
         gatekeeper.identify(request, HERE)
@@ -86,7 +86,7 @@ async def test_a_changed_file_is_read_again(
     If it is damaged, the peer logs an error and keeps the old tokens.
     """
     path = write(tmp_path / "tokens.toml", GOOD)
-    gatekeeper = Gatekeeper(PeerConfig(name="p1", http_token_file=path))
+    gatekeeper = Authenticator(PeerConfig(name="p1", http_token_file=path))
     second, third = SECRET[::-1], SECRET.upper()
     write(path, GOOD.replace(SECRET, second))
     assert allows(gatekeeper, SECRET)

@@ -17,13 +17,13 @@ from gossamer.peers import BadInput, ConfigError, make_key, read_key_file, write
 from gossamer.peers.runtime.encryption import KeyFile
 from gossamer.peers.runtime.encryption._key_decisions import (
     PLAIN_NAMED,
-    Decisions,
     KeyDecision,
-    Verb,
+    KeyDecisions,
+    KeyVerb,
 )
 
 ONE, TWO = key(1), key(2)
-NOTHING = Decisions()
+NOTHING = KeyDecisions()
 GOOD = 'use = 1\nplain = false\n[keys]\n1 = "' + "A" * 43 + '="\n'
 
 
@@ -244,8 +244,8 @@ def test_what_was_decided_is_kept(path: Path) -> None:
     before = path.read_text()
     held = KeyFile(path)
     assert held.decisions == NOTHING
-    removal = KeyDecision(7, Verb.REMOVE, (3, b"abcd")).signed("default", ONE)
-    decisions = NOTHING.taking(KeyDecision(5, Verb.USE, PLAIN_NAMED)).taking(removal)
+    removal = KeyDecision(7, KeyVerb.REMOVE, (3, b"abcd")).signed("default", ONE)
+    decisions = NOTHING.taking(KeyDecision(5, KeyVerb.USE, PLAIN_NAMED)).taking(removal)
     held.save(ring(ONE, TWO), decisions)
     again = KeyFile(path)
     assert (again.ring, again.decisions) == (ring(ONE, TWO), decisions)
@@ -274,7 +274,7 @@ limits = {bytes = 1, "a b" = {}}
     write(path, further + GOOD)
     file = KeyFile(path)
 
-    file.save(KeyRing((key(1), key(2)), 2), Decisions())
+    file.save(KeyRing((key(1), key(2)), 2), KeyDecisions())
 
     written = tomllib.loads(path.read_text())
     assert tomllib.loads(further).items() <= written.items()

@@ -9,9 +9,9 @@ from gossamer.gossip import PLAIN, RING_LIMIT, Key, Malformed, decode, encode
 from gossamer.peers.runtime.encryption._key_decisions import (
     PLAIN_NAMED,
     REMOVALS_LIMIT,
-    Decisions,
     KeyDecision,
-    Verb,
+    KeyDecisions,
+    KeyVerb,
 )
 from gossamer.peers.runtime.encryption._key_records import KeyRecord, decode_key_record
 from gossamer.peers.state.records import RecordUnknown
@@ -22,7 +22,7 @@ _named = st.one_of(
 _keys = st.builds(Key, st.integers(1, 255), st.binary(min_size=32, max_size=32))
 
 
-def _decision(*verbs: Verb) -> st.SearchStrategy[KeyDecision]:
+def _decision(*verbs: KeyVerb) -> st.SearchStrategy[KeyDecision]:
     # A small range, so that examples often have equal stamps.
     stamps = st.one_of(st.integers(0, 5), st.integers(0, 1 << 60))
     unsigned = st.builds(KeyDecision, stamps, st.sampled_from(verbs), _named)
@@ -30,9 +30,9 @@ def _decision(*verbs: Verb) -> st.SearchStrategy[KeyDecision]:
 
 
 _decisions = st.builds(
-    lambda use, removals: Decisions(use, {each.key: each for each in removals}),
-    st.one_of(st.none(), _decision(Verb.USE)),
-    st.lists(_decision(Verb.ACCEPT, Verb.REMOVE), max_size=5),
+    lambda use, removals: KeyDecisions(use, {each.key: each for each in removals}),
+    st.one_of(st.none(), _decision(KeyVerb.USE)),
+    st.lists(_decision(KeyVerb.ACCEPT, KeyVerb.REMOVE), max_size=5),
 )
 
 
@@ -75,7 +75,7 @@ def test_well_formed_values_in_other_places_are_refused(items: list[object]) -> 
 
 
 @given(_decisions, _decisions, _decisions)
-def test_decisions_merge_in_any_order(a: Decisions, b: Decisions, c: Decisions) -> None:
+def test_decisions_merge_in_any_order(a: KeyDecisions, b: KeyDecisions, c: KeyDecisions) -> None:
     """Merging is commutative, associative and idempotent, so all peers reach the same result."""
     assert a.merge(b) == b.merge(a)
     assert a.merge(b).merge(c) == a.merge(b.merge(c))
@@ -84,9 +84,9 @@ def test_decisions_merge_in_any_order(a: Decisions, b: Decisions, c: Decisions) 
 
 def test_the_memory_of_removals_is_bounded() -> None:
     """Beyond the limit, a peer drops the earliest removals of keys."""
-    decisions = Decisions()
+    decisions = KeyDecisions()
     for number in range(3 * REMOVALS_LIMIT):
-        decisions = decisions.taking(KeyDecision(number, Verb.REMOVE, (1, number.to_bytes(4))))
+        decisions = decisions.taking(KeyDecision(number, KeyVerb.REMOVE, (1, number.to_bytes(4))))
 
     assert len(decisions.removals) == REMOVALS_LIMIT
     assert min(each.stamp for each in decisions.removals.values()) == 2 * REMOVALS_LIMIT
@@ -95,8 +95,8 @@ def test_the_memory_of_removals_is_bounded() -> None:
 def test_the_largest_key_record_is_accepted() -> None:
     """A full ring and all decisions at the limits of their values fit; longer data is refused."""
     key = Key(255, bytes(32))
-    decisions = Decisions()
-    for verb, count in ((Verb.USE, 1), (Verb.REMOVE, REMOVALS_LIMIT)):
+    decisions = KeyDecisions()
+    for verb, count in ((KeyVerb.USE, 1), (KeyVerb.REMOVE, REMOVALS_LIMIT)):
         for number in range(count):
             decision = KeyDecision((1 << 60) - number, verb, (255, number.to_bytes(4)))
             decisions = decisions.taking(decision.signed("default", key))
@@ -109,7 +109,7 @@ def test_the_largest_key_record_is_accepted() -> None:
         decode_key_record(10 * data)
 
 
-@given(_decision(*Verb), _keys, st.data())
+@given(_decision(*KeyVerb), _keys, st.data())
 def test_a_proof_holds_for_what_was_decided_and_no_more(
     decision: KeyDecision, key: Key, data: st.DataObject
 ) -> None:
@@ -120,7 +120,7 @@ def test_a_proof_holds_for_what_was_decided_and_no_more(
     assert not signed.holds("default", Key(key.id, bytes(31) + b"\x01"))
     for other in (
         replace(signed, stamp=signed.stamp + 1),
-        replace(signed, verb=Verb((signed.verb + 1) % 3)),
+        replace(signed, verb=KeyVerb((signed.verb + 1) % 3)),
         replace(signed, key=(7, b"else")),
         replace(signed, signer=(7, b"else")),
         replace(signed, proof=data.draw(st.binary(min_size=16, max_size=16))),

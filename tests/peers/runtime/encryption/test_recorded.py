@@ -3,7 +3,7 @@
 from releases.recorded import recorded
 from samples.keys import key
 
-from gossamer.peers.runtime.encryption._key_decisions import Verb
+from gossamer.peers.runtime.encryption._key_decisions import KeyVerb
 from gossamer.peers.runtime.encryption._key_records import decode_key_record
 
 
@@ -22,8 +22,8 @@ def test_key_records_of_the_first_version_are_read() -> None:
     decided = decode_key_record(kept[says])
     use, [removal] = decided.decisions.use, decided.decisions.removals.values()
     assert use is not None
-    assert (use.stamp, use.verb, use.key[0]) == (12, Verb.USE, 1)
-    assert (removal.stamp, removal.verb, removal.key[0]) == (11, Verb.REMOVE, 2)
+    assert (use.stamp, use.verb, use.key[0]) == (12, KeyVerb.USE, 1)
+    assert (removal.stamp, removal.verb, removal.key[0]) == (11, KeyVerb.REMOVE, 2)
     assert use.holds("default", one)
     assert removal.holds("default", one)
     for data in kept.values():

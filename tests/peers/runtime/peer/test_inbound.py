@@ -12,7 +12,7 @@ from trio.testing import MockClock
 from virtual.whole_peers import PORT, Town, alive, open_town, schedule_by_seed, until
 
 from gossamer.gossip import Exchange, Member, Status
-from gossamer.peers.runtime.peer._driver import HOSTS_LIMIT, HURRY, INBOUND_LIMIT, Inbound
+from gossamer.peers.runtime.peer._driver import HOSTS_LIMIT, HURRY, INBOUND_LIMIT, InboundStreams
 
 STRANGERS = INBOUND_LIMIT - INBOUND_LIMIT // 4
 PATIENCE = 2.0
@@ -96,7 +96,7 @@ def test_strangers_leave_places_to_members_and_to_those_who_have_spoken() -> Non
 
     A host that sends something no longer counts as silent.
     """
-    inbound = Inbound(Core("192.0.2.1"), INBOUND_LIMIT)
+    inbound = InboundStreams(Core("192.0.2.1"), INBOUND_LIMIT)
     silent = [inbound.accept(host(number), 0.0) for number in range(STRANGERS + 1)]
     assert silent[-1] is None
     assert None not in silent[:-1]
@@ -113,7 +113,7 @@ def test_who_is_silent_is_asked_to_speak_sooner_when_places_are_short() -> None:
 
     Members have the usual time.
     """
-    inbound = Inbound(Core("192.0.2.1"), INBOUND_LIMIT)
+    inbound = InboundStreams(Core("192.0.2.1"), INBOUND_LIMIT)
     deadlines = []
     for number in range(STRANGERS):
         exchange = inbound.accept(host(number), 0.0)
@@ -128,7 +128,7 @@ def test_who_is_silent_is_asked_to_speak_sooner_when_places_are_short() -> None:
 
 def test_hosts_that_were_silent_leave_half_of_the_places_to_others() -> None:
     """Hosts that were silent before get at most half of the places, until they send something."""
-    inbound = Inbound(Core(), INBOUND_LIMIT)
+    inbound = InboundStreams(Core(), INBOUND_LIMIT)
     for number in range(100):
         exchange = inbound.accept(host(number), 0.0)
         assert exchange is not None
@@ -146,7 +146,7 @@ def test_hosts_that_were_silent_leave_half_of_the_places_to_others() -> None:
 
 def test_the_addresses_of_one_host_share_its_places() -> None:
     """An IPv6 host has a whole /64 network. Members in that network have places of their own."""
-    inbound = Inbound(Core("2001:db8::1"), INBOUND_LIMIT)
+    inbound = InboundStreams(Core("2001:db8::1"), INBOUND_LIMIT)
     taken = [inbound.accept((f"2001:db8::{number + 2:x}", 1), 0.0) for number in range(64)]
     assert sum(each is not None for each in taken) == STRANGERS // 2
     assert inbound.accept(("2001:db8:0:1::1", 1), 0.0) is not None
@@ -155,7 +155,7 @@ def test_the_addresses_of_one_host_share_its_places() -> None:
 
 def test_what_is_remembered_of_hosts_is_bounded() -> None:
     """The oldest host is dropped, and then treated like any unknown one."""
-    inbound = Inbound(Core(), INBOUND_LIMIT)
+    inbound = InboundStreams(Core(), INBOUND_LIMIT)
     for number in range(HOSTS_LIMIT + 1):
         exchange = inbound.accept(host(number), 0.0)
         assert exchange is not None

@@ -10,7 +10,7 @@ import trio
 from real.json_api import JsonApi, Said
 from trio.testing import MockClock
 
-from gossamer.peers.runtime.sources import Api, Refusal, Unanswered
+from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiUnavailable
 
 pytestmark = pytest.mark.sockets
 
@@ -30,7 +30,7 @@ async def test_a_refusal_has_the_reason_and_the_time_to_wait(
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     await nursery.start(server.serve, listeners)
     async with Api(listeners[0].socket.getsockname()).stream("/") as stream:
-        with pytest.raises(Refusal, match=r"it answers 429 \(too many requests\)") as refused:
+        with pytest.raises(ApiRefusal, match=r"it answers 429 \(too many requests\)") as refused:
             await stream.next()
     assert refused.value.after == pytest.approx(after, abs=5)
 
@@ -39,6 +39,6 @@ async def test_a_proxy_that_hangs_is_given_up(autojump_clock: MockClock) -> None
     """The system accepts the connection for the proxy. TLS then waits for the first response."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         api = Api(listener.getsockname(), tls=ssl.create_default_context)
-        with trio.fail_after(15), pytest.raises(Unanswered, match="no request within 10 s"):
+        with trio.fail_after(15), pytest.raises(ApiUnavailable, match="no request within 10 s"):
             async with api.stream("/"):
                 pass

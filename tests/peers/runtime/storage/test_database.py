@@ -6,7 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from gossamer.peers.runtime.storage import PartChange, RegistryFile, Unusable, WriteBatch, open_file
+from gossamer.peers.runtime.storage import (
+    PartChange,
+    RegistryFile,
+    UnusableFile,
+    WriteBatch,
+    open_file,
+)
 
 _PART = PartChange("a", 7, 3, [("i\nx\n1", b"one"), ("i\nx\n2", b"two")])
 
@@ -108,7 +114,7 @@ def test_a_file_that_cannot_be_used_is_set_aside(
     assert callable(damage)
     damage(written)
     data = written.read_bytes()
-    with pytest.raises(Unusable):
+    with pytest.raises(UnusableFile):
         RegistryFile.open(written)
 
     file, kept = open_file(written.parent)

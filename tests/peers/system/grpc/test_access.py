@@ -14,7 +14,7 @@ from real.grpc_clients import ask, connected, converse, in_thread, serving
 from samples.certificates import Identity, identity
 
 from gossamer.peers import PeerConfig
-from gossamer.peers.runtime.access import Gatekeeper
+from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.system.grpc import GrpcCall, GrpcHost, GrpcLimits, GrpcStream
 
 pytestmark = [pytest.mark.sockets, pytest.mark.extras]
@@ -34,7 +34,7 @@ async def name(call: GrpcCall, message: bytes) -> bytes:
 
 
 def host(**settings) -> GrpcHost:
-    access = Gatekeeper(PeerConfig(name="p1", **settings))
+    access = Authenticator(PeerConfig(name="p1", **settings))
     return GrpcHost({"/a/name": name}, {}, name="a", extra="nacos", access=access)
 
 
@@ -127,7 +127,7 @@ async def test_the_last_message_of_a_stream_arrives_through_tls(tmp_path: Path) 
 
     file, server, sent = tmp_path / "server.pem", identity("127.0.0.1"), queue.Queue()
     file.write_bytes(server.pem)
-    access = Gatekeeper(PeerConfig(name="p1", http_cert=file, http_key=file))
+    access = Authenticator(PeerConfig(name="p1", http_cert=file, http_key=file))
     served = GrpcHost({}, {"/a/wait": wait}, name="a", extra="nacos", access=access)
     with ExitStack() as stack:
         stack.callback(sent.put, None)

@@ -9,7 +9,7 @@ import pytest
 from campaigns.capped import time_capped
 
 from gossamer.peers.model import numeric, one_name
-from gossamer.peers.system.http import HttpError, SharedAnswers
+from gossamer.peers.system.http import HttpError, ResponseCache
 from gossamer.peers.system.http._parsing import JSON_VALUES, parse_json
 from gossamer.peers.system.http._response_cache import ONCE_BYTES
 
@@ -50,7 +50,7 @@ def making(size: int = ONCE_BYTES // 3) -> Generator[None, None, Sized]:
 
 
 def test_answers_to_ever_new_questions_share_a_small_room() -> None:
-    shared = SharedAnswers[int, Sized]()
+    shared = ResponseCache[int, Sized]()
     shared.make_at_once(-1, making())
     assert shared.find(-1, lambda _: True)
     for question in range(50):
@@ -59,7 +59,7 @@ def test_answers_to_ever_new_questions_share_a_small_room() -> None:
 
 
 def test_questions_that_come_in_turns_are_all_cached_in_the_end() -> None:
-    shared = SharedAnswers[int, Sized]()
+    shared = ResponseCache[int, Sized]()
     for question in [*range(50), *range(50)]:
         shared.find(question, lambda _: True) or shared.make_at_once(question, making())
     assert all(shared.last(each) for each in range(50))

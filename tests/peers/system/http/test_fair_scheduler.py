@@ -9,7 +9,7 @@ from virtual.http_wire import SomeApi, Wire
 from virtual.small_site import Application
 
 from gossamer.peers.system.http import HttpServer, Site
-from gossamer.peers.system.http._limits import CHANGES, PIECE_BYTES, REQUESTS, Turns
+from gossamer.peers.system.http._limits import CHANGES, PIECE_BYTES, REQUESTS, FairScheduler
 
 Stream = trio.abc.HalfCloseableStream
 
@@ -33,7 +33,7 @@ async def passes() -> Passes:
 
 async def test_one_task_has_its_turn_in_each_pass_of_the_loop(passes: Passes) -> None:
     """Tasks continue one by one, even if all were woken together."""
-    turns, went = Turns(), list[tuple[int, int]]()
+    turns, went = FairScheduler(), list[tuple[int, int]]()
 
     async def go(number: int) -> None:
         await turns.take()
@@ -48,7 +48,7 @@ async def test_one_task_has_its_turn_in_each_pass_of_the_loop(passes: Passes) ->
 
 async def test_a_turn_of_who_has_gone_is_not_waited_for() -> None:
     """A client that disconnects gives up its turn."""
-    turns = Turns()
+    turns = FairScheduler()
     async with trio.open_nursery() as nursery:
         for _ in range(5):
             nursery.start_soon(turns.take)
@@ -61,7 +61,7 @@ async def test_a_turn_of_who_has_gone_is_not_waited_for() -> None:
 @pytest.mark.parametrize("most", [REQUESTS, CHANGES])
 async def test_requests_that_come_together_are_begun_in_groups(passes: Passes, most: int) -> None:
     """Clients that disconnect meanwhile do not delay the others. A single request does not wait."""
-    turns, went = Turns(most), list[tuple[int, int]]()
+    turns, went = FairScheduler(most), list[tuple[int, int]]()
     scopes = [trio.CancelScope() for _ in range(10 * most)]
 
     async def go(number: int) -> None:
@@ -98,14 +98,14 @@ async def test_requests_that_come_together_are_begun_in_groups(passes: Passes, m
 async def test_all_parts_arrive_in_order(parts: list[bytes]) -> None:
     """The receiver gets all data in order, however the parts are split into pieces."""
     ours, theirs = trio.testing.memory_stream_one_way_pair()
-    await Turns().send(ours, parts)
+    await FairScheduler().send(ours, parts)
     await ours.aclose()
     assert b"".join([piece async for piece in theirs]) == b"".join(parts)
 
 
 async def test_who_does_not_read_keeps_no_turn_from_others() -> None:
     """A client that reads slowly does not delay the others."""
-    turns = Turns()
+    turns = FairScheduler()
     slow, _ = trio.testing.lockstep_stream_one_way_pair()
     quick, reader = trio.testing.memory_stream_one_way_pair()
     async with trio.open_nursery() as nursery:

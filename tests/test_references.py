@@ -1,4 +1,4 @@
-"""The generated references of the manual say what the code does."""
+"""The generated references say what the code does, and the code names pages that exist."""
 
 import re
 from pathlib import Path
@@ -29,3 +29,16 @@ def test_each_variable_in_the_source_is_in_the_reference() -> None:
     listed = set(re.findall(r"`([A-Z_]+)`", manual_page("variables.md").read_text("utf-8")))
     # `gossamer bench` sets the first one for its own processes, and Flask the second one.
     assert used - listed == {"PYTHONPATH", "WERKZEUG_RUN_MAIN"}
+
+
+def test_pages_that_messages_and_comments_name_exist() -> None:
+    """When you move a page, correct its path in the code and in the files for users."""
+    named = {
+        page
+        for folder in ("cli", "peers", "gossip", "simulations", "deploy", "examples")
+        for path in (_ROOT / folder).rglob("*")
+        if path.is_file() and path.suffix != ".pyc"
+        for page in re.findall(r"\bdocs/[\w./-]+\.md", path.read_text("utf-8", "replace"))
+    }
+    assert len(named) >= 10
+    assert not [page for page in named if not (_ROOT / page).exists()]

@@ -122,7 +122,7 @@ class WebShow:
         self._urls: dict[str, Address] = {}
         mesh.beside = self._serve
 
-    async def begin(self) -> str:
+    async def start_peers(self) -> str:
         """Start all peers; return the address of the first dashboard."""
         await self.mesh.start_all()
         self.mesh.ask(list(SERVICES))

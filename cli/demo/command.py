@@ -82,7 +82,7 @@ async def _serve(seconds: float | None) -> None:
     from ._web import WebShow
 
     async with open_demo_mesh() as mesh:
-        address = await WebShow(mesh).begin()
+        address = await WebShow(mesh).start_peers()
         say(f"The dashboard is at {address} until you press Ctrl-C.")
         sys.stdout.flush()
         if terminal():

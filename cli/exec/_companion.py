@@ -116,7 +116,7 @@ class CommandHome(Protocol):
         """Register the command as `STARTING`."""
         ...
 
-    async def begin(self) -> None:
+    async def mark_running(self) -> None:
         """Make the instance `UP`, or start its health check: the command runs."""
         ...
 
@@ -166,7 +166,7 @@ async def _accompany(spec: CommandSpec, end: socket.socket) -> None:
             await channel.say(ready=True, variables=found)
             async for order in orders:
                 if order == "begin":
-                    await home.begin()
+                    await home.mark_running()
                 else:
                     await home.drain()
                     await channel.say(drained=True)

@@ -77,7 +77,7 @@ class OwnPeer:
         spec = self._spec
         self._instance = self._peer.register(spec.service, **spec.fields, status="STARTING")
 
-    async def begin(self) -> None:
+    async def mark_running(self) -> None:
         """Make the instance `UP`, or start its health check."""
         spec, instance = self._spec, self._instance
         assert instance is not None

@@ -105,7 +105,7 @@ class RunningPeer:
         self._id = found["id"]
         self.target = CheckTarget(found["address"], found["port"])
 
-    async def begin(self) -> None:
+    async def mark_running(self) -> None:
         """Make the instance `UP`, or start its health check."""
         check = read_plan(self._spec.check)
         if check is None:

@@ -153,7 +153,7 @@ class Notifications:
         name: bytes = self._socket.getsockname()
         return {"NOTIFY_SOCKET": f"@{name[1:].decode()}"}
 
-    def begin(self, command: int) -> None:
+    def start_forwarding(self, command: int) -> None:
         """Start to forward, in a thread."""
         self._command = command
         if self._socket is not None:
@@ -327,7 +327,7 @@ class _CommandSupervisor:
                 f"{self._spec.command[0]} cannot start ({error.strerror}); check its name and path."
             ) from None
         self._passed.close()
-        self._notifications.begin(command)
+        self._notifications.start_forwarding(command)
         self._order("begin")
         end = self._accompany(command)
         self._notifications.finish()

@@ -91,7 +91,7 @@ class Pools:
         self.values: dict[str, str | None] = {}
         """The values of keys as text; None for a key without a value."""
 
-    def take(self, found: Lookup, *, is_early: bool = False) -> bool:
+    def store_lookup(self, found: Lookup, *, is_early: bool = False) -> bool:
         """Store a peer's answer with all instances of a service; return whether it has changed.
 
         `is_early` means that the peer may have restarted, and its instances will register again.

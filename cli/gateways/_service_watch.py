@@ -151,7 +151,7 @@ class ServiceWatch:
         found = _read_lookup(client, document)
         if self._has_begun and self._failures:
             self._early_until = trio.current_time() + _EARLY
-        self._take(found)
+        self._store_lookup(found)
         if is_newcomer(found) and len(self._clients) > 1:
             raise NoPeer(f"The peer at {client.authority} has not joined its mesh yet.")
         if self._failures >= len(self._clients):
@@ -159,8 +159,8 @@ class ServiceWatch:
         self._failures = 0
         self._has_begun = True
 
-    def _take(self, found: Lookup) -> None:
-        if self.pools.take(found, is_early=trio.current_time() < self._early_until):
+    def _store_lookup(self, found: Lookup) -> None:
+        if self.pools.store_lookup(found, is_early=trio.current_time() < self._early_until):
             self._note_change()
 
     def _note_change(self) -> None:
@@ -178,7 +178,7 @@ class ServiceWatch:
         for service in sorted(self.pools.open):
             found = await self._in_thread(_look_up, client, service)
             if self._believes(found):
-                self._take(_read_lookup(client, found))
+                self._store_lookup(_read_lookup(client, found))
 
     def _believes(self, document: Json) -> bool:
         return self.pools.is_trusting or not says_starting(document)

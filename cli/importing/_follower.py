@@ -138,7 +138,7 @@ class ImportFollower:
         """Copy everything once; raises `RegistryUnavailable` and `NoPeer`."""
         await self._registry.fetch_all()
         await self._registry.weigh()
-        await self._settle()
+        await self._reconcile_copies()
 
     async def follow(self) -> None:
         """Follow the registry until it has not answered for longer than `patience`."""
@@ -175,7 +175,7 @@ class ImportFollower:
                 await self._fetched.wait()
             self._fetched = trio.Event()
             try:
-                await self._settle()
+                await self._reconcile_copies()
             except* NoPeer as errors:
                 if not self._peer_is_away:
                     self._report(ImportEvent("no-peer", said=_first(errors).message))
@@ -197,7 +197,7 @@ class ImportFollower:
 
     # The mesh
 
-    async def _settle(self) -> None:
+    async def _reconcile_copies(self) -> None:
         """Update the copies to the state of the registry, and renew those that are due."""
         epoch = (await self._ask("GET", path_of("info"))).get("epoch")
         if epoch == self._epoch:
@@ -309,7 +309,7 @@ class ImportFollower:
         """
         shown = own or same
         was_copied = entry.key in self.copies.copied
-        step = self.copies.judge(entry, shown, trio.current_time())
+        step = self.copies.decide_step(entry, shown, trio.current_time())
         if was_copied and step != "copy":
             self._report(ImportEvent("ended" if shown is None else "moved", *self._names(entry)))
         if own is not None and same is not None and is_copy(same):

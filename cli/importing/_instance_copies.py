@@ -69,7 +69,7 @@ class InstanceCopies:
         # Copies that the last pass missed. They ended, or the peer has restarted without them.
         self._missed: set[Key] = set()
 
-    def judge(self, entry: ForeignEntry, shown: Mapping[str, Any] | None, now: float) -> Step:
+    def decide_step(self, entry: ForeignEntry, shown: Mapping[str, Any] | None, now: float) -> Step:
         """Return what to do for an instance that the mesh shows as `shown`."""
         key = entry.key
         if is_copy(shown):

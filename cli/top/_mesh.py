@@ -52,7 +52,7 @@ class MeshView:
         self.changed = Event()
         """Set when there is new data."""
 
-    def begin(self) -> None:
+    def start_polling(self) -> None:
         """Fetch the first data, and start the threads; raises the errors of the client."""
         self._ask()
         for work in (self._poll, self._follow):

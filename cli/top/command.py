@@ -48,7 +48,7 @@ def top(failing_first: bool, peer: PeerAt) -> None:
     from ._screen import Screen
 
     mesh = MeshView(PeerClient(peer))
-    mesh.begin()
+    mesh.start_polling()
     screen = Screen(mesh, failing_first=failing_first)
     out = console()
     try:

@@ -137,7 +137,7 @@ def slow_server(task: tuple[int, str, float]) -> tuple[float, float]:
         while ends and ends[0][0] <= now:
             ended, _, took, target = heappop(ends)
             pool.give(target, ended, took, True)
-        target = pool.take(found, now)
+        target = pool.begin_call(found, now)
         took = rng.uniform(0.162, 0.172)
         if now >= lasts / 2:
             got[target.instance.id] += 1

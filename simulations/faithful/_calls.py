@@ -152,7 +152,7 @@ class Calls:
         if found.reasons or not found:
             call.row.doubted.append(now)
         try:
-            target = call.pool.take(found, now, None, call.tried)
+            target = call.pool.begin_call(found, now, None, call.tried)
         except NoInstanceError:
             call.row.end(call.began, UNREACHED, now)
             return

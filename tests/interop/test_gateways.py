@@ -122,7 +122,7 @@ async def test_nginx_refuses_one_instance_and_takes_the_others(tmp_path: Path) -
     known = [make_instance(address=f"10.0.0.{number}", weight=number) for number in range(8)]
     unknown = make_instance(address="pod-17.shop.internal")
     pools, template = Pools(), Template(DEPLOY / "nginx/orders.conf.j2")
-    pools.take(Lookup("orders", [*known, unknown]))
+    pools.store_lookup(Lookup("orders", [*known, unknown]))
     keeping = RenderLoop(template, ServiceWatch([], pools, print), OutputFile(out, check=check))
     await keeping.once(LIMIT)
     assert out.read_text().count(" server 10.0.0.") == 8

@@ -215,7 +215,7 @@ class Pool:
         self.calls = 0
         self.failures = 0
 
-    def take(
+    def begin_call(
         self,
         found: Lookup,
         now: float,

@@ -58,7 +58,7 @@ class ResponseRateLimiter:
         source, now = _source(host), trio.current_time()
         if self._proven.get(source, now) > now:
             return True
-        if self._take(source, size, now, self._allowance) and self._take(
+        if self._spend_budget(source, size, now, self._allowance) and self._spend_budget(
             _ALL_CLIENTS, size, now, self._allowance * _TOGETHER
         ):
             return True
@@ -73,7 +73,7 @@ class ResponseRateLimiter:
             )
         return False
 
-    def _take(self, source: str, size: int, now: float, most: int) -> bool:
+    def _spend_budget(self, source: str, size: int, now: float, most: int) -> bool:
         left, since = self._left.get(source, (most, now))
         left = min(most, left + (now - since) * most)
         granted = size <= left

@@ -205,7 +205,7 @@ class XdsClient:
 
     async def _hear(self, message: bytes) -> None:
         request: Any = DiscoveryRequest.FromString(message)
-        kind, known = request.type_url, self._begin(request)
+        kind, known = request.type_url, self._read_subscription(request)
         if known is None or (request.response_nonce and request.response_nonce != known.nonce):
             return  # another type, or the answer to an older response
         names = set(request.resource_names)
@@ -219,7 +219,7 @@ class XdsClient:
         if is_first and request.version_info and kind == ENDPOINTS:
             known.former = set(known.names)
 
-    def _begin(self, request: Any) -> Subscription | None:
+    def _read_subscription(self, request: Any) -> Subscription | None:
         """Read what all requests have; return the subscription, or None for an unknown type."""
         if request.HasField("node"):
             self._read_node(request.node)
@@ -383,7 +383,7 @@ class DeltaXdsClient(XdsClient):
 
     async def _hear(self, message: bytes) -> None:
         request: Any = DeltaDiscoveryRequest.FromString(message)
-        kind, known = request.type_url, self._begin(request)
+        kind, known = request.type_url, self._read_subscription(request)
         if known is None:
             return
         wanted = set(request.resource_names_subscribe)

@@ -25,11 +25,11 @@ class TimeBudget:
     async def step(self) -> None:
         """Return when the next small step may be taken: at once, unless the span is used up."""
         if self._until is None:
-            self._begin()
+            self._start_pass()
         elif perf_counter() > self._until:
             await self._later.park()
 
-    def _begin(self) -> None:
+    def _start_pass(self) -> None:
         self._until = perf_counter() + _SPAN
         # This calls the function in one of the next passes.
         trio.lowlevel.current_trio_token().run_sync_soon(self._go_on)
@@ -37,4 +37,4 @@ class TimeBudget:
     def _go_on(self) -> None:
         self._until = None
         if self._later.unpark(count=_RESUMED):
-            self._begin()
+            self._start_pass()

@@ -101,7 +101,7 @@ class KeysOfOthers:
         """The peers whose key record is kept; a peer may be here before it is a member."""
         return self._last.keys()
 
-    def take(self, owner: str, record: KeyRecord) -> None:
+    def store_record(self, owner: str, record: KeyRecord) -> None:
         """Keep the key record that a peer has now."""
         part = self._mesh.parts.get(owner)
         self._last[owner] = _Last(0 if part is None else part.epoch, record)

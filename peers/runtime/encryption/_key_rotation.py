@@ -71,7 +71,7 @@ class HeldRing:
         """The keys that this peer accepts, and the key that it seals with."""
         return self._seal.ring
 
-    def settle(self, ring: KeyRing, decisions: KeyDecisions) -> None:
+    def save_and_use(self, ring: KeyRing, decisions: KeyDecisions) -> None:
         """Save another ring and decisions, then use them.
 
         Raises `GossamerError`, and changes nothing, if they cannot be saved.
@@ -89,7 +89,7 @@ class HeldRing:
         """
         before, ring = self.ring, decided(self.ring, decisions)
         try:
-            self.settle(ring, decisions)
+            self.save_and_use(ring, decisions)
         except GossamerError as error:
             # This peer still passes the decisions on to others.
             self.decisions = decisions
@@ -266,7 +266,7 @@ class Keys:
         except Malformed as error:
             self.refused += 1
             raise RecordRefused(str(error)) from None
-        self.heard.take(owner, record)
+        self.heard.store_record(owner, record)
         self._hear_decisions(record.decisions, now)
 
     def handle_all(self, events: Iterable[Event], _: float) -> None:
@@ -355,7 +355,7 @@ class Keys:
                 self._hear_decisions(record.decisions, now)
 
     def _decide(self, ring: KeyRing, decisions: KeyDecisions, now: float) -> None:
-        self._held.settle(ring, decisions)
+        self._held.save_and_use(ring, decisions)
         self._held.carry_out(decisions)
         self._tell(now)
 

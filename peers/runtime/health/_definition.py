@@ -215,7 +215,7 @@ def _unknown(name: str) -> BadInput:
 
 
 def _http(value: object, options: _Options) -> Check:
-    given = _take(options, "method", "headers", "body", "verify")
+    given = _read_options(options, "method", "headers", "body", "verify")
     if not isinstance(value, str):
         raise BadInput("http", "http must be a path such as '/health', or a URL")
     if value.startswith("/"):
@@ -249,15 +249,15 @@ def _identified(url: SplitResult, headers: object) -> object:
 
 
 def _tcp(value: object, options: _Options) -> Check:
-    return TcpCheck(**_place("tcp", value), **_take(options, "tls", "verify"))
+    return TcpCheck(**_place("tcp", value), **_read_options(options, "tls", "verify"))
 
 
 def _udp(value: object, options: _Options) -> Check:
-    return UdpCheck(**_place("udp", value), **_take(options, "send"))
+    return UdpCheck(**_place("udp", value), **_read_options(options, "send"))
 
 
 def _grpc(value: object, options: _Options) -> Check:
-    given = _take(options, "tls", "verify")
+    given = _read_options(options, "tls", "verify")
     if value is True:
         return GrpcCheck(**given)
     if not isinstance(value, str) or not value:
@@ -303,7 +303,7 @@ def _place(field: str, value: object) -> dict[str, Any]:
     return {"address": host, "port": port}
 
 
-def _take(options: _Options, *names: str) -> dict[str, Any]:
+def _read_options(options: _Options, *names: str) -> dict[str, Any]:
     for name in ("tls", "verify"):
         if name in names and name in options:
             _is(name, options[name])

@@ -83,7 +83,7 @@ class CheckVerdict:
         self.patience = 0.0
         """The seconds for which a `critical` check that passes must pass in all; else 0."""
 
-    def judge(self, result: CheckStatus, now: float) -> None:
+    def apply_result(self, result: CheckStatus, now: float) -> None:
         """Set the status for a new result, which is `passing`, `warning` or `critical`."""
         is_good = result != "critical"
         if is_good != self._is_good or not self._row:
@@ -299,7 +299,7 @@ class CheckRunner:
             report = await self._wait(pause)
             if patient.status() is None:
                 return False
-            await self._judge(report or await self._probe())
+            await self._apply_result(report or await self._probe())
             status = patient.status()
             if status is None:
                 return False
@@ -331,11 +331,11 @@ class CheckRunner:
             )
         return result
 
-    async def _judge(self, result: CheckResult) -> None:
+    async def _apply_result(self, result: CheckResult) -> None:
         self._note(result)
         verdict, now, output = self._verdict, trio.current_time(), result.output
         self._last, self._ended_at = result, now
-        verdict.judge(result.status, now)
+        verdict.apply_result(result.status, now)
         if verdict.status != "critical":
             self._critical_since, self._excused = None, 0.0
         elif self._critical_since is None:

@@ -211,7 +211,7 @@ class CheckScheduler:
         if self._kept is not None:
             self._kept.keep(*subject, None)
         try:
-            self.begin(instance, read_portable(text, resolve, lambda: self._owner.host))
+            self.start_checks(instance, read_portable(text, resolve, lambda: self._owner.host))
         except BadInput as error:
             logger.warning(
                 "instance %s of %s keeps its status, since this peer cannot run its checks: %s",
@@ -230,7 +230,9 @@ class CheckScheduler:
         found = {} if self._kept is None else self._kept.found
         for (service, name), document in found.items():
             try:
-                self.begin(self._owner.find(service, name), read_checks(json.loads(document)))
+                self.start_checks(
+                    self._owner.find(service, name), read_checks(json.loads(document))
+                )
             # A later version may have written the document.
             except (GossamerError, ValueError) as error:
                 extra = {"peer": self._owner.name, "event": "Check", "about": (service, name)}
@@ -240,7 +242,7 @@ class CheckScheduler:
                     extra=extra,
                 )
 
-    def begin(self, instance: Instance, plans: Sequence[CheckPlan]) -> None:
+    def start_checks(self, instance: Instance, plans: Sequence[CheckPlan]) -> None:
         """Run these checks of an instance from now on, in place of the earlier ones.
 
         A check that stays the same continues. One that has changed keeps its status until its own

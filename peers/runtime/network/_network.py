@@ -63,7 +63,7 @@ class ErrorQueue:
         """Whether `take` would return an address."""
         return bool(self._reported)
 
-    def take(self) -> list[Address]:
+    def pop_addresses(self) -> list[Address]:
         """Return the reported addresses, each once."""
         reported, self._reported = list(self._reported), {}
         return reported
@@ -356,7 +356,7 @@ class SocketEndpoint:
 
     def unreachable(self) -> list[Address]:
         """Return the addresses at which no process listens, as reported since the last call."""
-        return self._errors.take()
+        return self._errors.pop_addresses()
 
     def pending(self) -> list[tuple[bytes, Address]]:
         """Return at most `BATCH_LIMIT` datagrams that have arrived already; never waits."""

@@ -156,7 +156,7 @@ class Actions(Changing, Operator):
         # Only the owner of a permanent instance runs its checks.
         if checks is not None and not (instance.permanent and instance.owner != self._gossip.name):
             if plans:
-                checks.begin(instance, plans)
+                checks.start_checks(instance, plans)
             elif not wanted.is_change:
                 checks.end(instance.service, instance.id)
             checks.keep(instance, wanted, defined)
@@ -186,7 +186,7 @@ class Actions(Changing, Operator):
         service = full_name(service, fields.get("namespace"))
         owner, stamp, drain = fields.get("owner"), fields.get("stamp"), fields.get("drain")
         if drain is not None:
-            return self._drains.begin(service, id, drain, owner=owner, stamp=stamp)
+            return self._drains.start_drain(service, id, drain, owner=owner, stamp=stamp)
         with self._life.acting() as now:
             ended = self._registry.deregister(service, id, now, owner=owner, stamp=stamp)
         if self._checks.started is not None:

@@ -183,7 +183,7 @@ class Drains:
                 if not (instance.permanent or self._goes_on(instance)):
                     self._take_out(instance, me, now)
 
-    def begin(
+    def start_drain(
         self, service: str, id: str, grace: float, *, owner: str | None, stamp: str | None
     ) -> Instance:
         """Take one instance of any owner out of service, and return it; it ends later."""
@@ -193,7 +193,7 @@ class Drains:
             check_stamp(instance, stamp)
             instance = self._take_out(instance, instance.owner if alone else None, now)
         if (service, id) in self._leaving:
-            self._life.begin(partial(self._finish, [(service, id)], seconds))
+            self._life.run_drain(partial(self._finish, [(service, id)], seconds))
         return instance
 
     # Processes that share a port may share an instance. It stays as long as one of them lives.

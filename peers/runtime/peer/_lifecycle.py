@@ -216,7 +216,7 @@ class Lifecycle:
         """Delay the departure until a task returns, for at most two seconds."""
         self._before_leave.append(task)
 
-    def begin(self, task: Callable[[], Awaitable[object]]) -> None:
+    def run_drain(self, task: Callable[[], Awaitable[object]]) -> None:
         """Run a task that takes instances out of service, until it returns or this life ends."""
         assert self._nursery is not None, "serve has not begun"
         self._nursery.start_soon(self.supervisor.keep, "drains", task)

@@ -211,7 +211,7 @@ class Reconciler:
             subject = names if held is None else held.subject
             instance = present.get(subject)
             try:
-                held = await self._settle(offer, held, instance)
+                held = await self._reconcile_instance(offer, held, instance)
             except Exception as error:
                 if ends_peer(error):
                     raise
@@ -232,7 +232,7 @@ class Reconciler:
             await self._end(present[subject])
         self._note_trouble()
 
-    async def _settle(
+    async def _reconcile_instance(
         self, offer: SourceInstance, held: _Held | None, instance: Instance | None
     ) -> _Held:
         if offer.problem is not None:

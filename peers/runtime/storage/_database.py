@@ -133,7 +133,7 @@ class RegistryFile:
             return file, file.read()
         except sqlite3.DatabaseError as error:
             file.close()
-            raise _judge(error) from error
+            raise _classify_error(error) from error
         except BaseException:
             file.close()
             raise
@@ -229,7 +229,7 @@ class RegistryFile:
                 run(f"PRAGMA user_version = {number}")
                 run("COMMIT")
         except sqlite3.DatabaseError as error:
-            raise _judge(error) from error
+            raise _classify_error(error) from error
 
 
 def files_of(path: Path) -> list[Path]:
@@ -287,7 +287,7 @@ def _sum(owner: str, key: str, value: bytes) -> int:
     return crc32(value, crc32(f"{owner}\n{key}".encode()))
 
 
-def _judge(error: sqlite3.DatabaseError) -> Exception:
+def _classify_error(error: sqlite3.DatabaseError) -> Exception:
     """Return the error to raise for one at opening: `UnusableFile` for damage, else the same error."""
     code = error.sqlite_errorcode & 0xFF if hasattr(error, "sqlite_errorcode") else None
     if code in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR, None}:

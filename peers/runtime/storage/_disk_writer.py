@@ -96,7 +96,7 @@ class DirtyKeys:
         """Note that the whole parts of these owners must be written."""
         self._keys.update(dict.fromkeys(owners))
 
-    def take(self, owner: str) -> PartChange | None:
+    def pop_changes(self, owner: str) -> PartChange | None:
         """Remove and return the noted changes of a part; None if the part does not exist."""
         keys = self._keys.pop(owner, {})
         part = self._parts.get(owner)
@@ -398,7 +398,9 @@ class DiskWriter:
         noted, synced = self._noted, self._waiting > 0
         # Callers that come during this write wait for the next one.
         tried, self._tried = self._tried, trio.Event()
-        taken = [self._unwritten.take(owner) for owner in self._own if owner in self._unwritten]
+        taken = [
+            self._unwritten.pop_changes(owner) for owner in self._own if owner in self._unwritten
+        ]
         changes = [self._with_known_version(change) for change in taken if change is not None]
         try:
             if await self._write(WriteBatch(changes, self._marked, synced=synced)):
@@ -422,7 +424,7 @@ class DiskWriter:
         for owner in self._unwritten:
             if owner in (*self._own, DEPARTED) or owner not in self._unwritten:
                 continue
-            change = self._unwritten.take(owner)
+            change = self._unwritten.pop_changes(owner)
             batch = WriteBatch(dropped=(owner,)) if change is None else WriteBatch((change,))
             if not await self._write(batch):
                 return
@@ -436,7 +438,7 @@ class DiskWriter:
         )
         if changes:
             self._unwritten.note(UNPLACED, changes)
-        change = self._unwritten.take(UNPLACED) if UNPLACED in self._unwritten else None
+        change = self._unwritten.pop_changes(UNPLACED) if UNPLACED in self._unwritten else None
         return change is None or await self._write(WriteBatch((change,)))
 
     async def _write_members(self) -> None:

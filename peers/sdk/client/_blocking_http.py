@@ -109,11 +109,11 @@ class Connection:
         """Yield the pieces of the body."""
         if "chunked" in self._headers.get("transfer-encoding", ""):
             while size := int(self._line().partition(";")[0], 16):
-                yield self._take(size + 2)[:-2]
+                yield self._read_bytes(size + 2)[:-2]
             while self._line():
                 pass
         else:
-            yield self._take(int(self._headers.get("content-length", "0")))
+            yield self._read_bytes(int(self._headers.get("content-length", "0")))
 
     def wait(self, timeout: float, other: socket.socket | None = None) -> bool:
         """Return whether there is input; wait for it, or for input at another socket."""
@@ -130,9 +130,9 @@ class Connection:
             if len(self._received) > _LINE_MOST:
                 raise ValueError("too long")
             self._receive()
-        return self._take(end + 1).decode("latin-1").strip()
+        return self._read_bytes(end + 1).decode("latin-1").strip()
 
-    def _take(self, size: int) -> bytes:
+    def _read_bytes(self, size: int) -> bytes:
         if not 0 <= size <= _BODY_MOST:
             raise ValueError("too long")
         while len(self._received) < size:

@@ -113,11 +113,11 @@ class ClientFollowing(_ResumedStream[Found]):
         try:
             server = next(steps)
             while True:
-                server = steps.send(self._begin(server))
+                server = steps.send(self._open_stream(server))
         except StopIteration:
             pass
 
-    def _begin(self, server: Server) -> Reply | Failure:
+    def _open_stream(self, server: Server) -> Reply | Failure:
         try:
             request = self._http.build_request(**self._request(server))
             self._response = self._http.send(request, stream=True)
@@ -207,11 +207,11 @@ class AsyncClientFollowing(_ResumedStream[Found]):
         try:
             server = next(steps)
             while True:
-                server = steps.send(await self._begin(server))
+                server = steps.send(await self._open_stream(server))
         except StopIteration:
             pass
 
-    async def _begin(self, server: Server) -> Reply | Failure:
+    async def _open_stream(self, server: Server) -> Reply | Failure:
         try:
             request = self._http.build_request(**self._request(server))
             self._response = await self._http.send(request, stream=True)

@@ -61,7 +61,7 @@ class _Connector(aiohttp.TCPConnector):
         timeout: aiohttp.ClientTimeout,  # noqa: ASYNC109 - the base class has this name
     ) -> Connection:
         """Return a connection to the first instance that accepts one."""
-        attempts = None if req.proxy else self._begin(req.url)
+        attempts = None if req.proxy else self._choose_instance(req.url)
         if attempts is None:
             return await super().connect(req, traces, timeout)
         # aiohttp limits each connection; its users expect a limit for all attempts together.
@@ -76,12 +76,12 @@ class _Connector(aiohttp.TCPConnector):
                     attempts.end(FailureKind.FINAL if limit.expired() else FailureKind.CALLER)
                     raise
 
-    def _begin(self, url: URL) -> Attempts | None:
+    def _choose_instance(self, url: URL) -> Attempts | None:
         task = asyncio.current_task()
         avoid = None if task is None else self._broken.pop(task, None)
         port = None if url.is_default_port() else url.port
         try:
-            return self._services.begin(url.host or "", port, avoid=avoid)
+            return self._services.choose_instance(url.host or "", port, avoid=avoid)
         except GossamerError as error:
             raise aiohttp.ClientConnectionError(str(error)) from error
 

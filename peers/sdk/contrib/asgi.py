@@ -95,8 +95,8 @@ async def _registered(
         await asyncio.to_thread(listing.register)
     signals = SignalDelay(prepare)
     signals.is_worker = listing.link is not None
-    signals.begin()
-    again = loop.call_later(_LOOP_STARTED, signals.begin)
+    signals.install_handlers()
+    again = loop.call_later(_LOOP_STARTED, signals.install_handlers)
     try:
         yield
     finally:

@@ -141,7 +141,7 @@ class _Adapter(HTTPAdapter):
     ) -> Response:
         """Return the response of the first instance that gives one."""
         self._tidy()
-        attempts = self._begin(request)
+        attempts = self._choose_instance(request)
         if attempts is None:
             return super().send(request, stream, timeout, verify, cert, proxies)
         while True:
@@ -185,7 +185,7 @@ class _Adapter(HTTPAdapter):
         """Return a response to the request that the caller made."""
         return super().build_response(req.named if isinstance(req, _Addressed) else req, resp)
 
-    def _begin(self, request: PreparedRequest) -> Attempts | None:
+    def _choose_instance(self, request: PreparedRequest) -> Attempts | None:
         """Choose an instance; return None if the URL names no service."""
         try:
             url = urlsplit(request.url or "")
@@ -193,7 +193,7 @@ class _Adapter(HTTPAdapter):
         except ValueError:
             return None  # requests has its own errors for such a URL
         try:
-            return self._services.begin(url.hostname, port) if url.hostname else None
+            return self._services.choose_instance(url.hostname, port) if url.hostname else None
         except GossamerError as error:
             raise requests.ConnectionError(str(error), request=request) from error
 

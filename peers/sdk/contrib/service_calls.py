@@ -165,7 +165,7 @@ class ServiceCalls:
         self._lock = Lock()
         Balancer(peer, "any", **balancing)  # refuses wrong arguments now, not at the first request
 
-    def begin(
+    def choose_instance(
         self, host: str, port: int | None, *, avoid: Instance | None = None
     ) -> Attempts | None:
         """Choose an instance, `avoid` only if there is no other; return None for other hosts.

@@ -206,7 +206,7 @@ class ServedApplication:
         self._listing = Listing(self._peer, self._service, self._grace, self._fields)
         self._listing.register()
         self._signals.is_worker = self._listing.link is not None
-        self._signals.begin()
+        self._signals.install_handlers()
         self._signals.begin_again_later()
 
     def close(self) -> None:
@@ -232,7 +232,7 @@ class ServedApplication:
                 if not is_called:
                     # uvicorn loads an application before it sets its signal handlers.
                     is_called = True
-                    self._signals.begin()
+                    self._signals.install_handlers()
                 scope = {**scope, _KEY: self._peer}
             await application(scope, receive, send)
 

@@ -51,7 +51,7 @@ class SignalDelay:
         # Puts a handler in C back.
         self._restore: Callable[[], object] | None = None
 
-    def begin(self) -> None:
+    def install_handlers(self) -> None:
         """Replace the server's signal handlers; does nothing outside the main thread.
 
         Call it again after the server has set its handlers, if it does so late.
@@ -79,7 +79,7 @@ class SignalDelay:
             def begin(number: int, frame: FrameType | None) -> None:
                 if callable(earlier):
                     earlier(number, frame)
-                self.begin()
+                self.install_handlers()
 
             signal.signal(signal.SIGURG, begin)
             _after_change(

@@ -22,10 +22,10 @@ class _Transport:
         self._services = services
         self._inner = inner
 
-    def _begin(self, request: Any) -> Attempts | None:
+    def _choose_instance(self, request: Any) -> Attempts | None:
         """Choose an instance; return None if the URL names no service."""
         try:
-            return self._services.begin(request.url.host, request.url.port)
+            return self._services.choose_instance(request.url.host, request.url.port)
         except GossamerError as error:
             raise self.library.ConnectError(str(error), request=request) from error
 
@@ -95,7 +95,7 @@ class SyncTransport(_Transport):
 
     def handle_request(self, request: Any) -> Any:
         """Return the response of the first instance that gives one."""
-        attempts = self._begin(request)
+        attempts = self._choose_instance(request)
         if attempts is None:
             return self._inner.handle_request(request)
         while True:
@@ -137,7 +137,7 @@ class AsyncTransport(_Transport):
 
     async def handle_async_request(self, request: Any) -> Any:
         """Return the response of the first instance that gives one."""
-        attempts = self._begin(request)
+        attempts = self._choose_instance(request)
         if attempts is None:
             return await self._inner.handle_async_request(request)
         while True:

@@ -73,12 +73,12 @@ class ThreadBridge:
             if at_end is RAISE:
                 _fail(outcome, error)
             else:
-                _settle(outcome, at_end)
+                _set_result(outcome, at_end)
 
         async def run() -> None:
             try:
                 with scope:
-                    _settle(outcome, await function())
+                    _set_result(outcome, await function())
             except trio.Cancelled:  # not by `scope`, so trio's loop is about to end
                 end(self._over())
                 raise
@@ -126,7 +126,7 @@ class ThreadBridge:
 
 
 # The caller may have cancelled the future in the same moment.
-def _settle(outcome: Future[Result], result: Result) -> None:
+def _set_result(outcome: Future[Result], result: Result) -> None:
     with suppress(InvalidStateError):
         outcome.set_result(result)
 

@@ -96,7 +96,7 @@ class Outbox:
         self._has_ended = True
         self._post(self._more.set)
 
-    async def take(self) -> bytes | None:
+    async def next_message(self) -> bytes | None:
         """Return the next message, in asyncio's thread; None at the end."""
         while not self._messages:
             # A message may have come just before the end.

@@ -150,7 +150,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
         reading = asyncio.create_task(self._read(stream, context))
         service = asyncio.create_task(self._in_trio(partial(self._host.converse, name, stream)))
         try:
-            while (message := await outbox.take()) is not None:
+            while (message := await outbox.next_message()) is not None:
                 async with asyncio.timeout(self._host.limits.write_time):
                     await context.write(message)
                 outbox.note_sent(message)

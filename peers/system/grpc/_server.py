@@ -128,7 +128,7 @@ class GrpcHost:
     async def answer(self, name: str, call: GrpcCall, message: bytes) -> bytes:
         """Return the answer to a call; raises `Refused`."""
         self.counts["calls"] += 1
-        await self._turns.begin()
+        await self._turns.admit_request()
         with self._translated(name):
             return await self.calls[name](call, message)
 

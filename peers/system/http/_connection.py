@@ -119,7 +119,7 @@ class Connection:
         try:
             while (head := await self._receive_head()) is not None:
                 self._counts["requests"] += 1
-                self._answering.begin(head)
+                self._answering.prepare_for_request(head)
                 if not await self._exchange(head):
                     return
                 self._begin_next()
@@ -174,7 +174,7 @@ class Connection:
     def _begin_next(self) -> None:
         """Prepare for the next request, some of whose bytes may have arrived already."""
         if not self._buffered:
-            self._refusals.begin(b"")
+            self._refusals.prepare_for_request(b"")
             return
         received, has_ended = self._h11.trailing_data
         ahead = received.lstrip(_LINE_BREAKS)
@@ -189,7 +189,7 @@ class Connection:
             if has_ended:
                 self._h11.receive_data(b"")
         self._buffered = len(ahead)
-        self._refusals.begin(ahead)
+        self._refusals.prepare_for_request(ahead)
 
     def _may_go_on(self) -> bool:
         # A plain request leaves h11 idle.
@@ -203,7 +203,7 @@ class Connection:
         while True:
             if self._buffered:
                 if not has_begun:
-                    await self._others.turns.begin()
+                    await self._others.turns.admit_request()
                     has_begun = True
                 await self._others.turns.take_for(self._buffered)
                 event = self._h11.next_event()
@@ -224,7 +224,7 @@ class Connection:
             self._refusals.note(data)
             if not self._buffered and (plain := self._read_plain(data)) is not None:
                 others = self._others
-                await (others.turns if plain.method == b"GET" else others.changes).begin()
+                await (others.turns if plain.method == b"GET" else others.changes).admit_request()
                 return plain
             self._feed(data)
 
@@ -299,7 +299,7 @@ class Connection:
         response: Response | None = None
         if pending.is_short:
             response = await self._wait_guarded(pending)
-            await self._others.turns.begin()  # one write to the disk ends many waits
+            await self._others.turns.admit_request()  # one write to the disk ends many waits
             return response
         refusals: list[HttpError] = []
         async with trio.open_nursery() as nursery:
@@ -307,7 +307,7 @@ class Connection:
             if self._admission.can_lose_rights:
                 nursery.start_soon(self._watch_caller, nursery.cancel_scope, refusals)
             response = await self._wait_guarded(pending)
-            await self._others.turns.take()
+            await self._others.turns.take_turn()
             nursery.cancel_scope.cancel()
         return self._refusals.answer(refusals[0]) if refusals else response
 
@@ -390,7 +390,7 @@ class Connection:
         return True
 
     async def _send_piece(self, piece: bytes) -> None:
-        await self._others.turns.take()
+        await self._others.turns.take_turn()
         self._admission.check_caller()
         await self._write(*self._answering.piece(piece))
         self._expect("answer", inf)

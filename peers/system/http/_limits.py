@@ -120,7 +120,7 @@ class FairScheduler:
         self._begun = 0
         self._later = trio.lowlevel.ParkingLot()
 
-    async def begin(self) -> None:
+    async def admit_request(self) -> None:
         """Return when a request may be processed: immediately, unless many arrive together."""
         self._count(1)
         if self._begun > self._requests:
@@ -136,7 +136,7 @@ class FairScheduler:
         self._begun = 0
         self._count(len(self._later.unpark(count=self._requests)))
 
-    async def take(self) -> None:
+    async def take_turn(self) -> None:
         """Return when it is this task's turn; there is one turn in each pass of the event loop."""
         # The release of the lock wakes the next task, which runs in the next pass.
         async with self._lock:
@@ -145,7 +145,7 @@ class FairScheduler:
     async def take_for(self, received: int) -> None:
         """Return when more of a request may be read; `received` is its size so far."""
         if received > SMALL_BYTES:
-            await self.take()
+            await self.take_turn()
 
     async def send(self, stream: trio.abc.SendStream, parts: Sequence[bytes]) -> None:
         """Send all parts, and long ones uncopied; each piece after the first takes a turn."""
@@ -156,7 +156,7 @@ class FairScheduler:
             if number:
                 # Wait for a slow client before the turn, so as not to delay the others.
                 await stream.wait_send_all_might_not_block()
-                await self.take()
+                await self.take_turn()
             await stream.send_all(piece)
 
 

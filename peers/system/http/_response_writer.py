@@ -44,7 +44,7 @@ class ResponseWriter:
         self.since: float | None = None
         """When the present request was complete; None if its answer waits for a change."""
 
-    def begin(self, request: h11.Request | PlainRequest) -> None:
+    def prepare_for_request(self, request: h11.Request | PlainRequest) -> None:
         """Prepare for the answer to the next request."""
         self.is_plain = isinstance(request, PlainRequest)
         self._without_body = request.method == b"HEAD"
@@ -131,7 +131,7 @@ class RefusalWords:
         self.for_page = False
         """Whether the client is a page in a browser, which shows refusals itself."""
 
-    def begin(self, received: bytes) -> None:
+    def prepare_for_request(self, received: bytes) -> None:
         """Prepare for the next request, some of whose bytes may have arrived already."""
         self._opening = received[:_OPENING_BYTES]
         self._place = None

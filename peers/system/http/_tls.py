@@ -106,7 +106,7 @@ class TlsStream(trio.abc.HalfCloseableStream):
                 )
             await self.transport.send_all(_REFUSAL)
             raise trio.BrokenResourceError("the client does not speak TLS")
-        await self._turns.take()
+        await self._turns.take_turn()
         self._ahead.first = bytes(opening)
         await self._tls.do_handshake()
         self._is_open = True

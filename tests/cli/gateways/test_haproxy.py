@@ -38,7 +38,7 @@ srv_check_port srv_check_addr srv_agent_addr srv_agent_port
 def pools_of(*instances: Instance, reasons: tuple[Reason, ...] = ()) -> Pools:
     """Return the pools after a lookup with these instances."""
     pools = Pools()
-    pools.take(Lookup("orders", instances, reasons=reasons))
+    pools.store_lookup(Lookup("orders", instances, reasons=reasons))
     return pools
 
 

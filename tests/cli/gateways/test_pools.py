@@ -22,8 +22,8 @@ def test_a_pool_has_the_instances_that_are_up() -> None:
     """The same filters select the same instances, in the same order, as a lookup at the peer."""
     down = make_instance(port=8083, status="DOWN")
     pools = Pools()
-    assert pools.take(orders(ONE, TWO, down))
-    assert not pools.take(orders(ONE, TWO, down))
+    assert pools.store_lookup(orders(ONE, TWO, down))
+    assert not pools.store_lookup(orders(ONE, TWO, down))
     assert list(pools.lookup("orders")) == [ONE, TWO]
     assert list(pools.lookup("orders", all=True)) == [ONE, TWO, down]
     assert list(pools.lookup("orders", near="z2")) == [TWO, ONE]
@@ -37,16 +37,16 @@ def test_weight_0_means_only_if_there_is_no_other() -> None:
     spares = [make_instance(port=port, weight=0) for port in (1, 2)]
     down = make_instance(port=3, weight=5, status="DOWN")
     pools = Pools()
-    pools.take(orders(*spares, down))
+    pools.store_lookup(orders(*spares, down))
     assert [each.weight for each in pools.lookup("orders")] == [1, 1]
     assert [each.weight for each in pools.lookup("orders", all=True)] == [1, 1, 5]
-    pools.take(orders(*spares, down, ONE))
+    pools.store_lookup(orders(*spares, down, ONE))
     assert [each.weight for each in pools.lookup("orders")] == [0, 0, ONE.weight]
     for unusable in (
         make_instance(port=4, address="no-such-host.invalid"),
         make_instance(port=4, verified=False),
     ):
-        pools.take(orders(*spares, unusable))
+        pools.store_lookup(orders(*spares, unusable))
         assert [each.weight for each in pools.lookup("orders")] == [1, 1, 1]
 
 
@@ -56,16 +56,16 @@ def test_a_pool_is_not_emptied_by_doubts() -> None:
     Each filter has its own pool.
     """
     pools = Pools()
-    pools.take(orders(ONE, TWO))
+    pools.store_lookup(orders(ONE, TWO))
     assert list(pools.lookup("orders", zone="z1")) == [ONE]
-    pools.take(orders(TWO, reason=CUT_OFF))
+    pools.store_lookup(orders(TWO, reason=CUT_OFF))
     assert list(pools.lookup("orders", zone="z1")) == [ONE]
     assert list(pools.lookup("orders")) == [TWO]
     assert not pools.open
-    pools.take(orders(reason=CUT_OFF))
+    pools.store_lookup(orders(reason=CUT_OFF))
     assert list(pools.lookup("orders")) == [TWO]
     assert pools.open == {"orders"}
-    pools.take(orders())
+    pools.store_lookup(orders())
     assert not pools.lookup("orders")
     assert not pools.open
 
@@ -74,35 +74,35 @@ def test_a_doubtful_beginning_is_no_pool() -> None:
     """There are no earlier instances to keep; with `trusting`, the pool is empty instead."""
     pools, trusting = Pools(), Pools(trusting=True)
     for each in (pools, trusting):
-        each.take(orders(reason=CUT_OFF))
+        each.store_lookup(orders(reason=CUT_OFF))
     with pytest.raises(PoolUncertain, match="'orders' has no instance here, but most probes fail"):
         pools.lookup("orders")
     assert not trusting.lookup("orders")
-    trusting.take(orders(ONE))
-    trusting.take(orders(reason=NEWCOMER))
+    trusting.store_lookup(orders(ONE))
+    trusting.store_lookup(orders(reason=NEWCOMER))
     assert not trusting.lookup("orders")
 
 
 def test_a_newcomer_takes_nothing_away() -> None:
     """A new peer lists only its own instances: they count only if nothing else is known yet."""
     pools = Pools()
-    assert pools.take(orders(ONE, reason=NEWCOMER))
-    assert pools.take(orders(ONE, TWO))
-    assert not pools.take(orders(ONE, reason=NEWCOMER))
+    assert pools.store_lookup(orders(ONE, reason=NEWCOMER))
+    assert pools.store_lookup(orders(ONE, TWO))
+    assert not pools.store_lookup(orders(ONE, reason=NEWCOMER))
     assert list(pools.lookup("orders")) == [ONE, TWO]
     assert pools.open == {"orders"}
-    assert pools.take(orders(TWO))
+    assert pools.store_lookup(orders(TWO))
     assert not pools.open
 
 
 def test_services_have_time_to_return_to_a_peer_that_has_restarted() -> None:
     """Soon after a restart, an answer without instances counts only if a later one confirms it."""
     pools = Pools()
-    pools.take(orders(ONE, TWO))
-    assert not pools.take(orders(), is_early=True)
+    pools.store_lookup(orders(ONE, TWO))
+    assert not pools.store_lookup(orders(), is_early=True)
     assert len(pools.lookup("orders")) == 2
-    assert pools.take(orders(TWO), is_early=True)
-    assert pools.take(orders())
+    assert pools.store_lookup(orders(TWO), is_early=True)
+    assert pools.store_lookup(orders())
     assert not pools.lookup("orders")
 
 
@@ -114,15 +114,15 @@ def test_all_services_are_known_when_each_was_heard_of() -> None:
     with pytest.raises(PoolUnknown):
         pools.lookup("orders")
     assert not pools.list({"orders", "payments"})
-    pools.take(orders(ONE))
+    pools.store_lookup(orders(ONE))
     assert not pools.list({"orders", "payments"})
-    pools.take(Lookup("payments", [make_instance("payments")]))
+    pools.store_lookup(Lookup("payments", [make_instance("payments")]))
     assert pools.list({"orders", "payments"})
     assert pools.services() == ["orders", "payments"]
 
     assert pools.list({"orders"})
     assert pools.open == {"payments"}
-    pools.take(Lookup("payments"))
+    pools.store_lookup(Lookup("payments"))
     assert pools.services() == ["orders"]
     assert not pools.lookup("payments")
 
@@ -133,15 +133,15 @@ def test_a_service_is_found_in_other_characters() -> None:
     pools = Pools()
     with pytest.raises(PoolUnknown):
         pools.lookup(apart)
-    pools.take(Lookup(composed, [ONE]))
+    pools.store_lookup(Lookup(composed, [ONE]))
     assert list(pools.lookup(apart)) == [ONE]
 
 
 def test_plain_names_are_those_of_the_namespace() -> None:
     """A full name wins, but its service is not among those of the namespace."""
     pools = Pools(namespace="red")
-    pools.take(Lookup("red/orders", [ONE]))
-    pools.take(Lookup("blue/bills", [TWO]))
+    pools.store_lookup(Lookup("red/orders", [ONE]))
+    pools.store_lookup(Lookup("blue/bills", [TWO]))
     pools.list({"red/orders"})
     assert pools.services() == ["orders"]
     assert list(pools.lookup("orders")) == [ONE]

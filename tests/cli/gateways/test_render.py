@@ -46,7 +46,7 @@ def file_of(*lines: str) -> str:
 def pools_of(*instances: Instance) -> Pools:
     """Return the pools after a lookup with these instances."""
     pools = Pools()
-    pools.take(Lookup("orders", instances))
+    pools.store_lookup(Lookup("orders", instances))
     return pools
 
 
@@ -216,7 +216,7 @@ def test_bad_instances_of_several_services_are_found(template: Path) -> None:
     good = make_instance("payments", metadata={"team": "a"})
     other = make_instance("payments", port=9000)
     pools = pools_of(ONE, bad)
-    pools.take(Lookup("payments", [good, other]))
+    pools.store_lookup(Lookup("payments", [good, other]))
     made = Template(template)
     expected = file_of("10.0.0.1:8081;  # a") + file_of("10.0.0.1:8080;  # a")
     assert made.render(pools) == expected
@@ -299,14 +299,14 @@ async def test_a_check_leaves_out_the_instance_that_it_refuses(
     made, file = Template(template), OutputFile(out, check=check, reload=f"echo >> {reload}")
     pools = Pools()
     following = ServiceWatch([], pools, lambda _: None)
-    pools.take(Lookup("orders", [*many, twin]))
+    pools.store_lookup(Lookup("orders", [*many, twin]))
     await RenderLoop(made, following, file).once(LIMIT)
     assert out.read_text().count("server") == 9
     assert made.left_out.keys() == {("orders", many[6].id), ("orders", twin.id)}
     assert "the check refuses it" in made.left_out["orders", many[6].id]
     assert reload.read_text() == "\n"
 
-    pools.take(Lookup("orders", [*many[1:], twin]))
+    pools.store_lookup(Lookup("orders", [*many[1:], twin]))
     await RenderLoop(made, following, file).once(LIMIT)
     assert "8660" not in out.read_text()
 
@@ -329,11 +329,11 @@ async def test_what_was_good_may_be_refused_later(template: Path, tmp_path: Path
     assert out.read_text().count("server") == 9
     for pattern, others, left in ((":8665", many[:1], 8), (":866[59]", [], 6)):
         gone.write_text(pattern)
-        pools.take(Lookup("orders", [*others, *many[2:]]))
+        pools.store_lookup(Lookup("orders", [*others, *many[2:]]))
         await keeping.once(LIMIT)
         assert out.read_text().count("server") == left
     gone.write_text("upstream")
-    pools.take(Lookup("orders", many))
+    pools.store_lookup(Lookup("orders", many))
     with pytest.raises(NegativeAnswer, match="failed"):
         await keeping.once(LIMIT)
     assert out.read_text().count("server") == left
@@ -346,7 +346,9 @@ async def test_a_spare_serves_when_the_others_are_refused(template: Path, tmp_pa
     text = '{% for each in lookup("orders") %}{{ each.port }}={{ each.weight }} {% endfor %}'
     await trio.Path(template).write_text(text)
     pools = Pools()
-    pools.take(Lookup("orders", [make_instance(port=8666), make_instance(port=1, weight=0)]))
+    pools.store_lookup(
+        Lookup("orders", [make_instance(port=8666), make_instance(port=1, weight=0)])
+    )
     file = OutputFile(out, check=f"! grep 8666 {out} && grep =1 {out}")
     await RenderLoop(Template(template), ServiceWatch([], pools, print), file).once(LIMIT)
     assert out.read_text() == "1=1 "
@@ -417,12 +419,12 @@ async def test_a_pool_outlasts_the_process_of_its_template(template: Path) -> No
     """A peer that may be cut off empties no pool, although each rendering has its own process."""
     made, pools = await Template.load(template), Pools()
     doubtful = Lookup("orders", (), reasons=(Reason("isolated", "it is alone"),))
-    pools.take(doubtful)
+    pools.store_lookup(doubtful)
     with pytest.raises(PoolUncertain, match="but it is alone"):
         await made.isolated(pools)
-    pools.take(Lookup("orders", [ONE]))
+    pools.store_lookup(Lookup("orders", [ONE]))
     text = await made.isolated(pools)
-    pools.take(doubtful)
+    pools.store_lookup(doubtful)
     assert await made.isolated(pools) == text
 
 

@@ -222,12 +222,12 @@ DAYS = 3 * 86_400
 def test_a_service_that_moves_to_the_mesh_and_back_is_never_lost() -> None:
     """A service's own registration wins; its lease is renewed only if it has since gone back."""
     copies = InstanceCopies()
-    assert copies.judge(entry(50), None, 0) == "copy"
+    assert copies.decide_step(entry(50), None, 0) == "copy"
     copies.copied["ORDERS", "one"] = 0
-    assert copies.judge(entry(50), COPY, 30) == "copy"
-    assert copies.judge(entry(50), OWN, 60) == "leave"
-    assert copies.judge(entry(110), OWN, 90) == "renew"
-    assert copies.judge(entry(110), None, 120) == "copy"
+    assert copies.decide_step(entry(50), COPY, 30) == "copy"
+    assert copies.decide_step(entry(50), OWN, 60) == "leave"
+    assert copies.decide_step(entry(110), OWN, 90) == "renew"
+    assert copies.decide_step(entry(110), None, 120) == "copy"
 
 
 @pytest.mark.parametrize("shown", [OWN, COPY])
@@ -238,22 +238,22 @@ def test_what_has_ended_in_the_mesh_comes_back_only_when_it_registers_anew(
     copies = InstanceCopies()
     if shown is COPY:
         copies.copied["ORDERS", "one"] = 0
-    copies.judge(entry(50), shown, 0)
+    copies.decide_step(entry(50), shown, 0)
     for now in (30, 250, DAYS):
-        assert copies.judge(entry(50), None, now) == "leave"
+        assert copies.decide_step(entry(50), None, now) == "leave"
         copies.forget({entry(50).key: entry(50)}, now)
-    assert copies.judge(entry(DAYS), None, DAYS) == "copy"
+    assert copies.decide_step(entry(DAYS), None, DAYS) == "copy"
 
 
 def test_a_server_that_takes_over_does_not_bring_back_what_has_ended() -> None:
     """The server shows new registration times, but the clients' own timestamps are old."""
     copies = InstanceCopies()
-    copies.judge(entry(50, "49"), OWN, 0)
-    assert copies.judge(entry(50, "49"), None, 30) == "leave"
-    assert copies.judge(entry(51, "49"), None, 60) == "leave"  # replicated a second later
+    copies.decide_step(entry(50, "49"), OWN, 0)
+    assert copies.decide_step(entry(50, "49"), None, 30) == "leave"
+    assert copies.decide_step(entry(51, "49"), None, 60) == "leave"  # replicated a second later
     copies.life += 1
-    assert copies.judge(entry(400, "49"), None, 90) == "leave"
-    assert copies.judge(entry(500, "499"), None, 120) == "copy"
+    assert copies.decide_step(entry(400, "49"), None, 90) == "leave"
+    assert copies.decide_step(entry(500, "499"), None, 120) == "copy"
 
 
 def test_what_ended_before_the_command_began_stays_ended() -> None:
@@ -261,14 +261,14 @@ def test_what_ended_before_the_command_began_stays_ended() -> None:
     copies = InstanceCopies()
     copies.ahead = -60
     copies.note_ends([(("ORDERS", "one"), "1970-01-01T00:10:00.000Z")])
-    assert copies.judge(entry(530), None, 0) == "leave"
-    assert copies.judge(entry(550), None, 30) == "copy"
+    assert copies.decide_step(entry(530), None, 0) == "leave"
+    assert copies.decide_step(entry(550), None, 30) == "copy"
 
 
 def test_who_is_in_both_registries_lives_by_the_newer_word() -> None:
     """At first, only the times show which registry its client uses."""
-    assert InstanceCopies().judge(entry(50), OWN, 0) == "leave"
-    assert InstanceCopies().judge(entry(150), OWN, 0) == "renew"
+    assert InstanceCopies().decide_step(entry(50), OWN, 0) == "leave"
+    assert InstanceCopies().decide_step(entry(150), OWN, 0) == "renew"
 
 
 def test_copies_that_a_restart_has_lost_come_back() -> None:
@@ -276,21 +276,21 @@ def test_copies_that_a_restart_has_lost_come_back() -> None:
     copies = InstanceCopies()
     copies.copied["ORDERS", "one"] = 0
     copies.start_anew()
-    assert copies.judge(entry(50), None, 10) == "copy"
+    assert copies.decide_step(entry(50), None, 10) == "copy"
 
 
 def test_a_restart_during_a_look_ends_nothing() -> None:
     """The command notices the restart in its next round; earlier ends remain valid."""
     copies = InstanceCopies()
     copies.copied["ORDERS", "one"] = 0
-    assert copies.judge(entry(50), None, 10) == "leave"
+    assert copies.decide_step(entry(50), None, 10) == "leave"
     copies.start_anew()
-    assert copies.judge(entry(50), None, 15) == "copy"
+    assert copies.decide_step(entry(50), None, 15) == "copy"
     copies.copied["ORDERS", "one"] = 15
-    assert copies.judge(entry(50), None, 20) == "leave"
+    assert copies.decide_step(entry(50), None, 20) == "leave"
     copies.confirm()
     copies.start_anew()
-    assert copies.judge(entry(50), None, 30) == "leave"
+    assert copies.decide_step(entry(50), None, 30) == "leave"
 
 
 class Eureka:
@@ -435,11 +435,11 @@ def test_consul_brings_back_only_what_it_reports_anew() -> None:
         return ForeignEntry(("orders", "one"), "UP", registered, {})
 
     copies = UntimedCopies()
-    assert copies.judge(listed(5), None, 0) == "copy"
-    assert copies.judge(listed(5), COPY, 30) == "copy"
-    assert copies.judge(listed(7), OWN, 60) == "leave"
-    assert copies.judge(listed(7), None, 90) == "leave"
-    assert copies.judge(listed(9), None, 120) == "copy"
+    assert copies.decide_step(listed(5), None, 0) == "copy"
+    assert copies.decide_step(listed(5), COPY, 30) == "copy"
+    assert copies.decide_step(listed(7), OWN, 60) == "leave"
+    assert copies.decide_step(listed(7), None, 90) == "leave"
+    assert copies.decide_step(listed(9), None, 120) == "copy"
 
 
 class Consul:

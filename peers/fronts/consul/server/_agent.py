@@ -121,7 +121,7 @@ class Agent:
         self._ids.keep(instance, (each.id for each in sent.checks))
         if present is not None and (present.service, present.id) != place:
             self._deregister(present)
-        self._begin(instance, sent.checks, present)
+        self._report_first_statuses(instance, sent.checks, present)
 
     def _deregister(self, instance: Instance) -> None:
         self._catalog.deregister(instance.service, instance.id)
@@ -137,7 +137,7 @@ class Agent:
             alias = f"{split_name(found.service)[1]}/{found.id}"
         return check._replace(definition={**check.definition, "alias": alias})
 
-    def _begin(
+    def _report_first_statuses(
         self, instance: Instance, checks: Sequence[SentCheck], before: Instance | None
     ) -> None:
         """Report the first statuses of checks with a TTL, which otherwise wait for their client."""

@@ -114,7 +114,7 @@ class _Parser:
             _refuse(f"unexpected {shorten(self._tokens[self._at][1])!r}")
         return found
 
-    def _take(self, *words: str) -> bool:
+    def _skip_words(self, *words: str) -> bool:
         """Skip these words if they come next; else do nothing."""
         coming = [each[1] for each in self._tokens[self._at : self._at + len(words)]]
         if coming != list(words):
@@ -124,13 +124,13 @@ class _Parser:
 
     def _either(self) -> Predicate:
         found = [self._both()]
-        while self._take("or"):
+        while self._skip_words("or"):
             found.append(self._both())
         return found[0] if len(found) == 1 else lambda item: any(each(item) for each in found)
 
     def _both(self) -> Predicate:
         found = [self._one()]
-        while self._take("and"):
+        while self._skip_words("and"):
             found.append(self._one())
         return found[0] if len(found) == 1 else lambda item: all(each(item) for each in found)
 
@@ -138,12 +138,12 @@ class _Parser:
         self._depth += 1
         if self._depth > _DEPTH_MOST:
             _refuse("it is nested too deeply")
-        if self._take("not"):
+        if self._skip_words("not"):
             inner = self._one()
             found: Predicate = lambda item: not inner(item)  # noqa: E731
-        elif self._take("("):
+        elif self._skip_words("("):
             found = self._either()
-            if not self._take(")"):
+            if not self._skip_words(")"):
                 _refuse("a ')' is missing")
         else:
             found = self._match()
@@ -154,7 +154,7 @@ class _Parser:
         first = self._next()
         for operator in ("in", "contains", "matches", "is empty", "=="):
             for words, is_wanted in _WORDS[operator].items():
-                if self._take(*words):
+                if self._skip_words(*words):
                     return self._compare(first, operator, is_wanted)
         _refuse(f"{shorten(first[1])!r} needs an operator such as == behind it")
 

@@ -252,7 +252,7 @@ class Naming:
         """Renew the instances of a connection no more, so that they stay for their lease."""
         self._lives.abandon(holder)
 
-    async def judge(self) -> None:
+    async def mark_silent_instances(self) -> None:
         """Set instances to `DOWN` that have sent no beats for too long."""
         seen = 0
         for namespace in list(self._beaten):
@@ -263,13 +263,13 @@ class Naming:
                 found = self._own.lookup(service.name, all=True)
                 for each in found:
                     if each.source == "nacos" and each.ttl and each.own_status == "UP":
-                        self._judge(each)
+                        self._mark_if_silent(each)
                 seen += len(found)
                 if seen > _SLICE:
                     seen = 0
                     await trio.lowlevel.checkpoint()
 
-    def _judge(self, instance: Instance) -> None:
+    def _mark_if_silent(self, instance: Instance) -> None:
         if holder_of(instance):
             return
         place = instance.service, instance.id
@@ -394,6 +394,6 @@ class Naming:
             now = trio.current_time()
             # After a stop of this process, the beats that queue up come first.
             if look_at <= now < look_at + _LOOK_EVERY:
-                await self.judge()
+                await self.mark_silent_instances()
             if look_at <= now:
                 look_at = now + _LOOK_EVERY

@@ -21,7 +21,7 @@ async def take_turn() -> None:
     """Return when this task may work for a slice."""
     if (turns := _turns.get(None)) is None:
         _turns.set(turns := FairScheduler())
-    await turns.take()
+    await turns.take_turn()
 
 
 def is_long(document: object) -> bool:

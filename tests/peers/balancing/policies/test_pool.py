@@ -21,7 +21,7 @@ def shares(pool: Pool, found: Lookup, now: float = 0.0, calls: int = 4000) -> di
     """Return each instance's share of the calls when no call fails."""
     chosen = Counter[int]()
     for _ in range(calls):
-        target = pool.take(found, now)
+        target = pool.begin_call(found, now)
         chosen[target.instance.port] += 1
         pool.give(target, now, 0.01, True)
     return {port: count / calls for port, count in chosen.items()}
@@ -41,7 +41,7 @@ def test_five_failures_in_a_row_eject_until_the_time_is_over() -> None:
     def fail(port: int, now: float, times: int) -> None:
         others = [str(each) for each in (1, 2, 3, 4) if each != port]
         for _ in range(times):
-            balanced.give(balanced.take(found, now, barred=others), now, 0.01, False)
+            balanced.give(balanced.begin_call(found, now, barred=others), now, 0.01, False)
 
     fail(1, 0.0, 4)
     assert balanced.statistics(0.0)["ejected"] == 0
@@ -60,11 +60,11 @@ def test_at_most_half_are_ejected() -> None:
     """If all calls fail, the cause is elsewhere, and some instances must remain."""
     balanced, found = pool(), lookup(*map(instance, (1, 2, 3, 4)))
     for _ in range(200):
-        balanced.give(balanced.take(found, 0.0), 0.0, 0.01, False)
+        balanced.give(balanced.begin_call(found, 0.0), 0.0, 0.01, False)
     assert balanced.statistics(0.0)["ejected"] == 2
     alone = pool()
     for _ in range(20):
-        alone.give(alone.take(lookup(instance(1)), 0.0), 0.0, 0.01, False)
+        alone.give(alone.begin_call(lookup(instance(1)), 0.0), 0.0, 0.01, False)
     assert alone.statistics(0.0)["ejected"] == 0
 
 
@@ -84,7 +84,7 @@ def test_a_service_that_fails_altogether_costs_few_tables() -> None:
     found = lookup(*map(instance, range(1, 301)))
     for call in range(500):
         now = call / 50
-        balanced.give(balanced.take(found, now, str(call)), now, 0.01, False)
+        balanced.give(balanced.begin_call(found, now, str(call)), now, 0.01, False)
     assert balanced.statistics(10.0)["ejections"] > 150
     assert 10 < len(made) <= 10 / 0.15 + 1
 
@@ -118,7 +118,7 @@ def test_unverified_instances_are_called_last() -> None:
     balanced = pool()
     found = lookup(instance(1), instance(2), instance(3, verified=False))
     assert set(shares(balanced, found)) == {1, 2}
-    assert balanced.take(found, 0.0, barred=["1", "2"]).instance.port == 3
+    assert balanced.begin_call(found, 0.0, barred=["1", "2"]).instance.port == 3
 
 
 def test_the_own_zone_comes_first_and_passes_on_what_it_cannot_do() -> None:
@@ -153,9 +153,9 @@ def test_a_subset_is_the_same_for_one_caller_and_differs_between_callers() -> No
 def test_nothing_to_call_is_an_error() -> None:
     """The error comes if there is no instance at all, or none that matches the filter."""
     with pytest.raises(NoInstanceError, match="'orders' can be chosen"):
-        pool().take(lookup(), 0.0)
+        pool().begin_call(lookup(), 0.0)
     with pytest.raises(NoInstanceError, match="'orders' with tag 'v2' can be chosen"):
-        pool(filter=Filter.read(tag="v2")).take(lookup(instance(1)), 0.0)
+        pool(filter=Filter.read(tag="v2")).begin_call(lookup(instance(1)), 0.0)
 
 
 @given(st.lists(st.floats(1e-6, 1e4), min_size=20, max_size=300), st.floats(0.01, 0.99))
@@ -188,7 +188,7 @@ def test_retries_are_a_fifth_of_the_calls() -> None:
     balanced, found = pool(), lookup(instance(1))
     assert sum(balanced.budget.retry(0.0) for _ in range(100)) == 10
     for _ in range(1000):
-        balanced.take(found, 100.0)
+        balanced.begin_call(found, 100.0)
     assert sum(balanced.budget.retry(100.0) for _ in range(1000)) == 209
     assert balanced.statistics(100.0)["retries_refused"] == 90 + 791
 
@@ -220,7 +220,7 @@ class Calls(RuleBasedStateMachine):
     @rule(key=st.sampled_from([None, "a"]))
     def begin(self, key: str | None) -> None:
         """Begin a call: it goes to a present instance."""
-        target = self.pool.take(self.found, self.now, key)
+        target = self.pool.begin_call(self.found, self.now, key)
         assert target.instance in self.found
         if any(each.verified for each in self.found):
             assert target.instance.verified

@@ -25,7 +25,7 @@ def test_a_status_follows_from_the_last_results(
         before = verdict.status
         results.append(result)
 
-        verdict.judge(result, number * RARELY)
+        verdict.apply_result(result, number * RARELY)
 
         is_good = len(results) >= rise and "critical" not in results[-rise:]
         is_bad = len(results) >= fall and set(results[-fall:]) == {"critical"}
@@ -49,7 +49,7 @@ def test_the_next_run_comes_after_the_interval_or_sooner(
     """Only results that contradict the status shorten the interval, to one second at least."""
     verdict = CheckVerdict(rise=rise, fall=fall)
     for number, result in enumerate(course):
-        verdict.judge(result, number * RARELY)
+        verdict.apply_result(result, number * RARELY)
         assert 1 <= verdict.pause(5.0, is_awaited=is_awaited) <= 5
         assert verdict.pause(0.1, is_awaited=is_awaited) == 0.1
         if result == verdict.status and not (is_awaited and result == "critical"):
@@ -65,7 +65,7 @@ def test_whoever_fails_often_must_pass_for_long(course: list[Result]) -> None:
     verdict, turns = CheckVerdict(rise=1, fall=1), list[float]()
     for number, result in enumerate(course):
         before, now = verdict.status, number * OFTEN
-        verdict.judge(result, now)
+        verdict.apply_result(result, now)
         if result == "critical":
             assert verdict.status == "critical"
         if (before, verdict.status) in {("passing", "critical"), ("warning", "critical")}:
@@ -78,7 +78,7 @@ def test_whoever_fails_often_must_pass_for_long(course: list[Result]) -> None:
     ends_at = last + 160 + OFTEN
     while last < ends_at:
         last += OFTEN
-        verdict.judge("passing", last)
+        verdict.apply_result("passing", last)
     assert verdict.status == "passing"
 
 
@@ -86,15 +86,15 @@ def test_patience_grows_with_each_failure_and_is_forgotten() -> None:
     """The first two failures within ten minutes delay nothing."""
     verdict, now, waits = CheckVerdict(rise=1, fall=1, status="passing"), 0.0, list[float]()
     for _ in range(6):
-        verdict.judge("critical", now)
+        verdict.apply_result("critical", now)
         began = now = now + 1
-        verdict.judge("passing", now)
+        verdict.apply_result("passing", now)
         while verdict.status == "critical":
             now += 1
-            verdict.judge("passing", now)
+            verdict.apply_result("passing", now)
         waits.append(now - began)
     assert waits == [0, 0, 20, 40, 80, 160]
 
-    verdict.judge("critical", now + 600)
-    verdict.judge("passing", now + 601)
+    verdict.apply_result("critical", now + 600)
+    verdict.apply_result("passing", now + 601)
     assert verdict.status == "passing"

@@ -34,7 +34,7 @@ def test_a_signal_waits_for_the_preparation(received: list[int]) -> None:
     """The server receives it once, when the preparation has ended."""
     ready: list[Callable[[], None]] = []
     delay = SignalDelay(ready.append)
-    delay.begin()
+    delay.install_handlers()
     stop()
     assert (len(ready), received) == (1, [])
     ready[0]()
@@ -65,7 +65,7 @@ def test_a_second_signal_is_not_delayed(received: list[int]) -> None:
     """The server receives it immediately, and nothing more at the end of the preparation."""
     ready: list[Callable[[], None]] = []
     delay = SignalDelay(ready.append)
-    delay.begin()
+    delay.install_handlers()
     stop()
     stop()
     assert received == [signal.SIGTERM]
@@ -79,7 +79,7 @@ def test_a_worker_waits_also_at_a_second_sigterm(received: list[int]) -> None:
     ready: list[Callable[[], None]] = []
     delay = SignalDelay(ready.append)
     delay.is_worker = True
-    delay.begin()
+    delay.install_handlers()
     stop()
     stop()
     assert (len(ready), received) == (1, [])
@@ -98,7 +98,7 @@ def test_the_signal_of_an_event_loop_waits_too(received: list[int]) -> None:
         loop.add_signal_handler(signal.SIGUSR1, seen.put_nowait, "other")
         ready: list[Callable[[], None]] = []
         delay = SignalDelay(ready.append)
-        delay.begin()
+        delay.install_handlers()
         stop()
         os.kill(os.getpid(), signal.SIGUSR1)
         first = await seen.get()
@@ -113,7 +113,7 @@ def test_the_signal_of_an_event_loop_waits_too(received: list[int]) -> None:
 def test_the_end_restores_the_handlers_of_the_server(received: list[int]) -> None:
     """A process that continues stops at the first signal."""
     delay = SignalDelay(lambda _: pytest.fail("it has ended"))
-    delay.begin()
+    delay.install_handlers()
     delay.end()
     stop()
     assert received == [signal.SIGTERM]
@@ -136,7 +136,7 @@ def prepare(pass_on):
     threading.Thread(target=wait).start()
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-SignalDelay(prepare).begin()
+SignalDelay(prepare).install_handlers()
 os.kill(os.getpid(), signal.SIGTERM)
 """
     done = subprocess.run(

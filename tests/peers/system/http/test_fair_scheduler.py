@@ -36,7 +36,7 @@ async def test_one_task_has_its_turn_in_each_pass_of_the_loop(passes: Passes) ->
     turns, went = FairScheduler(), list[tuple[int, int]]()
 
     async def go(number: int) -> None:
-        await turns.take()
+        await turns.take_turn()
         went.append((number, passes.number))
 
     async with trio.open_nursery() as nursery:
@@ -51,11 +51,11 @@ async def test_a_turn_of_who_has_gone_is_not_waited_for() -> None:
     turns = FairScheduler()
     async with trio.open_nursery() as nursery:
         for _ in range(5):
-            nursery.start_soon(turns.take)
+            nursery.start_soon(turns.take_turn)
         await trio.lowlevel.checkpoint()
         nursery.cancel_scope.cancel()
     with trio.fail_after(1):
-        await turns.take()
+        await turns.take_turn()
 
 
 @pytest.mark.parametrize("most", [REQUESTS, CHANGES])
@@ -66,7 +66,7 @@ async def test_requests_that_come_together_are_begun_in_groups(passes: Passes, m
 
     async def go(number: int) -> None:
         with scopes[number]:
-            await turns.begin()
+            await turns.admit_request()
             went.append((number, passes.number))
 
     async with trio.open_nursery() as nursery:
@@ -80,7 +80,7 @@ async def test_requests_that_come_together_are_begun_in_groups(passes: Passes, m
 
     await trio.testing.wait_all_tasks_blocked()
     before = passes.number
-    await turns.begin()
+    await turns.admit_request()
     assert passes.number == before
 
 

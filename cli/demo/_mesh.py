@@ -53,7 +53,7 @@ class DemoPeer:
     state: State = "waiting"
     peer: Peer | None = None
     side: int = 0
-    """The side of the cut on which it is; 0 without a cut."""
+    """The side of the partition on which it is; 0 without one."""
     power_cut: Guard | None = None
     restarts: int = 0
 
@@ -65,7 +65,7 @@ class LookupCounts:
     since: float = 0.0
     asked: int = 0
     answered: int = 0
-    """Answers with at least one instance: each service has some on both sides of the cut."""
+    """Answers with at least one instance: each service has some on both sides of the partition."""
     degraded: int = 0
     """Answers that the peer marked as possibly out of date."""
     slowest: float = 0.0
@@ -85,7 +85,7 @@ async def open_demo_mesh() -> AsyncIterator[DemoMesh]:
 
 
 class DemoMesh:
-    """Starts and crashes peers, cuts the network, and runs the clients."""
+    """Starts and crashes peers, partitions the network, and runs the clients."""
 
     def __init__(self, mesh: MemoryMesh, nursery: trio.Nursery) -> None:
         self.nursery = nursery

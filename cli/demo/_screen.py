@@ -1,6 +1,6 @@
 """The screen of the demo: a line for the phase, a panel for each peer, the lookups, and the log.
 
-The colour of a peer's block is computed from its root, the hash of its records. So you see at a
+The colour of a peer's block is computed from the digest of its records. So you see at a
 glance which peers agree, without comparing digits.
 The frame has 23 lines of at least 76 columns, and fits into a terminal of 80 by 24.
 """
@@ -127,7 +127,7 @@ class DemoScreen:
             lines.append(f"{sign} {state}\n", colour)
             lines.append(f"sees {info.members['alive']} peers\n")
             instances = f"{info.instances} instances"
-            lines.append(f"██ {info.root[:4]}…{info.root[-4:]}", root_colour(info.root))
+            lines.append(f"██ {info.root[:4]}…{info.root[-4:]}", digest_colour(info.root))
         else:
             lines.append(f"{sign} {state}\n\n\n", colour)
         life = f" (life {place.restarts + 1})" if place.restarts else ""
@@ -179,9 +179,9 @@ class DemoScreen:
         )
 
 
-def root_colour(root: str) -> str:
-    """Return the colour of a root; two different roots nearly always have different colours."""
-    # The first half of a root is a hash of the members, the second half one of the registry.
+def digest_colour(root: str) -> str:
+    """Return the colour of a digest; two different ones nearly always have different colours."""
+    # The first half of a digest is a hash of the members, the second half one of the registry.
     number = int(root[: len(root) // 2], 16) ^ int(root[len(root) // 2 :], 16)
     hue = number % _HUES / _HUES
     lightness = 0.58 + number // _HUES % 3 * 0.1

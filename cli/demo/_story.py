@@ -31,7 +31,7 @@ class StoryMeasures:
     milliseconds: dict[str, float] = field(default_factory=dict)
     registrations: list[float] = field(default_factory=list)
     cut_registrations: list[float] = field(default_factory=list)
-    """Registrations during the cut, which need to reach only one side."""
+    """Registrations during the partition, which need to reach only one side."""
     missed: list[str] = field(default_factory=list)
 
 
@@ -157,7 +157,7 @@ class Story:
         north, south = mesh.cut()
         self._log("the network is cut in two; both sides still answer lookups")
         began = perf_counter()
-        # Register once before any peer has noticed the cut, and once after all have.
+        # Register once before any peer has noticed the partition, and once after all have.
         await self._register_one("payments", mesh.place("aarhus"), north, "on its side")
         said = await self._measure(
             "cut", lambda: all_see(north, north) and all_see(south, south), began

@@ -266,7 +266,7 @@ def run(
         raise NegativeAnswer(f"The mesh had not converged when the scenario ended; {_hint(report)}")
 
 
-# A longer run does not help if a cut lasts until its end.
+# A longer run does not help if a partition lasts until its end.
 def _hint(report: SimulationReport) -> str:
     cuts = [each for each in report.timeline if each.what.startswith(("cut ", "lost all"))]
     last = max((each.at for each in cuts if each.until is None), default=None)

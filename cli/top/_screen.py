@@ -96,7 +96,7 @@ def folded(text: str, width: int, most: int | None = None) -> list[str]:
 # The screen fits any terminal from 80 columns and 24 lines on.
 #
 # Coloured texts also set their background, to be readable on dark and on light terminals.
-# Members with the same root have the same colour and letter.
+# Members with the same digest have the same colour and letter.
 
 _ROOTS = (
     "black on cyan", "black on magenta", "black on yellow", "black on green", "bold white on blue",
@@ -336,7 +336,7 @@ class Screen:
 
 
 def _letters(members: Iterable[Json], own: str) -> dict[str, tuple[str, str]]:
-    """Return the letter and the style of each member; both depend on its root."""
+    """Return the letter and the style of each member; both depend on its digest."""
     places = {own: 0}
     found = {}
     for member in members:

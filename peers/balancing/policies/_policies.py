@@ -1,4 +1,9 @@
-"""The policies by name, for `choose` and for balancers."""
+"""The policies by name, for `choose` and for balancers.
+
+`TwoChoices` follows Mitzenmacher, "The power of two choices in randomized load balancing", and
+`PeakEwma` follows Finagle. `Ring` is "Consistent hashing with bounded loads" (Mirrokni, Thorup and
+Zadimoghaddam). `Maglev` follows Eisenbud and others, 2016, with a smaller table.
+"""
 
 from bisect import bisect
 from collections.abc import Callable, Collection, Sequence

@@ -10,6 +10,9 @@ A call gets its instance in these steps:
 
 All but the last is prepared when the registry changes, or an instance is ejected, returns or warms
 up. Lookups and the time come in: a pool reads no clock, and belongs to one thread at a time.
+
+Step 2 is Envoy's outlier ejection, step 3 its zone-aware routing, and step 4 is subsetting.
+Unlike a proxy, a pool sees only the calls of its own process. `RetryBudget` follows Finagle.
 """
 
 from collections.abc import Collection, Iterable, Sequence

@@ -119,7 +119,7 @@ class XdsClient:
         stream: GrpcStream,
         resources: Resources,
         followers: Followers,
-        doubts: RestartGrace,
+        grace: RestartGrace,
         refused: Callable[["XdsClient", str, str], None],
     ) -> None:
         """`refused` is called with the type and the reason when the client refuses resources.
@@ -143,7 +143,7 @@ class XdsClient:
         self._resources = resources
         self._pace = resources.pace
         self._followers = followers
-        self._doubts = doubts
+        self._grace = grace
         self._refused = refused
 
     async def serve(self) -> None:
@@ -281,7 +281,7 @@ class XdsClient:
 
     async def _update(self) -> None:
         """Send the resources that have changed."""
-        if any(each.former for each in self.kinds.values()) and self._doubts.is_sure():
+        if any(each.former for each in self.kinds.values()) and self._grace.is_sure():
             for each in self.kinds.values():
                 each.stale |= each.former
                 each.former = set()
@@ -326,7 +326,7 @@ class XdsClient:
         for name in sorted(stale & names.keys()):
             await self._pace.step()
             if kind == ENDPOINTS and name in known.former:
-                if self._doubts.covers(known.names[name]):
+                if self._grace.covers(known.names[name]):
                     continue
                 known.former.discard(name)
             found = await self._get(kind, name)
@@ -411,7 +411,7 @@ class DeltaXdsClient(XdsClient):
             known.sent[name] = versions[name][:_VERSION_LENGTH]
             service = service_of(name)
             is_own = keeps_clusters and split_name(service)[0] == self._place.namespace
-            if (is_own and self._doubts.covers(service)) or (
+            if (is_own and self._grace.covers(service)) or (
                 kind == ENDPOINTS and name in known.names
             ):
                 known.former.add(name)

@@ -30,7 +30,7 @@ class Discovery:
         self.counts = Counter[str]()
         self._catalog = catalog
         self._keys = keys
-        self._doubts = RestartGrace(catalog)
+        self._grace = RestartGrace(catalog)
         self._resources = Resources(catalog, keys, self.counts, self._tell_listed)
         self._clients: dict[XdsClient, None] = {}
         self._followers = Followers()
@@ -38,7 +38,7 @@ class Discovery:
     async def converse(self, stream: GrpcStream, *, has_changes: bool) -> None:
         """Serve a client until its stream ends."""
         make = DeltaXdsClient if has_changes else XdsClient
-        client = make(stream, self._resources, self._followers, self._doubts, self._note_refusal)
+        client = make(stream, self._resources, self._followers, self._grace, self._note_refusal)
         if not self._catalog.condition().answers:
             raise HttpError(503, "This peer has not joined its mesh yet; use another one.")
         self._clients[client] = None

@@ -1,7 +1,7 @@
 """What clients have from before this peer's start.
 
 A peer that restarts without others lists no service until its instances register again, and one
-that starts behind a cut hears nothing of the services on the other side. If it sent that to its
+that starts in a partition hears nothing of the services on the other side. If it sent that to its
 clients, all their calls would fail. So a client that returns keeps the services that it has, each
 until the peer has an instance of it, or is sure that there is none.
 

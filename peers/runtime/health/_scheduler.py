@@ -45,7 +45,7 @@ from ._runner import CheckResult, CheckRunner, CheckStates, gravest
 class KeptDefinitions(Protocol):
     """Keeps the definitions of checks on this peer's disk, for its next life.
 
-    Only this room reads these documents, and later versions have to read them too.
+    Only this package reads these documents, and later versions have to read them too.
     A definition ends with its instance, and is written together with it: `peer.secure` waits for
     both.
     """

@@ -59,7 +59,7 @@ class CheckedInstances:
     def may_end(self, service: str, id: str) -> bool:
         """Whether checks may end an instance; not a permanent one while this peer may be cut off.
 
-        Peers on the other side of the cut may still reach it.
+        Peers on the other side of the partition may still reach it.
         """
         shown = self._registry.find(service, id)
         is_cut = any(each.code in ("loss", "isolated") for each in self._registry.reasons)

@@ -101,7 +101,7 @@ def each_member(
 
 
 def _root(gossip: Gossip, member: Member) -> str | None:
-    """Return the root hash of a member's records, if this peer knows it."""
+    """Return the digest of a member's records, if this peer knows it."""
     if member.agrees and member.status.living:
         return gossip.root.hex()  # `member.digest` may be older
     return member.digest.hex() or None

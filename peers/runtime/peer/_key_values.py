@@ -23,7 +23,7 @@ class KeyValues(KeyValueAccess):
 
     Reading never waits, and any thread may do it. What is written here is read here at once, and
     at all other peers within milliseconds.
-    Of several writes the latest wins, also if they were made on both sides of a cut.
+    The last writer wins, also between writes on both sides of a partition.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Registers a web application while a server runs it, for the web frameworks of this room.
+"""Registers a web application while a server runs it, for the web frameworks of this package.
 
 **As one instance:** its id follows from service, address and port. A server of one process
 registers it at its own peer. Workers come and go, so they leave it to a process that lives as long

@@ -38,7 +38,7 @@ class MemoryMesh:
     """Complete peers on a network in memory; `memory_mesh` makes one.
 
     Methods take the index of a peer in `peers`; -1 is the last one.
-    A crash, pause or cut takes effect immediately; the other peers detect it as in production.
+    A crash, pause or partition takes effect immediately; the other peers detect it as in production.
     """
 
     peers: list[Peer]
@@ -126,7 +126,7 @@ class MemoryMesh:
     def cut(self, *groups: Iterable[int]) -> None:
         """Cut the network between groups of peers; a single group is cut off from all others.
 
-        Peers in no group still reach all groups. Cuts add up until you call `heal`.
+        Peers in no group still reach all groups. Partitions add up until you call `heal`.
         """
         sides = [{self._number(peer) for peer in group} for group in groups]
         if len(sides) == 1:
@@ -138,13 +138,13 @@ class MemoryMesh:
         self.network.cut(*([self._places[each].ip for each in side] for side in sides))
 
     def heal(self) -> None:
-        """Remove all cuts."""
+        """Heal all partitions."""
         self.network.heal()
 
     async def agreed(self) -> None:
         """Return when all running peers list each other as alive, and show the same records.
 
-        Raises `WaitTimeout` after a minute, for example during a cut.
+        Raises `WaitTimeout` after a minute, for example during a partition.
         """
         await trio.lowlevel.checkpoint()
         ends_at = trio.current_time() + _AGREED_WITHIN
@@ -174,7 +174,7 @@ class MemoryMesh:
             if alive != names:
                 return False
         reports = [peer.info() for peer in running]
-        # The roots are equal as soon as the records have arrived, before lookups show them.
+        # The digests are equal as soon as the records have arrived, before lookups show them.
         if any(each.counters["unread_records"] for each in reports):
             return False
         return len(reports) <= 1 or (

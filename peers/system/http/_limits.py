@@ -110,7 +110,7 @@ _SHORT = 4096
 
 
 class FairScheduler:
-    """Lets tasks that are ready at the same time proceed one after another."""
+    """Fair scheduling: tasks that are ready at the same time proceed in turn (round robin)."""
 
     def __init__(self, requests: int = REQUESTS) -> None:
         """`requests` is the number that one pass of the event loop processes."""

@@ -1,7 +1,7 @@
 """Restarts each component of a peer that fails, and logs it; the other components go on.
 
-The pause before a restart grows from one second to a minute. It is one second again after the
-component has run for a minute.
+This is one-for-one supervision, as in Erlang, with backoff: the pause before a restart grows from
+one second to a minute. It is one second again after the component has run for a minute.
 
 Two kinds of errors stop more than their component:
 

@@ -66,7 +66,7 @@ class Call:
         if self._target is not None:
             raise RuntimeError("this call is under way: take another one with balancer.call()")
         self._failed = False
-        self._target, self._began = self._balancer.begin_call(self._key, self._barred)
+        self._target, self._began = self._balancer.begin(self._key, self._barred)
         return self._target.instance
 
     def __exit__(
@@ -338,7 +338,7 @@ class Balancer:
 
     # For calls
 
-    def begin_call(self, key: str | None, barred: Collection[str]) -> tuple[Target, float]:
+    def begin(self, key: str | None, barred: Collection[str]) -> tuple[Target, float]:
         """Choose an instance, and count the call; for `Call`."""
         rules = self.traffic
         if rules.retries is not None and len(barred) > rules.retries:

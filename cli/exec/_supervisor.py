@@ -50,7 +50,9 @@ class ProcessSignal(NamedTuple):
     """Whether it comes from a key of the terminal, which sends it to the command too."""
 
 
-def take(wanted: frozenset[signal.Signals], ends_at: float | None) -> ProcessSignal | None:
+def wait_for_signal(
+    wanted: frozenset[signal.Signals], ends_at: float | None
+) -> ProcessSignal | None:
     """Wait for one of these signals; return None if none arrives before `ends_at`."""
     if not hasattr(signal, "sigtimedwait"):
         return _look(wanted, ends_at)
@@ -421,7 +423,7 @@ class _CommandSupervisor:
             self._look()
             if self._waiting:
                 return self._waiting.popleft()
-            got = take(_BLOCKED, ends_at)
+            got = wait_for_signal(_BLOCKED, ends_at)
             if got is None:
                 return _Late()
             if got.number != signal.SIGCHLD:

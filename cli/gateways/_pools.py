@@ -24,7 +24,7 @@ from gossamer.peers.model import (
     split_name,
 )
 
-Question = tuple[str, Filter, bool]
+LookupQuery = tuple[str, Filter, bool]
 """Service, filter, and whether to include instances that are not `UP`."""
 
 # The most pools to remember for degraded answers.
@@ -83,7 +83,7 @@ class Pools:
         # The last answers: those with instances or degraded, and those surely empty.
         self._answers: dict[str, Lookup] = {}
         self._empty = BoundedMap[str, Lookup](_REMEMBERED)
-        self.remembered = BoundedMap[Question, Lookup](_REMEMBERED)
+        self.remembered = BoundedMap[LookupQuery, Lookup](_REMEMBERED)
         """The last result of each lookup, for degraded answers."""
         self._is_whole = False
         self.open: set[str] = set()

@@ -72,7 +72,7 @@ class RenderLoop:
         self._report(self._left_out())
 
     async def _render(self, patience: float = math.inf) -> str:
-        """Return the text when all its services are known; raises `RenderFailed` and `PoolUncertain`.
+        """Return the text once its services are known; raises `RenderFailed` and `PoolUncertain`.
 
         Raises `TooSlowError` if it has waited for peers for `patience` seconds in all.
         """

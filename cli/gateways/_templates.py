@@ -42,7 +42,7 @@ from markupsafe import Markup
 from gossamer.peers.model import BadText, FilterFields, Instance, Lookup, decode_text, shorten
 
 from ._limited_process import MEMORY_BYTES, Aborted, restart_timer, run_isolated
-from ._pools import Pools, PoolUncertain, PoolUnknown, Question, UnknownKey, lend_weights
+from ._pools import LookupQuery, Pools, PoolUncertain, PoolUnknown, UnknownKey, lend_weights
 
 # The template language: Jinja, with a check of all texts that come from instances.
 #
@@ -328,7 +328,7 @@ class Template:
     async def isolated(self, pools: Pools, shown: AbstractSet[Subject] | None = None) -> str:
         """As `render`, or `render_with` for `shown`, within the limits; it can be cancelled."""
 
-        def run() -> tuple[str | Exception, dict[str, object], list[tuple[Question, Lookup]]]:
+        def run() -> tuple[str | Exception, dict[str, object], list[tuple[LookupQuery, Lookup]]]:
             result: str | Exception
             try:
                 result = self.render(pools) if shown is None else self.render_with(shown)

@@ -91,7 +91,10 @@ class ConsulAgents:
         return self._apis.url
 
     async def ask(self, path: str, *, index: int = 0, **query: object) -> Answer:
-        """Return the state at a path, with `index` as soon as it has changed; raises `RegistryUnavailable`."""
+        """Return the state at a path, with `index` as soon as it has changed.
+
+        Raises `RegistryUnavailable`.
+        """
         wait = _WAIT if index else 0
         blocking = {"index": index, "wait": f"{wait}s"} if index else {}
         # Consul's free edition refuses every namespace, even the default one.

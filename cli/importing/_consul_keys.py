@@ -22,7 +22,8 @@ class ConsulKeys:
     async def copy(self) -> int:
         """Copy all changes since the last call; return how many of Consul's keys the mesh has.
 
-        If there is no change, it waits for one for up to 30 s. Raises `Away` and `NoPeer`.
+        If there is no change, it waits for one for up to 30 s.
+        Raises `RegistryUnavailable` and `NoPeer`.
         """
         version, self._version = self._version, 0
         answer = await self._agents.ask("kv/", index=version, recurse="true")

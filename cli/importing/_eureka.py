@@ -215,7 +215,10 @@ class EurekaServers:
         return time.time() + self.ahead
 
     def ask(self, path: str) -> Any:
-        """Return the JSON of a path, or None if the registry does not serve it; raises `RegistryUnavailable`."""
+        """Return the JSON of a path, or None if the registry does not serve it.
+
+        Raises `RegistryUnavailable`.
+        """
         reasons = []
         for server in list(self._servers):
             try:

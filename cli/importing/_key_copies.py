@@ -41,7 +41,8 @@ class OtherKeys(Protocol):
     async def copy(self) -> int:
         """Copy all changes since the last call; return how many of the keys the mesh has.
 
-        If there is no change, it may wait for one for up to 30 s. Raises `RegistryUnavailable` and `NoPeer`.
+        If there is no change, it may wait for one for up to 30 s.
+        Raises `RegistryUnavailable` and `NoPeer`.
         """
 
 

@@ -31,7 +31,8 @@ class NacosKeys:
     async def copy(self) -> int:
         """Copy all changes since the last call; return how many configurations the mesh has.
 
-        If there is no change, it waits for one for up to 30 s. Raises `Away` and `NoPeer`.
+        If there is no change, it waits for one for up to 30 s.
+        Raises `RegistryUnavailable` and `NoPeer`.
         """
         changed = await self._list() - self._values.keys() or await self._await_changes()
         for place in changed:

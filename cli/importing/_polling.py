@@ -51,7 +51,10 @@ class RegistryServers:
         return next(iter(self._apis))
 
     async def ask(self, read: Callable[[Api], Awaitable[T]], within: float) -> T:
-        """Return what `read` finds at the first server that answers in time; raises `RegistryUnavailable`."""
+        """Return what `read` finds at the first server that answers in time.
+
+        Raises `RegistryUnavailable`.
+        """
         reasons = []
         for url, api in list(self._apis.items()):
             try:

@@ -11,7 +11,7 @@ A call gets its instance in these steps:
 All but the last is prepared when the registry changes, or an instance is ejected, returns or warms
 up. Lookups and the time come in: a pool reads no clock, and belongs to one thread at a time.
 
-Step 2 is Envoy's outlier ejection, step 3 its zone-aware routing, and step 4 is subsetting.
+Step 2 follows Envoy's outlier ejection, with exponential backoff. Step 4 is known as subsetting.
 Unlike a proxy, a pool sees only the calls of its own process. `RetryBudget` follows Finagle.
 """
 

@@ -17,7 +17,7 @@ from gossamer.peers.model import Filter, Instance, InstanceJson, Lookup, Reason,
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import ResponseCache, Send, encode_json, next_event
 
-Question = tuple[str, Filter, bool]
+LookupQuery = tuple[str, Filter, bool]
 """Service, filter, and whether to include instances that are not `UP`."""
 
 # Instances that are encoded in one slice, which takes 2 to 3 ms.
@@ -64,7 +64,7 @@ def _refuse(_: Instance, error: Exception) -> None:
 
 # Clients that look for an instance to call need only its status, and not its checks, nor `output`,
 # which belongs to one of the checks.
-def _show(instance: Instance, question: Question) -> InstanceJson:
+def _show(instance: Instance, question: LookupQuery) -> InstanceJson:
     shown = instance.to_json()
     if not question[2] and shown.pop("checks", []):
         shown.pop("output", None)
@@ -82,16 +82,16 @@ class AnswerCache:
     ) -> None:
         """`set_aside` is called for each instance that cannot be encoded and so is left out."""
         self._set_aside = set_aside
-        self._shared = ResponseCache[Question, EncodedLookup](answers=answers, size=size)
+        self._shared = ResponseCache[LookupQuery, EncodedLookup](answers=answers, size=size)
 
-    def at_once(self, question: Question, lookup: Lookup) -> EncodedLookup | None:
+    def at_once(self, question: LookupQuery, lookup: Lookup) -> EncodedLookup | None:
         """Return the answer if it is cached or small; None if the caller must wait for it."""
         kept = self._shared.find(question, lambda answer: answer.covers(lookup))
         if kept is None and len(lookup) <= SLICE:
             return self._shared.make_at_once(question, self._encode(question, lookup))
         return kept
 
-    async def wait(self, question: Question, look_up: Callable[[], Lookup]) -> EncodedLookup:
+    async def wait(self, question: LookupQuery, look_up: Callable[[], Lookup]) -> EncodedLookup:
         """Return an answer with the state that `look_up` returns at the call, or a later one."""
         wanted = look_up()
         return await self._shared.wait(
@@ -100,7 +100,9 @@ class AnswerCache:
             lambda: self._encode(question, look_up()),
         )
 
-    def _encode(self, question: Question, lookup: Lookup) -> Generator[None, None, EncodedLookup]:
+    def _encode(
+        self, question: LookupQuery, lookup: Lookup
+    ) -> Generator[None, None, EncodedLookup]:
         """Return an answer; yield after each slice."""
         before = self._shared.last(question)
         known = {} if before is None else before.pieces

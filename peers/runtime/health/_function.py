@@ -84,13 +84,13 @@ class FunctionCheck:
     async def _resume(self, rest: Awaitable[object]) -> object:
         is_begun = False
 
-        def begin() -> Awaitable[object]:
+        def start_call() -> Awaitable[object]:
             nonlocal is_begun
             is_begun = True
             return rest
 
         try:
-            return await self._await(begin)
+            return await self._await(start_call)
         finally:
             if not is_begun:
                 _drop(rest)
@@ -181,7 +181,7 @@ def _start_on_loop(
     async def ask() -> object:
         return await function()
 
-    def begin() -> None:
+    def start_call() -> None:
         if stopped.is_set():  # the loop was blocked until after the time-out
             call.end(bool)
             return
@@ -196,7 +196,7 @@ def _start_on_loop(
             call.end(bool)  # the loop is closed
 
     try:
-        loop.call_soon_threadsafe(begin)
+        loop.call_soon_threadsafe(start_call)
     except RuntimeError:
         call.end(bool)
         raise CheckFailed("the event loop that the check belongs to is closed") from None

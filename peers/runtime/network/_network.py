@@ -45,7 +45,7 @@ _FROM_ICMP6 = 3
 _PORT_UNREACHABLE = {_FROM_ICMP: (3, 3), _FROM_ICMP6: (1, 4)}
 # One error and the address of the host that sent it.
 _ANCILLARY_BYTES = socket.CMSG_SPACE(_EXTENDED_ERROR.size + 28) if sys.platform != "win32" else 0
-# Errors for one call of `read`, and addresses kept until `take`; more of them add nothing.
+# Errors for one call of `read`, and addresses kept until `pop_addresses`; more add nothing.
 _READ_AT_ONCE = 256
 _KEPT = 64
 
@@ -60,7 +60,7 @@ class ErrorQueue:
 
     @property
     def has_reports(self) -> bool:
-        """Whether `take` would return an address."""
+        """Whether `pop_addresses` would return an address."""
         return bool(self._reported)
 
     def pop_addresses(self) -> list[Address]:

@@ -7,9 +7,9 @@ suspect this one. Tasks of the program that embeds the peer cause lags as well a
 All peers of one trio run share its loop, and so one watch.
 
 Programs can look up from any thread, even while the loop is blocked or right after the process was
-suspended, and must learn that the answer may be old. So `LoopHeartbeat` has the latest time at which the
-loop must run again, and each lookup compares it with the clock.
-After a long lag, the pulse stays overdue until the peers have been notified of the lag: then they
+suspended, and must learn that the answer may be old. So `LoopHeartbeat` has the latest time at
+which the loop must run again, and each lookup compares it with the clock.
+After a long lag, it stays overdue until the peers have been notified of the lag: then they
 have a reason of their own to doubt their answers, which stays for a while.
 """
 

@@ -1,4 +1,4 @@
-"""Parts a mesh: an operator names members, and they move to a new mesh of their own."""
+"""Splits a mesh: an operator names members, and they move to a new mesh of their own."""
 
 from __future__ import annotations
 

@@ -253,7 +253,7 @@ class RemoteSource(ABC):
     async def _follow(self, reconciler: Reconciler) -> None:
         """Give the reconciler the list, and again after each change; call `_answered` on answers.
 
-        The source calls it again when it returns, and after a pause when it raises `ApiUnavailable`.
+        The source calls it again when it returns, and after a pause if it raises `ApiUnavailable`.
         Wait within the scope `_hurry`, which `reload` cancels.
         """
 

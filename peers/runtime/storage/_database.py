@@ -288,7 +288,7 @@ def _sum(owner: str, key: str, value: bytes) -> int:
 
 
 def _classify_error(error: sqlite3.DatabaseError) -> Exception:
-    """Return the error to raise for one at opening: `UnusableFile` for damage, else the same error."""
+    """Return what to raise for an error at opening: `UnusableFile` for damage, else the same."""
     code = error.sqlite_errorcode & 0xFF if hasattr(error, "sqlite_errorcode") else None
     if code in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR, None}:
         return UnusableFile("is damaged", "damaged")

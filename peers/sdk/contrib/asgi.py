@@ -79,14 +79,14 @@ async def _registered(
             await rest
 
     def prepare(pass_on: Callable[[], None]) -> None:
-        def begin() -> None:
+        def start_drain() -> None:
             drains.append(loop.create_task(drain()))
             drains[0].add_done_callback(lambda _: pass_on())
 
         if listing.link is None:
-            loop.call_soon_threadsafe(begin)
+            loop.call_soon_threadsafe(start_drain)
         else:
-            listing.ask_to_stop(lambda: _call_soon(loop, begin))
+            listing.ask_to_stop(lambda: _call_soon(loop, start_drain))
 
     listing = Listing(peer, service, grace, fields)
     if listing.link is None:

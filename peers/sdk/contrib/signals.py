@@ -76,12 +76,12 @@ class SignalDelay:
             # Only the main thread can set handlers, and only a signal makes it do something.
             earlier = signal.getsignal(signal.SIGURG)
 
-            def begin(number: int, frame: FrameType | None) -> None:
+            def reinstall_handlers(number: int, frame: FrameType | None) -> None:
                 if callable(earlier):
                     earlier(number, frame)
                 self.install_handlers()
 
-            signal.signal(signal.SIGURG, begin)
+            signal.signal(signal.SIGURG, reinstall_handlers)
             _after_change(
                 partial(signal.getsignal, signal.SIGTERM),
                 partial(os.kill, os.getpid(), signal.SIGURG),

@@ -85,7 +85,7 @@ class ThreadBridge:
             except BaseException as error:  # noqa: BLE001 - as above
                 _fail(outcome, error)
 
-        def begin() -> None:
+        def start_call() -> None:
             try:
                 trio.lowlevel.spawn_system_task(run)
             except RuntimeError:  # as above
@@ -96,7 +96,7 @@ class ThreadBridge:
                 self.post(scope.cancel)
 
         try:
-            self._enter(begin)
+            self._enter(start_call)
         except Unavailable as error:
             end(error)
         outcome.add_done_callback(stop_waiting)

@@ -38,7 +38,7 @@ class MemoryMesh:
     """Complete peers on a network in memory; `memory_mesh` makes one.
 
     Methods take the index of a peer in `peers`; -1 is the last one.
-    A crash, pause or partition takes effect immediately; the other peers detect it as in production.
+    A crash, pause or partition takes effect at once; the other peers detect it as in production.
     """
 
     peers: list[Peer]

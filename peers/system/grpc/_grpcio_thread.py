@@ -228,7 +228,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
         outcome: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
         scope, to_loop = trio.CancelScope(), self._into_loop
 
-        def settle(act: Callable[[], None]) -> None:
+        def resolve_once(act: Callable[[], None]) -> None:
             if not outcome.done():  # else the client has gone meanwhile
                 act()
 
@@ -240,7 +240,7 @@ class GrpcioServer(grpc.GenericRpcHandler):
             except Exception as error:  # noqa: BLE001 - the caller gets every error
                 act = partial(outcome.set_exception, error)
             finally:
-                to_loop.post(partial(settle, act))
+                to_loop.post(partial(resolve_once, act))
 
         self._to_trio.post(partial(self._calls.start_soon, run))
         try:

@@ -40,7 +40,7 @@ class Mount(Protocol):
     `/v1/openapi.json`; the docstring of its handler is the summary.
     Raise `HttpError`: `refuse` gives every refusal the API's own form, even if the server refuses.
     Build an answer that takes longer than a few milliseconds in slices, and only once for equal
-    requests: `SharedAnswers` does this.
+    requests: `ResponseCache` does this.
 
     A mount has no code for access: its `catalog` refuses callers and logs changes, and each `GET`
     needs the scope `read` unless its `Route` has `is_open=True` or a `scope` of its own.

@@ -23,13 +23,13 @@ class Cacheable(Protocol):
         ...
 
 
-Question = TypeVar("Question", bound=Hashable)
+CacheKey = TypeVar("CacheKey", bound=Hashable)
 Answer = TypeVar("Answer", bound=Cacheable)
 Making = Generator[None, None, Answer]
 """It yields after each slice, and returns the answer."""
 
 
-class ResponseCache(Generic[Question, Answer]):
+class ResponseCache(Generic[CacheKey, Answer]):
     """A cache of answers by question.
 
     It is bounded in number and in bytes, and drops the least recently used answer first.
@@ -42,18 +42,18 @@ class ResponseCache(Generic[Question, Answer]):
         self._most = answers
         self._most_bytes = size
         self._bytes = 0
-        self._kept: OrderedDict[Question, Answer] = OrderedDict()
+        self._kept: OrderedDict[CacheKey, Answer] = OrderedDict()
         # The sizes of the answers that were asked for only once, and the hashes of dropped ones.
-        self._once: dict[Question, int] = {}
+        self._once: dict[CacheKey, int] = {}
         self._dropped = BoundedMap[int, None](answers)
         # Answers that are being built; each event is set at the end.
-        self._under_way: dict[Question, trio.Event] = {}
+        self._under_way: dict[CacheKey, trio.Event] = {}
 
-    def last(self, question: Question) -> Answer | None:
+    def last(self, question: CacheKey) -> Answer | None:
         """Return the cached answer, however old it is."""
         return self._kept.get(question)
 
-    def find(self, question: Question, is_new: Callable[[Answer], bool]) -> Answer | None:
+    def find(self, question: CacheKey, is_new: Callable[[Answer], bool]) -> Answer | None:
         """Return the cached answer, if it is new enough."""
         kept = self._kept.get(question)
         if kept is None or not is_new(kept):
@@ -63,7 +63,7 @@ class ResponseCache(Generic[Question, Answer]):
             self._once.pop(question, None)
         return kept
 
-    def make_at_once(self, question: Question, making: Making[Answer]) -> Answer | None:
+    def make_at_once(self, question: CacheKey, making: Making[Answer]) -> Answer | None:
         """Return an answer that takes a single slice; None if it takes longer."""
         if question in self._under_way:
             return None
@@ -78,7 +78,7 @@ class ResponseCache(Generic[Question, Answer]):
 
     async def wait(
         self,
-        question: Question,
+        question: CacheKey,
         is_new: Callable[[Answer], bool],
         make: Callable[[], Making[Answer]],
     ) -> Answer:
@@ -97,7 +97,7 @@ class ResponseCache(Generic[Question, Answer]):
                 return made
         return kept
 
-    def _keep(self, question: Question, answer: Answer) -> None:
+    def _keep(self, question: CacheKey, answer: Answer) -> None:
         if question in self._kept:
             self._drop(question)
         elif hash(question) not in self._dropped:
@@ -114,7 +114,7 @@ class ResponseCache(Generic[Question, Answer]):
             self._drop(oldest)
             self._dropped.keep(hash(oldest), None)
 
-    def _drop(self, question: Question) -> None:
+    def _drop(self, question: CacheKey) -> None:
         self._bytes -= self._kept.pop(question).size
         self._once.pop(question, None)
 

@@ -44,7 +44,7 @@ DeleteUnseen = Callable[[str, str | None], object]
 """Deletes the earlier values under a prefix that arrive later, by an author; checks no rights."""
 
 
-class Keys:
+class KvHandlers:
     """The handlers of requests for keys."""
 
     def __init__(

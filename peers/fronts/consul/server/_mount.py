@@ -44,7 +44,7 @@ from gossamer.peers.system.http import (
 from ._agent import Agent, Maintenance
 from ._catalog import CatalogHandlers, show_index
 from ._ids import IdIndex
-from ._kv import WHY_NO_LOCKS, DeleteUnseen, Keys
+from ._kv import WHY_NO_LOCKS, DeleteUnseen, KvHandlers
 from ._lists import ListCache
 from ._mapping import DATACENTER
 from ._nodes import Nodes
@@ -181,7 +181,7 @@ class ConsulMount:
         for path, (status, why) in _REFUSED.items():
             found += [(each, path, _refusal(status, why)) for each in ("GET", "PUT", "POST")]
             found.append(("DELETE", path, _refusal(status, why)))
-        keys = Keys(catalog, self._kv, self._delete_unseen)
+        keys = KvHandlers(catalog, self._kv, self._delete_unseen)
         of_keys = {"GET": keys.read, "PUT": keys.write, "DELETE": in_slices(keys.delete)}
         return [_route(*each) for each in found] + [
             _route(method, "/kv/{key...}", handler)._replace(scope=_key_scope)

@@ -9,7 +9,7 @@ import trio
 from trio.testing import Sequencer, wait_all_tasks_blocked
 
 from gossamer.peers import Instance, Lookup
-from gossamer.peers.fronts.native._lookup_json import SLICE, AnswerCache, EncodedLookup, Question
+from gossamer.peers.fronts.native._lookup_json import SLICE, AnswerCache, EncodedLookup, LookupQuery
 from gossamer.peers.model import Filter, InstanceJson, Reason
 from gossamer.peers.system.http import encode_json
 
@@ -43,7 +43,7 @@ def lookup(
     return Lookup("orders", tuple(instances), reasons=reasons, index=index)
 
 
-def question(number: int) -> Question:
+def question(number: int) -> LookupQuery:
     return ("orders", Filter.read(tag=f"tag-{number}"), False)
 
 

@@ -35,7 +35,7 @@ _TIMEOUT = 300.0
 def fill(directory: Path, count: int) -> None:
     """Write the data directory of a peer `p0` with `count` instances."""
     storage = DataDirectory.open(directory, "p0")
-    storage.begin(round(time.time() * 1000) - 10_000)
+    storage.begin_epoch(round(time.time() * 1000) - 10_000)
     storage.sign(time.time())
     storage.close()
     file, _ = open_file(directory)

@@ -319,7 +319,7 @@ def _begin_life(
         if storage.was_here or ids:
             departed = () if earlier is None else earlier.departed
             earlier_mesh = EarlierMesh(ids, members, storage.seeds, storage.parted, departed)
-        epoch = storage.begin(epoch)
+        epoch = storage.begin_epoch(epoch)
     nonce = rng.getrandbits(_NONCE_BITS)
     gossip = Gossip(
         config.gossip(),

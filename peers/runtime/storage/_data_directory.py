@@ -125,7 +125,7 @@ class DataDirectory:
             os.close(lock)
             raise
 
-    def begin(self, wall_ms: int) -> int:
+    def begin_epoch(self, wall_ms: int) -> int:
         """Begin a new life at this time of the clock; write and return its epoch."""
         if self.epoch > wall_ms + EPOCH_REACH and wall_ms >= _CLOCK_LEAST:
             self._set_aside((self.epoch - wall_ms) / 1000)

@@ -439,7 +439,7 @@ class SmallWorld(World):
         if peer.running:
             peer.crash()
         self.disks.of[peer] = disk
-        peer.start(self.seeds(peer), epoch=disk.begin(int(peer.wall() * 1000)))
+        peer.start(self.seeds(peer), epoch=disk.begin_epoch(int(peer.wall() * 1000)))
         restored = dict(self.on_disk.get(disk, {}))
         self.answers.follow(peer, restored)
         self.done["restarts"] += 1

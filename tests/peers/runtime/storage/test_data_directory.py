@@ -38,7 +38,7 @@ def begin(directory: Path, kept: int, wall_ms: int) -> int:
     storage.save(kept)
     storage.close()
     storage = DataDirectory.open(directory, "a")
-    epoch = storage.begin(wall_ms)
+    epoch = storage.begin_epoch(wall_ms)
     assert storage.epoch == epoch
     storage.close()
     assert json.loads((directory / "peer.json").read_text())["epoch"] == epoch

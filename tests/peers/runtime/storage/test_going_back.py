@@ -78,7 +78,7 @@ def test_fields_of_a_later_version_stay_in_the_file_of_the_peer(tmp_path: Path) 
     (tmp_path / "peer.json").write_text(json.dumps(state))
 
     storage = DataDirectory.open(tmp_path, "a")
-    storage.begin(1_798_000_000_000)
+    storage.begin_epoch(1_798_000_000_000)
     storage.save_mesh((1, 2))
     storage.close()
 

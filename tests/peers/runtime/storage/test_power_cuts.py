@@ -21,6 +21,7 @@ import pytest
 from real.needed import missing
 
 from gossamer.peers.runtime.storage import open_file
+from gossamer.peers.state.records import INSTANCES, family_of
 
 _CUTS = 1000
 _SECTOR = 512
@@ -32,9 +33,9 @@ _RUN = """
 import os, sys, trio
 from gossamer import PeerConfig, open_peer
 from gossamer.peers.model import Registration
-from gossamer.peers.runtime.storage import _file
+from gossamer.peers.runtime.storage import _database
 
-_file._LOG_PAGES = 40
+_database._LOG_PAGES = 40
 
 async def main(directory):
     answers = os.open(f"{directory}/answers", os.O_WRONLY | os.O_CREAT)
@@ -186,7 +187,8 @@ def test_what_was_answered_as_durable_outlives_a_cut(steps: list[Step], memory: 
         file.close()
 
         assert not list(place.glob("*.damaged")), f"damaged by the cut after step {moment}"
-        found = {key.rpartition("\n")[2] for part in kept.parts.values() for key in part.records}
+        keys = [key for part in kept.parts.values() for key in part.records]
+        found = {key.rpartition("\n")[2] for key in keys if family_of(key) == INSTANCES}
         wanted, ended = _read_answers(disk.answers)
         assert wanted <= found, f"lost by the cut after step {moment}"
         assert not ended & found, f"came back by the cut after step {moment}"

@@ -337,6 +337,8 @@ def test_all_loggers_of_the_library_have_the_limits() -> None:
         if isinstance(node, ast.Call) and ast.unparse(node.func) == "logging.getLogger"
         if isinstance(node.args[0], ast.Constant)
     }
+    # An attached program loads no peer, and logs only when its own state changes.
+    made.remove("gossamer.client")
     assert made == set(LOGGERS) - {"trio.serve_listeners"}
     for name in LOGGERS:
         assert len(logging.getLogger(name).filters) == 1

@@ -175,7 +175,7 @@ async def test_a_disk_that_cannot_be_written_keeps_its_peer_in_the_old_mesh(
     save = DataDirectory.save_parting
 
     def fail(storage: DataDirectory, *args: object) -> None:
-        if storage._directory.name == "p5":
+        if storage._directory.name == "5":
             raise ConfigError("data_dir", "the disk is full")
         save(storage, *args)  # type: ignore[arg-type]
 

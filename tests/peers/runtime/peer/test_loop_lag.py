@@ -49,7 +49,7 @@ async def test_a_lag_names_what_ran(autojump_clock: MockClock) -> None:
     [lag] = await lags_of(autojump_clock, 0.05, 0.3, 0.1)
     assert lag.seconds == pytest.approx(0.45)
     assert lag.longest == pytest.approx(0.3)
-    assert lag.cause.endswith("test_lags.compute")
+    assert lag.cause.endswith("test_loop_lag.compute")
     assert str(lag).startswith("this peer's event loop stood still for 0.45 s, 0.30 s of it in ")
 
 

@@ -21,8 +21,8 @@ import click
 
 from gossamer import __version__
 
+from .common.command_classes import CommandGroup
 from .common.failures import INTERRUPTED, sentence, tidy
-from .common.groups import CommandGroup
 from .common.options import server
 from .common.streams import finish_streams, prepare_streams
 

@@ -82,7 +82,7 @@ MUTANTS = (
     ),
     Mutant(
         "of two values of a key, the one that arrived last wins",
-        "peers/state/kv/_merge.py",
+        "peers/state/kv/_last_writer_wins.py",
         "every = tuple(found[each] for each in sorted(found, reverse=True))",
         "every = tuple(found.values())",
     ),

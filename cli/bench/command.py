@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
+from gossamer.cli.common.command_classes import CommandGroup
 from gossamer.cli.common.failures import NegativeAnswer
-from gossamer.cli.common.groups import CommandGroup
 from gossamer.cli.common.options import json_option
 from gossamer.cli.common.output import print_json
 

@@ -7,8 +7,8 @@ from shutil import get_terminal_size
 import click
 
 from gossamer.cli.common.client import PeerAt, PeerClient, with_release
+from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.failures import harmless
-from gossamer.cli.common.groups import Command
 from gossamer.cli.common.mesh_problems import find_problems
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import brief, moment, number, print_json, show_pairs, terminal

@@ -10,6 +10,7 @@ import click
 from click.core import ParameterSource
 
 from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import (
     suggest_every_member,
     suggest_files,
@@ -17,7 +18,6 @@ from gossamer.cli.common.completion import (
     suggest_services,
 )
 from gossamer.cli.common.failures import UserError
-from gossamer.cli.common.groups import Command
 from gossamer.cli.common.missing_service import explaining
 from gossamer.cli.common.options import (
     SECONDS,

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import suggest_services
 from gossamer.cli.common.failures import NegativeAnswer, UserError
-from gossamer.cli.common.groups import Command
 from gossamer.cli.common.missing_service import mistyped_service
 from gossamer.cli.common.options import (
     named_namespace,

@@ -19,9 +19,9 @@ from typing import Self
 import click
 
 from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import suggest_services
 from gossamer.cli.common.failures import NegativeAnswer, UserError, harmless
-from gossamer.cli.common.groups import Command
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import STYLES, natural, note, print_json
 from gossamer.peers.system.inputs import Json, path_of

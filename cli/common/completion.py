@@ -12,7 +12,7 @@ import click
 from gossamer.peers.system.inputs import Json, path_of
 
 from .client import PeerClient, read_peer
-from .groups import Command
+from .command_classes import Command
 
 
 @click.command(cls=Command, short_help="Print the completion script for your shell.")

@@ -11,9 +11,9 @@ import click
 from gossamer.cli.commands.instances import register
 from gossamer.cli.commands.run import name_flags, read_settings, run, user_error
 from gossamer.cli.common.client import PeerAt
+from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import suggest_files, suggest_services, suggest_words
 from gossamer.cli.common.failures import UserError
-from gossamer.cli.common.groups import Command
 from gossamer.cli.common.log import LEVELS
 from gossamer.cli.common.options import (
     SECONDS,

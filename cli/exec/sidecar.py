@@ -8,8 +8,8 @@ import click
 
 from gossamer.cli.commands.xds import read_address
 from gossamer.cli.common.client import read_credentials
+from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import suggest_files
-from gossamer.cli.common.groups import Command
 
 from .command import exec_command
 

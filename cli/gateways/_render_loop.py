@@ -21,7 +21,7 @@ from gossamer.cli.common.output import note
 from ._output_file import CommandFailed, OutputFile, TextRefused
 from ._pools import PoolUncertain, PoolUnknown, UnknownKey
 from ._service_watch import ServiceWatch
-from ._templates import RenderFailed, Subject, Template, find_bad
+from ._template_renderer import RenderFailed, Subject, Template, find_bad
 
 # Seconds between two looks at the template file.
 _LOOK = 1.0

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 import click
 
 from gossamer.cli.common.client import PeerAt
+from gossamer.cli.common.command_classes import Command, CommandGroup
 from gossamer.cli.common.completion import suggest_files, suggest_services
 from gossamer.cli.common.failures import UserError
-from gossamer.cli.common.groups import Command, CommandGroup
 from gossamer.cli.common.options import (
     Seconds,
     named_namespace,
@@ -93,7 +93,7 @@ def render(
     if str(out) == "-" and not once:
         raise click.UsageError("Only --once can write to stdout; name a file, or add --once.")
     try:
-        from ._templates import RenderFailed, Template
+        from ._template_renderer import RenderFailed, Template
     except ImportError:
         raise UserError("This needs Jinja: pip install 'gossamer[render]'.") from None
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, NamedTuple
 import click
 
 from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, harmless
-from gossamer.cli.common.groups import Command
 from gossamer.cli.common.options import Seconds, namespace_option, peer_options
 from gossamer.cli.common.output import note, number, print_json, say
 from gossamer.cli.common.streams import never_wait

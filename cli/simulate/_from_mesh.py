@@ -9,8 +9,8 @@ import click
 
 from gossamer.cli.commands.lookup import note_doubt
 from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
-from gossamer.cli.common.groups import Command
 from gossamer.cli.common.options import several_peers
 from gossamer.cli.common.output import natural, note
 from gossamer.peers.system.inputs import Json, path_of, query_of

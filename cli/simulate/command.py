@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import plain_names, suggest_files
 from gossamer.cli.common.failures import NegativeAnswer, UserError
-from gossamer.cli.common.groups import Command
 from gossamer.cli.common.options import json_option
 from gossamer.cli.common.output import note, print_json, say
 

@@ -11,8 +11,8 @@ from typing import Any, Self
 import click
 
 from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.failures import UserError
-from gossamer.cli.common.groups import Command
 from gossamer.cli.common.options import failing_first_option, namespace_option, peer_option
 from gossamer.cli.common.output import console, terminal
 

@@ -33,7 +33,7 @@ from ._formatting import (
     show_value as show_value,
 )
 from ._hybrid_clock import STAMP_LIMIT as STAMP_LIMIT, HybridClock as HybridClock
-from ._quarantine import (
+from ._record_quarantine import (
     STRICT as STRICT,
     Quarantine as Quarantine,
     SetAside as SetAside,

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from ._calls import call_bands, calls_panel
 from ._events import ROW, draw_events, mark, place
+from ._figure_layout import EDGE, LEFT, RIGHT, LineStyle, Panel, Sign, stack
 from ._panels import (
     count_panel,
     is_logarithmic,
@@ -19,7 +20,6 @@ from ._panels import (
     wrong_panel,
 )
 from ._report import SimulationReport
-from ._sheet import EDGE, LEFT, RIGHT, LineStyle, Panel, Sign, stack
 from ._style import BLUE, GREEN, INK, ORANGE, WIDTH
 from ._verdict import left_out_finding, reach_findings
 from ._wording import (

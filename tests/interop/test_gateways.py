@@ -22,7 +22,7 @@ from gossamer.cli.gateways._output_file import OutputFile
 from gossamer.cli.gateways._pools import Pools
 from gossamer.cli.gateways._render_loop import RenderLoop
 from gossamer.cli.gateways._service_watch import ServiceWatch
-from gossamer.cli.gateways._templates import Template
+from gossamer.cli.gateways._template_renderer import Template
 from gossamer.peers.model import Lookup
 from gossamer.testing import make_instance
 

@@ -39,7 +39,7 @@ def public(kind: type) -> set[str]:
 def test_every_operation_has_a_row_in_the_table(kind: type, rows: Operations) -> None:
     """An operation without a row is missing in threads and over HTTP."""
     methods = {name for name in public(kind) if callable(getattr(kind, name))}
-    assert methods - set(rows) == set(), "peers/model/api/_operations.py needs a row for these"
+    assert methods - set(rows) == set(), "peers/model/api/_operation_rules.py needs a row for these"
     assert set(rows) <= public(kind), "these rows have no operation"
 
 

@@ -25,7 +25,7 @@ from ._fields import (
     ValueFields as ValueFields,
 )
 from ._namespaced import unguarded as unguarded, within as within
-from ._operations import (
+from ._operation_rules import (
     KEY_VALUES as KEY_VALUES,
     MESH_KEYS as MESH_KEYS,
     PEER as PEER,

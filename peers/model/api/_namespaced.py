@@ -24,7 +24,7 @@ from gossamer.peers.model import (
     split_name,
 )
 
-from ._operations import PEER, Scope
+from ._operation_rules import PEER, Scope
 from ._protocols import Catalog, HistoryWatch, LookupWatch
 
 # Answers that are translated once; balancers and caches recognise an answer by its identity.
@@ -67,7 +67,9 @@ class _NamespacedCatalog:
             return partial(self._call, getattr(self._catalog, name))
         if subject is Scope.NONE:
             return getattr(self._catalog, name)
-        raise AttributeError(f"{name} is not for one namespace: see peers/model/api/_operations.py")
+        raise AttributeError(
+            f"{name} is not for one namespace: see peers/model/api/_operation_rules.py"
+        )
 
     @property
     def unguarded(self) -> Catalog:

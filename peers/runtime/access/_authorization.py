@@ -1,6 +1,6 @@
 """Checks the scopes of callers over HTTP, and logs their changes.
 
-The table of operations (`peers/model/api/_operations.py`) says which scope each one needs, and
+The table of operations (`peers/model/api/_operation_rules.py`) says which scope each one needs, and
 which services it concerns. The default namespace is checked like any other. An answer about
 several namespaces has only those that the caller may read.
 """
@@ -69,7 +69,9 @@ class Guarded:
     def __getattr__(self, name: str) -> Any:
         row = self._operations.get(name)
         if row is None or row.scope is None:
-            raise AttributeError(f"{name} is not for callers: see peers/model/api/_operations.py")
+            raise AttributeError(
+                f"{name} is not for callers: see peers/model/api/_operation_rules.py"
+            )
         found = getattr(self._target, name)
         if not callable(found):
             if row.scope:
@@ -173,7 +175,9 @@ class GuardedCatalog(Guarded):
     def __getattr__(self, name: str) -> Any:
         row = PEER.get(name)
         if row is None or row.subject in {None, Scope.SEVERAL}:
-            raise AttributeError(f"{name} is not for callers: see peers/model/api/_operations.py")
+            raise AttributeError(
+                f"{name} is not for callers: see peers/model/api/_operation_rules.py"
+            )
         found = super().__getattr__(name)
         if not row.scope and row.subject is not Scope.NONE:
             found = self.__dict__[name] = _in_readable_namespace(found, row.subject)

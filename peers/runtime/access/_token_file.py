@@ -96,7 +96,7 @@ SHORTEST = 16
 LONGEST = 1024
 _ENTRIES = ("token", "certificate", "scopes")
 # Each with whether a name follows it after a colon. The table of operations
-# (`peers/model/api/_operations.py`) uses them; docs/guides/run/security.md has a row for each.
+# (`peers/model/api/_operation_rules.py`) uses them; docs/guides/run/security.md has a row for each.
 _SCOPES = {"read": False, "register": True, "operate": False, "kv": True, "traffic": True}
 _FILES = SecretFiles(
     "http_token_file",

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Unpack
 from gossamer.peers.model import ServiceFields, check_grace
 from gossamer.peers.runtime.settings import PeerConfig
 
-from .forwarding import own_drain
+from .owner_calls import own_drain
 from .serving import Attached, Listing
 from .signals import SignalDelay
 

@@ -7,8 +7,8 @@ the first worker starts a keeper, which has a peer of its own. All workers conne
 **Registering.** Each new worker brings the registration, since a reload may change it. A server
 that is `UP` stays so. A check that is a function runs in all workers, and passes if one passes.
 
-**Calls of the program** (forwarding.py). Its drain and its maintenance outlast all workers. A drain
-holds until the program registers the instance again, or another master comes.
+**Calls of the program** (owner_calls.py). Its drain and its maintenance outlast all workers.
+A drain holds until the program registers the instance again, or another master comes.
 
 **The end of a worker, or of the server.** Both begin with the same signal, which the worker holds
 back until the keeper answers. The first row that fits decides:

@@ -41,8 +41,8 @@ from gossamer.peers.model import (
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.log import logger
 
-from .forwarding import accept_former_id, forward_drain, forward_to_owner, own_drain
 from .masters import find_master, preloading, uwsgi
+from .owner_calls import accept_former_id, forward_drain, forward_to_owner, own_drain
 from .signals import SignalDelay
 
 if TYPE_CHECKING:

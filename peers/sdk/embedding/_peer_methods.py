@@ -1,7 +1,7 @@
 """The methods of a peer that runs in another thread: one list for threads and asyncio.
 
 A public method of `Peer` needs a line here and a row in the table of operations
-(`peers/model/api/_operations.py`); a test names the methods that lack one.
+(`peers/model/api/_operation_rules.py`); a test names the methods that lack one.
 If HTTP has a route for it, describe the request in `peers/sdk/client/_requests.py`, and add its
 line to `peers/sdk/client/_clients.py`.
 """

@@ -7,7 +7,7 @@ Each line of a list such as `PeerMethods` takes one member of the object:
     Waits   an asynchronous method: it blocks in threads, and is awaited under asyncio
 
 In which thread a method runs, and what its errors say, is in the table of operations
-(`peers/model/api/_operations.py`).
+(`peers/model/api/_operation_rules.py`).
 The signature is that of the method; `ProxiedAsyncMethod` adds the argument `timeout`.
 Type checkers see it through the overloads of `__get__`.
 """

@@ -21,7 +21,7 @@ from gossamer.peers.state.records import KINDS, Replication, family_of, quota_li
 
 from ._chunks import chunk_key
 from ._keyspace import Keyspace
-from ._merge import Writes, conflicts
+from ._last_writer_wins import Writes, conflicts
 from ._packed_tombstones import pack
 from ._record_format import FAMILY, Write, record_key, split_record_key
 

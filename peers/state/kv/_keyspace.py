@@ -18,7 +18,7 @@ from gossamer.peers.state.records import Deadlines, family_of
 
 from ._chunks import CHUNKS, ChunkStore, chunk_key
 from ._ephemeral import EphemeralKeys
-from ._merge import Writes, conflicts, merge, next_change, remaining, shown
+from ._last_writer_wins import Writes, conflicts, merge, next_change, remaining, shown
 from ._packed_tombstones import PACKED, PackedTombstones
 from ._record_format import KEPT_CONFLICTS_MOST, Write, record_key, split_record_key
 

@@ -18,7 +18,7 @@ from gossamer.gossip import STAMP_LIMIT, Malformed, decode, encode
 from gossamer.peers.model import KV_KEY_BYTES
 from gossamer.peers.state.records import FORM, Deadlines, RecordRefused, RecordUnknown
 
-from ._merge import END_REMEMBERED_MS
+from ._last_writer_wins import END_REMEMBERED_MS
 from ._record_format import Write, read_deletion
 
 PACKED = "d"

@@ -28,7 +28,7 @@ from ._chunks import CHUNKS, check_chunk, chunk_key
 from ._disk_notices import DiskNotices
 from ._eviction import Core
 from ._keyspace import Keyspace
-from ._merge import END_REMEMBERED_MS
+from ._last_writer_wins import END_REMEMBERED_MS
 from ._packed_tombstones import PACKED, pack, read_packed
 from ._placement import Placement
 from ._record_format import (

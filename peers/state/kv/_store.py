@@ -44,7 +44,7 @@ from ._disk_notices import DiskNotices
 from ._ephemeral import EphemeralKeys, InstanceRegistry
 from ._eviction import Core, QuotaWarnings
 from ._keyspace import Keyspace, KeySubscription
-from ._merge import shown
+from ._last_writer_wins import shown
 from ._noop_deletions import NoopDeletions
 from ._packed_tombstones import PACKED
 from ._placement import Placement

@@ -19,7 +19,7 @@ from ._chunks import CHUNK_BYTES, chunk_key, split_into_chunks
 from ._ephemeral import EphemeralKeys
 from ._eviction import Core, spread
 from ._keyspace import Keyspace
-from ._merge import Writes
+from ._last_writer_wins import Writes
 from ._placement import Placement
 from ._record_format import (
     Draft,

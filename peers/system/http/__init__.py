@@ -1,6 +1,6 @@
 """A small HTTP/1.1 server on trio and h11, without any code for the registry."""
 
-from ._callers import (
+from ._access_control import (
     EVERYTHING as EVERYTHING,
     HERE as HERE,
     AccessControl as AccessControl,

@@ -30,7 +30,7 @@ import trio
 
 from gossamer.peers.system.process import at_once
 
-from ._callers import AccessControl, RemoteEnd
+from ._access_control import AccessControl, RemoteEnd
 from ._fast_path import PlainRequest, read_plain
 from ._limits import HttpLimits, OpenConnections
 from ._messages import Answer, Handler, HttpError, Pending, Request, Response, Streamed

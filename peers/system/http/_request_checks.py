@@ -10,7 +10,7 @@ from weakref import WeakValueDictionary
 import h11
 import trio
 
-from ._callers import EVERYTHING, AccessControl, Caller, RemoteEnd, Scopes, begin_request
+from ._access_control import EVERYTHING, AccessControl, Caller, RemoteEnd, Scopes, begin_request
 from ._fast_path import PlainRequest
 from ._limits import HttpLimits
 from ._messages import Handler, HttpError, Request, Response, find_header

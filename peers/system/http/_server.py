@@ -13,7 +13,7 @@ import trio
 
 from gossamer.peers.system.process import PatientListener, Supervisor, gives_back, open_listeners
 
-from ._callers import HERE, AccessControl, RemoteEnd
+from ._access_control import HERE, AccessControl, RemoteEnd
 from ._connection import Connection
 from ._limits import HttpLimits, OpenConnections
 from ._messages import HttpError

@@ -5,17 +5,17 @@ It imports none of the registry's types, so that commands start quickly.
 
 from typing import Any
 
-from ._credentials import Credentials as Credentials, clean_token as clean_token
+from ._client_credentials import Credentials as Credentials, clean_token as clean_token
 from ._durations import read_duration as read_duration
 from ._error_hints import nearest as nearest, rename_settings as rename_settings, suggest as suggest
-from ._files import (
+from ._server_sent_events import EventStreamParser as EventStreamParser
+from ._text_files import (
     BadText as BadText,
     at_home as at_home,
     decode_text as decode_text,
     name_foreign as name_foreign,
     parse_json as parse_json,
 )
-from ._server_sent_events import EventStreamParser as EventStreamParser
 from ._urls import (
     Server as Server,
     has_name_form as has_name_form,

@@ -16,12 +16,12 @@ from real.processes import Peers, eventually, peers_in
 from gossamer import PeerConfig, open_peer
 from gossamer.cli.common.client import read_peer
 from gossamer.cli.common.failures import NegativeAnswer, UserError
-from gossamer.cli.gateways import _limited_process, _templates
+from gossamer.cli.gateways import _limited_process, _template_renderer
 from gossamer.cli.gateways._output_file import CommandFailed, OutputFile, TextRefused
 from gossamer.cli.gateways._pools import Pools, PoolUncertain
 from gossamer.cli.gateways._render_loop import RenderLoop
 from gossamer.cli.gateways._service_watch import ServiceWatch
-from gossamer.cli.gateways._templates import RenderFailed, Template
+from gossamer.cli.gateways._template_renderer import RenderFailed, Template
 from gossamer.peers.model import Instance, Lookup, Reason, format_address
 from gossamer.testing import make_instance
 
@@ -371,7 +371,7 @@ def test_a_template_without_an_end_is_refused(
     template: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A template fails if its output is too long."""
-    monkeypatch.setattr(_templates, "_LONGEST", 1000)
+    monkeypatch.setattr(_template_renderer, "_LONGEST", 1000)
     template.write_text(LOOPS.replace("BODY", "{{ b }}"))
     with pytest.raises(RenderFailed, match="more than 1000 characters"):
         Template(template).render(pools_of(ONE))

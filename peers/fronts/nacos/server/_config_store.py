@@ -15,7 +15,7 @@ from gossamer.peers.fronts.nacos.codec import (
 from gossamer.peers.model import BadInput, KeyValue
 from gossamer.peers.model.api import BoundedMap, KeyValueAccess
 
-from ._subscribers import Subscribers
+from ._change_callbacks import Subscribers
 
 WHY_NO_CAS = (
     "casMd5 is not possible here, since a mesh that goes on when it is cut would let both sides"

@@ -36,8 +36,8 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import BoundedMap, Catalog, register_lasting
 
+from ._change_callbacks import Subscribers
 from ._ephemeral_instances import EphemeralInstances
-from ._subscribers import Subscribers
 
 # In seconds.
 _TICK = 1.0

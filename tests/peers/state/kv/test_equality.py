@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings, strategies as st
 from virtual.instant_mesh import InstantMesh
 
-from gossamer.peers.state.kv._merge import HISTORY
+from gossamer.peers.state.kv._last_writer_wins import HISTORY
 
 NAMES = "abc"
 KEYS = "xyz"

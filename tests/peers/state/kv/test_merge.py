@@ -5,7 +5,7 @@ from typing import Any
 
 from hypothesis import given, strategies as st
 
-from gossamer.peers.state.kv._merge import (
+from gossamer.peers.state.kv._last_writer_wins import (
     CONFLICTS,
     CONFLICTS_BYTES,
     END_REMEMBERED_MS,

@@ -6,7 +6,7 @@ import pytest
 from virtual.instant_mesh import InstantMesh, InstantPeer
 
 from gossamer.gossip import PreviousLife
-from gossamer.peers.state.kv._merge import END_REMEMBERED_MS
+from gossamer.peers.state.kv._last_writer_wins import END_REMEMBERED_MS
 from gossamer.peers.state.kv._packed_tombstones import pack
 
 DAYS = END_REMEMBERED_MS / 1000

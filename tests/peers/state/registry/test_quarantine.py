@@ -8,7 +8,7 @@ import pytest
 from virtual.instant_mesh import InstantMesh
 from virtual.planted import Planted, PlantedError, collecting
 
-from gossamer.gossip.util._quarantine import SET_ASIDE_LIMIT
+from gossamer.gossip.util._record_quarantine import SET_ASIDE_LIMIT
 from gossamer.peers.model import Instance, Registration
 from gossamer.peers.state.records._record_format import Record, decode_record
 from gossamer.peers.state.registry._change_notifier import ChangeNotifier

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, NamedTuple
 
-from ._files import at_home
+from ._text_files import at_home
 
 if TYPE_CHECKING:
     import os

@@ -72,6 +72,7 @@ def test_links_are_relative_and_lead_to_the_folders_at_the_root(folder: str) -> 
     assert link.resolve(strict=True) == ROOT / folder
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("folder", FOLDERS)
 def test_folders_are_imported_under_their_one_name(folder: str) -> None:
     """Python would load a folder imported as `gossip` a second time, or find another package."""
@@ -84,6 +85,7 @@ def test_folders_are_imported_under_their_one_name(folder: str) -> None:
     assert not wrong, "\n".join(wrong)
 
 
+@pytest.mark.long
 def test_what_a_core_keeps_inside_is_for_tests_alone() -> None:
     """Neither drivers nor the registry access the internal parts of the protocol."""
     wrong = [

@@ -115,6 +115,7 @@ def _mixed(names: list[str], apart: list[list[str]], *, keyed: bool) -> Iterator
         yield mixed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("keyed", [False, True], ids=["without keys", "with keys"])
 @pytest.mark.parametrize(("names", "apart"), MIXTURES)
 def test_rumors_pass_through_peers_of_the_other_version(

@@ -61,6 +61,7 @@ def test_the_ids_spread_without_a_storm() -> None:
     assert sum(peer.gossip.statistics()["exchanges_fetch"] for peer in many) - began <= 5 * 200
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
 @pytest.mark.parametrize("alone", [False, True])
 @pytest.mark.parametrize("wait", [0.0, 30.0])

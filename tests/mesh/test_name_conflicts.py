@@ -112,6 +112,7 @@ _ORDERS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("believing", [False, True], ids=["new", "earlier"])
 @pytest.mark.parametrize("order", _ORDERS)
 def test_the_owner_keeps_its_instances_in_any_order_of_events(

@@ -19,6 +19,7 @@ def _held_by_all(mesh: Mesh, owner: SimulatedPeer, key: str, value: bytes | None
     return all(held == value for held in mesh.record(owner, key).values())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [2, 5, 16, 64])
 @pytest.mark.parametrize("seed", trial_seeds(3))
 def test_a_record_is_everywhere_within_100_ms(count: int, seed: int) -> None:

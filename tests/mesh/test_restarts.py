@@ -48,6 +48,7 @@ def _back(peer: SimulatedPeer, how: str, seeds: list[SimulatedPeer]) -> None:
 WAYS = ("a new epoch", "the epoch kept", "a clock an hour behind")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", WAYS)
 @pytest.mark.parametrize("away", [0.0, 0.5, 30.0])
 def test_one(how: str, away: float) -> None:

@@ -147,6 +147,7 @@ _EXCUSED = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("limit", LIMITS)
 def test_each_limit_is_needed(limit: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A limit without a trace would hide faults for nothing: remove it, also from the manual."""

@@ -202,6 +202,7 @@ async def test_a_peer_is_ready_from_its_disk_when_it_shows_the_records(
         assert (peer.condition().answers, len(peer.lookup("orders"))) == (True, MANY)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("left", [1, MANY - 1])
 async def test_a_peer_from_its_disk_stays_ready_while_it_joins(
     autojump_clock: MockClock, tmp_path: Path, left: int

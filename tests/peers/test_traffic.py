@@ -185,6 +185,7 @@ def test_a_mock_of_a_peer_has_no_rules() -> None:
         assert chosen.port == 1
 
 
+@pytest.mark.long
 async def test_rules_outlast_a_restart(town: Town, tmp_path: Path) -> None:
     """A peer follows them as soon as it shows the keys of its disk."""
     peer = await town.start(1, data_dir=tmp_path)

@@ -22,6 +22,7 @@ def test_two_choices_keep_the_busiest_near_log_log_n(found: ExperimentResult) ->
         assert found.figures[f"random.{n}"] > two + 1.5
 
 
+@pytest.mark.long
 def test_bounded_loads_are_never_above_their_bound(found: ExperimentResult) -> None:
     """Even with as many keys as calls, no server exceeds its bound.
 
@@ -33,6 +34,7 @@ def test_bounded_loads_are_never_above_their_bound(found: ExperimentResult) -> N
     assert found.figures["ring.none"] > 1.25
 
 
+@pytest.mark.long
 def test_peak_ewma_leaves_a_slow_server(found: ExperimentResult) -> None:
     """Round robin sends it an equal share; peak EWMA sends it almost nothing."""
     assert found.figures["slow share.round-robin"] == pytest.approx(1 / 11, rel=0.01)
@@ -45,12 +47,14 @@ def test_peak_ewma_leaves_a_slow_server(found: ExperimentResult) -> None:
     assert in_time[-1] > 0.998
 
 
+@pytest.mark.long
 def test_few_keys_move_when_one_of_a_hundred_goes(found: ExperimentResult) -> None:
     """One percent must move; Maglev moves up to three more, and the ring none."""
     assert found.figures["maglev.100.1"] < 0.04
     assert found.figures["moved on ring.100.1"] < 0.02
 
 
+@pytest.mark.long
 def test_subsets_are_as_even_as_chance(found: ExperimentResult) -> None:
     """The deviation agrees with the formula for random subsets."""
     assert found.figures["subset.100.20"] == pytest.approx(1, rel=0.2)

@@ -180,6 +180,7 @@ def test_blind_rumors_and_pulled_ones_match_their_tables() -> None:
     assert mean(run.traffic for run in pulled) == pytest.approx(2.7, rel=0.1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("n", [16, 128])
 def test_rounds_follow_their_logarithms(epidemics_found: ExperimentResult, n: int) -> None:
     """Push needs log2 n + ln n rounds, and about one more; push-pull is the fastest."""
@@ -188,6 +189,7 @@ def test_rounds_follow_their_logarithms(epidemics_found: ExperimentResult, n: in
     assert figures[f"push-pull.{n}"] < figures[f"pull.{n}"] < figures[f"push.{n}"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("n", [16, 64])
 def test_random_phases_beat_rounds_in_step(epidemics_found: ExperimentResult, n: int) -> None:
     """memberlist's random tickers, and our rounds, need fewer than log4 n + ln n / 3 in step."""
@@ -197,6 +199,7 @@ def test_random_phases_beat_rounds_in_step(epidemics_found: ExperimentResult, n:
     assert figures[f"rounds.{n}"] < figures[f"in step.{n}"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("n", [16, 64])
 def test_our_rule_is_faster_than_rounds_for_no_more_copies(
     epidemics_found: ExperimentResult, n: int

@@ -9,6 +9,7 @@ from gossamer.simulations import ConstantLatency, LogNormalLatency, UniformLaten
 HOSTS = {A[0]: A, B[0]: B, C[0]: C}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2, 3])
 @pytest.mark.parametrize(("median", "p99"), [(0.08, 0.2), (0.001, 0.1), (2.0, 2.1)])
 def test_log_normal_has_the_quantiles_it_was_given(seed: int, median: float, p99: float) -> None:

@@ -79,6 +79,7 @@ def test_a_row_holds_the_means_over_its_seeds(plan: SweepPlan, results: dict[str
     )
 
 
+@pytest.mark.long
 def test_what_was_not_seen_is_nothing_and_not_zero(
     plan: SweepPlan, results: dict[str, Any]
 ) -> None:
@@ -90,6 +91,7 @@ def test_what_was_not_seen_is_nothing_and_not_zero(
         assert row.measures["false_deaths"] == Estimate(3, 0.0, 0.0)
 
 
+@pytest.mark.long
 def test_a_measure_counts_the_runs_in_which_it_was_seen(
     plan: SweepPlan, results: dict[str, Any]
 ) -> None:
@@ -100,6 +102,7 @@ def test_a_measure_counts_the_runs_in_which_it_was_seen(
     assert (row.runs, row.measures["wrong_lookups"].n) == (3, 2)
 
 
+@pytest.mark.long
 def test_the_digest_is_of_results_in_the_order_of_the_plan(
     plan: SweepPlan, results: dict[str, Any]
 ) -> None:
@@ -115,6 +118,7 @@ def test_the_digest_is_of_results_in_the_order_of_the_plan(
     assert tabulate(plan, other).digest != table.digest
 
 
+@pytest.mark.long
 def test_a_document_tells_rows_runs_and_failures(plan: SweepPlan, results: dict[str, Any]) -> None:
     """The JSON document omits a report's long parts, and has the common parameters once."""
     missing, *_ = results

@@ -197,6 +197,7 @@ async def test_keys_and_the_maintenance_of_a_node_have_no_namespace(
     assert (await guarded.put(f"{path}ns=default", **ADMIN)).status == 200
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "path", ["catalog/services?", "health/state/any?", "catalog/services?filter=Node+matches+p1&"]
 )

@@ -195,6 +195,7 @@ def report(peer: Peer, early: Instance) -> None:
     peer.report("orders", early.id, "UP")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("say", "elsewhere"),
     [

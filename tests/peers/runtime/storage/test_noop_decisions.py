@@ -75,6 +75,7 @@ def repeats_in(directory: Path) -> list[str]:
     return list(kept.parts["\nrepeats"].records) if "\nrepeats" in kept.parts else []
 
 
+@pytest.mark.long
 @each_kind
 @pytest.mark.parametrize("end", ["durable", "soon after", "orderly"])
 async def test_it_wins_after_a_restart_in_a_cut_that_was_not_noticed(

@@ -73,6 +73,7 @@ async def test_the_copies_on_one_disk_replace_a_lost_disk(
             assert not peer.kv.degraded
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("order", [(1, 2), (2, 1)])
 @pytest.mark.parametrize("delay", [0.0, pytest.param(1.1 * HOUR, marks=pytest.mark.long)])
 async def test_a_write_that_only_one_disk_has_counts_after_days(
@@ -112,6 +113,7 @@ async def test_keys_survive_a_second_stop_soon_after_the_start(
         assert values(one) == LATEST
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("order", [(1, 2), (2, 1), (1, 3)])
 @pytest.mark.parametrize(
     "outage", [900.0, *(pytest.param(each, marks=pytest.mark.long) for each in (2 * HOUR, 3 * DAY))]

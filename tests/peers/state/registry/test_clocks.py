@@ -104,6 +104,7 @@ def test_the_end_of_an_override_is_told_in_the_time_of_the_mesh() -> None:
 # Which of two changes is later.
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("skew", [skew for skew in OFF if skew > 0])
 @pytest.mark.parametrize("before", [True, False])
 def test_a_registration_wins_over_a_removal_before_it(skew: float, before: bool) -> None:
@@ -121,6 +122,7 @@ def test_a_registration_wins_over_a_removal_before_it(skew: float, before: bool)
     assert ids(mesh) == {("one",)}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("skew", [skew for skew in OFF if skew < 0])
 def test_a_removal_wins_over_a_registration_before_it(skew: float) -> None:
     """A later removal wins across a partition, even if the clock that dated it was behind."""

@@ -38,6 +38,7 @@ class Raised:
         return peer.gossip.parts[name].head == self.owner.gossip.parts[name].head
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("instances", SIZES)
 @pytest.mark.parametrize("times", [1, 3])
 def test_nobody_misses_an_instance_of_an_owner_that_raises_its_epoch(

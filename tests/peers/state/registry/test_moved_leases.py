@@ -43,6 +43,7 @@ def test_an_override_stays_when_the_lease_of_a_reserve_ends(mesh, beats_at) -> N
     assert seen_while_beating(mesh, beats_at, 25) == {("v2", "OUT_OF_SERVICE")}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("at", "ab")
 @pytest.mark.parametrize("status", ["OUT_OF_SERVICE", "UP"])
 def test_a_decision_survives_a_cut_in_which_its_side_loses_the_lease(mesh, at, status) -> None:

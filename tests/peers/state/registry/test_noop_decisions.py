@@ -94,6 +94,7 @@ def test_it_wins_after_a_cut_that_no_peer_has_noticed(kind, owner: str) -> None:
     assert not any(seen)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("pause", [2.0, 30.0])
 def test_it_outlives_its_peer_once_the_cut_is_noticed(kind, pause: float) -> None:
     """The other peer of its side never shows the earlier change."""
@@ -111,6 +112,7 @@ def test_it_outlives_its_peer_once_the_cut_is_noticed(kind, pause: float) -> Non
     assert not any(seen)
 
 
+@pytest.mark.long
 def test_it_outlives_a_restart_of_its_peer_in_the_cut(kind) -> None:
     mesh = start()
     mesh.cut("ab", "cd")

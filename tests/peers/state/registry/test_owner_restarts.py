@@ -153,6 +153,7 @@ def test_an_instance_of_a_living_process_outlives_a_lease_elsewhere(mesh: Instan
 # Deregistrations while a restarted peer's first contact was cut off.
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("remover", "bc")
 @pytest.mark.parametrize("restarts", [1, 2])
 def test_a_deregistered_instance_does_not_return_through_a_peer_that_missed_it(

@@ -50,10 +50,10 @@ demo: $(VENV)/.installed
 test: $(VENV)/.installed-test
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
-	$(BIN)/lint-imports --no-cache --no-logo
 	$(BIN)/pytest -n auto $(BY_FILE) -m quick
 
 test-all: $(VENV)/.installed-test-all
+	$(BIN)/lint-imports --no-cache --no-logo
 	$(BIN)/mypy
 	$(BIN)/pytest $(WAITING) -m "not quick"
 

@@ -8,6 +8,7 @@ from random import Random
 from statistics import mean, median
 
 import pytest
+from real.needed import outside_ci
 
 from gossamer.simulations.experiments import Comparison, ExperimentResult, Options, difference
 from gossamer.simulations.experiments._models import (
@@ -53,6 +54,7 @@ def epidemics_found() -> ExperimentResult:
 # SWIM 2002
 
 
+@outside_ci
 @pytest.mark.long
 @pytest.mark.parametrize("n", [8, 16])
 def test_the_first_detection_takes_what_the_analysis_says(
@@ -63,6 +65,7 @@ def test_the_first_detection_takes_what_the_analysis_says(
     assert swim_found.figures[f"detection.{n}"] == pytest.approx(expected, rel=0.25)
 
 
+@outside_ci
 @pytest.mark.long
 @pytest.mark.parametrize("n", [8, 16])
 def test_a_crash_is_noticed_within_two_periods_on_average(
@@ -72,6 +75,7 @@ def test_a_crash_is_noticed_within_two_periods_on_average(
     assert swim_found.figures[f"until accused.{n}"] == pytest.approx(1 + (n - 1) / n, rel=0.2)
 
 
+@outside_ci
 @pytest.mark.long
 @pytest.mark.parametrize("n", [8, 28])
 def test_the_load_is_a_ping_and_an_ack_whatever_the_size(
@@ -81,6 +85,7 @@ def test_the_load_is_a_ping_and_an_ack_whatever_the_size(
     assert swim_found.figures[f"load.{n}"] == pytest.approx(2.0, abs=0.1)
 
 
+@outside_ci
 @pytest.mark.long
 def test_loss_costs_the_messages_and_the_probes_that_theory_says(
     swim_found: ExperimentResult,
@@ -90,6 +95,7 @@ def test_loss_costs_the_messages_and_the_probes_that_theory_says(
     assert swim_found.figures["failed.28.0.1.1"] == pytest.approx(0.0653, rel=0.4)
 
 
+@outside_ci
 @pytest.mark.long
 @pytest.mark.parametrize("n", [16])
 def test_news_spread_like_pings_and_acks_that_carry_them(
@@ -104,6 +110,7 @@ def test_news_spread_like_pings_and_acks_that_carry_them(
 # Lifeguard 2017
 
 
+@outside_ci
 @pytest.mark.long
 def test_lifeguard_has_fewer_false_positives_than_swim(lifeguard_found: ExperimentResult) -> None:
     """The paper measured 1.5 % of SWIM's number; this short run only requires a tenth."""
@@ -113,6 +120,7 @@ def test_lifeguard_has_fewer_false_positives_than_swim(lifeguard_found: Experime
     assert figures["false.LHA-Suspicion"] <= figures["false.SWIM"] / 5
 
 
+@outside_ci
 @pytest.mark.long
 def test_false_positives_are_raised_by_the_slow(lifeguard_found: ExperimentResult) -> None:
     """Healthy members report next to none (in the paper, 0.4 % of them)."""
@@ -120,6 +128,7 @@ def test_false_positives_are_raised_by_the_slow(lifeguard_found: ExperimentResul
     assert figures["false at healthy.SWIM"] <= figures["false.SWIM"] / 10
 
 
+@outside_ci
 @pytest.mark.long
 def test_lifeguard_is_no_slower_to_find_the_dead(lifeguard_found: ExperimentResult) -> None:
     """The median is 0.69 + 1 + 5·log10(32) seconds, with and without Lifeguard."""
@@ -128,6 +137,7 @@ def test_lifeguard_is_no_slower_to_find_the_dead(lifeguard_found: ExperimentResu
         assert lifeguard_found.figures[f"first.{name}"] == pytest.approx(expected, rel=0.1)
 
 
+@outside_ci
 @pytest.mark.long
 def test_a_smaller_alpha_is_faster_in_proportion(lifeguard_found: ExperimentResult) -> None:
     """Alpha 4 takes some 83 % of the time of alpha 5."""
@@ -255,6 +265,7 @@ def test_another_seed_gives_others() -> None:
     assert Options(seed=1).rng("a", *trial).random() == rngs[0]
 
 
+@outside_ci
 @pytest.mark.long
 def test_each_experiment_says_what_is_compared(
     swim_found: ExperimentResult,
@@ -299,6 +310,7 @@ def test_differences_are_relative_to_the_paper(paper: float, ours: float, shown:
     assert difference(paper, ours) == shown
 
 
+@outside_ci
 @pytest.mark.processes
 @pytest.mark.long
 def test_an_experiment_runs_from_the_command_line(tmp_path: Path) -> None:

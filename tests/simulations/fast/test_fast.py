@@ -7,6 +7,7 @@ from math import inf
 from zlib import crc32
 
 import pytest
+from real.needed import outside_ci
 
 pytest.importorskip("numpy")
 
@@ -397,6 +398,7 @@ def test_curves_are_those_of_the_protocol() -> None:
     assert apart(rows, 0.10) == []
 
 
+@outside_ci
 @pytest.mark.long
 def test_lossy_curves_are_those_of_the_protocol() -> None:
     """With loss, the median agrees too; the last peers vary more."""
@@ -407,6 +409,7 @@ def test_lossy_curves_are_those_of_the_protocol() -> None:
     assert apart(rows, 0.6) == []
 
 
+@outside_ci
 @pytest.mark.long
 def test_crashes_are_found_as_by_the_protocol() -> None:
     """Suspicions and verdicts take as long as with the protocol's own code, within a tenth."""

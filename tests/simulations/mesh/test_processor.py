@@ -4,6 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from real.needed import outside_ci
 
 from gossamer.simulations import Address, ConstantLatency, Mesh, simulate
 from gossamer.simulations.mesh import DEFAULT_TABLE, CostError, Costs
@@ -101,6 +102,7 @@ def test_what_is_sent_leaves_when_it_was_computed() -> None:
     assert mesh.run_until(is_known, 1.0, 0.0001) == pytest.approx(0.031, abs=0.0002)
 
 
+@outside_ci
 @pytest.mark.long
 def test_the_same_seed_and_table_give_the_same_digest() -> None:
     """Another cost table gives another run; a table without costs gives the run without a table."""

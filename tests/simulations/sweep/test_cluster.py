@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from real.needed import outside_ci
 
 pytest.importorskip("distributed")
 
@@ -79,6 +80,7 @@ def plan() -> SweepPlan:
     return make_plan("propagate", {"peers": ["3", "5"]}, seeds=3, changes=changes)
 
 
+@outside_ci
 @pytest.mark.long
 def test_a_cluster_gives_the_results_of_processes_even_if_a_worker_dies(
     plan: SweepPlan, tmp_path: Path
@@ -100,6 +102,7 @@ def test_a_cluster_gives_the_results_of_processes_even_if_a_worker_dies(
         assert each.result["digest"] == here[each.run.fingerprint]["digest"]
 
 
+@outside_ci
 @pytest.mark.long
 def test_a_scheduler_without_workers_or_with_wrong_ones_is_told(plan: SweepPlan) -> None:
     """The error says what to start, or which worker lacks what."""
@@ -121,6 +124,7 @@ def test_a_scheduler_that_does_not_answer_is_told(plan: SweepPlan) -> None:
         list(on_cluster(plan.runs, "tcp://127.0.0.1:9", reach_limit=0.3))
 
 
+@outside_ci
 @pytest.mark.long
 def test_a_scheduler_that_goes_away_ends_the_sweep(plan: SweepPlan, tmp_path: Path) -> None:
     """Finished runs are kept, and local processes complete the same table."""

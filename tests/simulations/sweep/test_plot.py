@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from real.needed import outside_ci
 
 from gossamer.simulations.sweep import Estimate, SweepTable, make_plan, tabulate, write_plots
 from gossamer.simulations.sweep._plot import _interval
@@ -30,6 +31,7 @@ def test_numbers_are_drawn_from_left_to_right(tmp_path: Path) -> None:
     assert (tmp_path / "sweep.svg").read_bytes() == before, "the same table, other bytes"
 
 
+@outside_ci
 @pytest.mark.long
 @pytest.mark.parametrize(
     "vary",

@@ -7,6 +7,7 @@ from multiprocessing import active_children
 from pathlib import Path
 
 import pytest
+from real.needed import outside_ci
 from real.processes import eventually
 
 from gossamer.simulations.sweep import (
@@ -54,6 +55,7 @@ def test_processes_give_the_results_of_this_one(plan: SweepPlan, tmp_path: Path)
     assert active_children() == []
 
 
+@outside_ci
 @pytest.mark.long
 def test_a_process_that_dies_fails_its_own_run_alone(plan: SweepPlan) -> None:
     """The run is named with the signal that ended it; a new process does the rest."""

@@ -56,8 +56,10 @@ def split_addresses(text: str) -> list[str]:
     found: list[str] = []
     for item in filter(None, map(str.strip, _BETWEEN.split(text))):
         words = item.split()
-        # A path may have spaces; and `host 7940` is one wrong address, not two hosts.
-        is_one = item.startswith("file:") or any(map(_PIECE.fullmatch, words))
+        # A path may have spaces; and `my host:7940` is one wrong address, not two hosts.
+        is_one = item.startswith("file:") or any(
+            ":" not in word or _PIECE.fullmatch(word) for word in words
+        )
         found += [item] if is_one else words
     return found
 

@@ -15,6 +15,7 @@ import pytest
 from manual import known_differences, manual_page, manual_pages
 from real.command_line import gossamer
 from real.http_services import http_services
+from real.needed import outside_ci
 from real.processes import eventually, peers_in
 from real.web_servers import free_port, servers_in
 
@@ -202,6 +203,7 @@ def _exported(tree: ast.Module) -> list[str]:
     return list(dict.fromkeys(found))
 
 
+@outside_ci
 @pytest.mark.extras
 @pytest.mark.processes
 @pytest.mark.long

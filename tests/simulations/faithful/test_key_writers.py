@@ -1,11 +1,13 @@
 """Writers of the key-value store in a simulation."""
 
 import pytest
+from real.needed import outside_ci
 
 from gossamer.simulations import simulate
 from gossamer.simulations.scenario import load_scenario
 
 
+@outside_ci
 @pytest.mark.long
 def test_both_sides_of_a_cut_write_and_all_peers_are_equal_afterwards() -> None:
     """The report counts writes and conflicts; the same seed gives the same digest."""

@@ -6,6 +6,7 @@ import sys
 from typing import Any
 
 import pytest
+from real.needed import outside_ci
 
 from gossamer.gossip.membership import LocalMember
 from gossamer.gossip.replication import Replicas
@@ -72,6 +73,7 @@ def test_the_same_seed_gives_the_same_digest() -> None:
     assert run(*events, workload=busy, seed=8).digest != first.digest
 
 
+@outside_ci
 @pytest.mark.processes
 @pytest.mark.long
 @pytest.mark.flaky(reruns=0)  # its processes have virtual clocks

@@ -42,6 +42,7 @@ def plan() -> SweepPlan:
     return make_plan("propagate", {"peers": ["3", "5"]}, seeds=3, changes=changes)
 
 
+@outside_ci
 def test_processes_give_the_results_of_this_one(plan: SweepPlan, tmp_path: Path) -> None:
     """One or three processes with different hash seeds give the same digest."""
     here = {run.fingerprint: attempt(run.scenario, run.model) for run in plan.runs}

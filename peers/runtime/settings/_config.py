@@ -110,7 +110,7 @@ class PeerConfig:
     join: Sequence[str] = ()
     """Seeds: gossip addresses of other peers, which the peer tries again and again. `srv:NAME` is
     an SRV record of DNS, and `file:PATH` a file with a seed in each line. One text may have
-    several seeds, with commas or spaces between them."""
+    several seeds, with commas between them."""
 
     bootstrap_wait: float = 10.0
     """If no seed leads to another peer within this time, in seconds, the peer begins a mesh as its

@@ -3,6 +3,7 @@
 import re
 from collections.abc import AsyncIterator, Callable
 from itertools import count
+from math import inf
 from pathlib import Path
 
 import pytest
@@ -155,7 +156,8 @@ async def test_http_has_the_same_rights(
             body = {"node": node, "resource_names": [name], "version_info": version}
             headers = {"authorization": f"Bearer {TEAM}", "x_envoy_expected_rq_timeout_ms": "60000"}
             path = f"/v3/discovery:endpoints{query}"
-            with trio.fail_after(10):
+            # The first answer waits for an import in a thread, while the virtual clock runs on.
+            with trio.fail_after(10 if version else inf):
                 return await lab.connect().ask("POST", path, body, **headers)
 
         assert (await ask("orders", {})).status == 403

@@ -52,9 +52,9 @@ settings.load_profile("ci" if os.environ.get("CI") else "dev")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Put the short files of `gossip` last: each file occupies one worker until its end."""
-    gossip = Path(__file__).parent / "gossip"
-    items.sort(key=lambda item: item.path.is_relative_to(gossip))
+    """Put long files first, and the short ones of `gossip` last: a file occupies one worker."""
+    top = Path(__file__).parent
+    items.sort(key=lambda item: (item.path.parent != top, item.path.is_relative_to(top / "gossip")))
 
 
 def pytest_runtest_setup() -> None:

@@ -42,7 +42,7 @@ from gossamer.simulations.scenario import load_scenario
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "support"))
 
-from real.lab import Host, Lab, open_lab
+from real.lab import Host, NetworkLab, open_network_lab
 from real.namespaces import unavailable
 from reality_calls import clean_up_at_sigterm, compare as compare_calls
 
@@ -77,7 +77,7 @@ def measure(peers: int, registrations: int, kills: int, found: Figures) -> None:
             measure_whole(processes, registrations, found)
             measure_crashes(processes, kills, found)
         return
-    with TemporaryDirectory() as directory, open_lab(Path(directory)) as lab:
+    with TemporaryDirectory() as directory, open_network_lab(Path(directory)) as lab:
         hosts = lab.hosts(2)
         places = [PeerPlace(f"{host.address}:0", tuple(host.prefix)) for host in hosts]
         with real_mesh(peers, places) as processes:
@@ -104,7 +104,9 @@ def measure_whole(processes: list[PeerProcess], registrations: int, found: Figur
         found["all"].append(max(times) - began)
 
 
-def measure_cut(processes: list[PeerProcess], lab: Lab, hosts: list[Host], found: Figures) -> None:
+def measure_cut(
+    processes: list[PeerProcess], lab: NetworkLab, hosts: list[Host], found: Figures
+) -> None:
     """Cut the hosts off from each other for a time."""
     began = time.monotonic()
     lab.cut(*([host] for host in hosts))

@@ -36,7 +36,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "support"))
 
 from real import calling_peer
 from real.calling_peer import Plan, Records
-from real.lab import Host, open_lab
+from real.lab import Host, open_network_lab
 from real.namespaces import unavailable
 
 SCENARIO = str(Path(__file__).with_name("two_zones.toml"))
@@ -64,7 +64,7 @@ def measure(scenario: Scenario) -> list[Reach]:
     [event] = scenario.events
     assert event.lasts is not None
     with TemporaryDirectory() as directory, ExitStack() as stack:
-        lab = stack.enter_context(open_lab(Path(directory)))
+        lab = stack.enter_context(open_network_lab(Path(directory)))
         hosts = {zone.name: lab.host(zone.name) for zone in scenario.zones}
         processes: list[Popen[str]] = []
         seeds: list[str] = []

@@ -39,7 +39,7 @@ from campaigns.restarting import restart_often
 from campaigns.visitors import come_and_go
 from virtual.cuts import FORMS, survive
 from virtual.random_actions import live_through
-from virtual.world import World
+from virtual.world import ModelledWorld
 
 STEPS = 150
 # The number of peers, the seconds of partition, and the seconds until all must agree after it.
@@ -64,7 +64,7 @@ def anything(seed: int) -> tuple[str, float, float, dict[str, int]]:
     """Anything happens to four to twelve peers of two versions, with or without keys."""
     rng = Random(seed)
     count, keyed = rng.randint(4, 12), rng.random() < 0.5
-    world = World(seed, count, keyed=keyed, later=rng.getrandbits(12))
+    world = ModelledWorld(seed, count, keyed=keyed, later=rng.getrandbits(12))
     began = world.mesh.now
     try:
         healed = live_through(world, rng, STEPS)

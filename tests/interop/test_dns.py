@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from manual import manual_page
-from real.lab import Host, Lab, open_lab
+from real.lab import Host, NetworkLab, open_network_lab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces
 from real.processes import eventually
@@ -30,14 +30,14 @@ COREDNS = BUILD / "coredns"
 
 
 @pytest.fixture
-def lab(tmp_path: Path) -> Iterator[Lab]:
+def lab(tmp_path: Path) -> Iterator[NetworkLab]:
     """Yield a laboratory whose hosts end with the test."""
-    with open_lab(tmp_path) as lab:
+    with open_network_lab(tmp_path) as lab:
         yield lab
 
 
 @pytest.fixture
-def host(lab: Lab) -> Host:
+def host(lab: NetworkLab) -> Host:
     """Return a host that resolves all names at 127.0.0.1."""
     return lab.host()
 
@@ -68,7 +68,7 @@ def test_dig(host: Host) -> None:
     assert "status: NXDOMAIN" in host.run("dig", "@127.0.0.1", "-p", PORT, "no.gossamer").stdout
 
 
-def test_the_c_library(lab: Lab, host: Host) -> None:
+def test_the_c_library(lab: NetworkLab, host: Host) -> None:
     """The C library requests IPv4 and IPv6 together, and uses the second server if one is down."""
     first = host.peer("a", "--dns", "127.0.0.1:53")
     second = lab.host()
@@ -163,7 +163,7 @@ def test_a_resolver_of_the_host_passes_questions_on(host: Host, name: str) -> No
 
 
 @pytest.mark.parametrize("name", ["unbound", "dnsmasq"])
-def test_a_host_name_that_only_one_host_knows(lab: Lab, host: Host, name: str) -> None:
+def test_a_host_name_that_only_one_host_knows(lab: NetworkLab, host: Host, name: str) -> None:
     """Other hosts get its address; for a loopback address, as on Debian, they get its peer's."""
     host.peer("a", "--dns", f"127.0.0.1:{PORT}")
     other = lab.host()

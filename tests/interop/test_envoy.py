@@ -15,7 +15,7 @@ from typing import Any
 from urllib.error import HTTPError
 
 import pytest
-from real.lab import QUICK, open_lab
+from real.lab import QUICK, open_network_lab
 from real.namespaces import unavailable
 from real.needed import only_all
 from real.processes import GOSSAMER, Peers, RunningPeer, eventually, meanwhile
@@ -200,7 +200,7 @@ def test_calls_leave_a_zone_that_fails(peers: Peers, shop: Shop) -> None:
 @pytest.mark.skipif(unavailable() is not None, reason=str(unavailable()))
 def test_the_mesh_is_cut(shop: Shop, tmp_path: Path) -> None:
     """Instances whose peer is behind the cut stay, and get calls if there are no others."""
-    with open_lab(tmp_path, QUICK) as lab:
+    with open_network_lab(tmp_path, QUICK) as lab:
         here, there, outside = lab.hosts(3)
         xds = f"{here.address}:15010"
         near = here.peer("near", "--xds", xds)

@@ -4,18 +4,18 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from real.lab import QUICK, Lab, open_lab
+from real.lab import QUICK, NetworkLab, open_network_lab
 
 
 @pytest.fixture
-def lab(tmp_path: Path) -> Iterator[Lab]:
+def lab(tmp_path: Path) -> Iterator[NetworkLab]:
     """Return an empty laboratory whose peers have the default settings."""
-    with open_lab(tmp_path) as found:
+    with open_network_lab(tmp_path) as found:
         yield found
 
 
 @pytest.fixture
-def quick_lab(tmp_path: Path) -> Iterator[Lab]:
+def quick_lab(tmp_path: Path) -> Iterator[NetworkLab]:
     """Return an empty laboratory whose peers probe every 0.2 s."""
-    with open_lab(tmp_path, QUICK) as found:
+    with open_network_lab(tmp_path, QUICK) as found:
         yield found

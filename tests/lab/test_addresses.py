@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 
 import pytest
-from real.lab import PORT, Lab
+from real.lab import PORT, NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces, only_lab
 from real.processes import eventually, everywhere, throughout
@@ -48,7 +48,7 @@ def changes(peer: LabPeer, name: str, seconds: float) -> list[str]:
     ],
 )
 def test_a_new_address_is_known_everywhere_within_seconds(
-    lab: Lab, who: int, elsewhere: bool
+    lab: NetworkLab, who: int, elsewhere: bool
 ) -> None:
     """No member is declared dead, and instances without an address of their own move too."""
     peers = lab.mesh(4)
@@ -79,7 +79,7 @@ def test_a_new_address_is_known_everywhere_within_seconds(
     eventually(lambda: mover.lookup("payments") == {"new"}, 3)
 
 
-def test_one_more_interface_moves_nobody(lab: Lab) -> None:
+def test_one_more_interface_moves_nobody(lab: NetworkLab) -> None:
     """If a tunnel or a container bridge appears and goes, the peer keeps its address."""
     peers = lab.mesh(3)
     mover = peers[1]
@@ -92,7 +92,7 @@ def test_one_more_interface_moves_nobody(lab: Lab) -> None:
     assert all(peer.is_calm(3) for peer in peers)
 
 
-def test_a_whole_mesh_may_get_new_addresses_at_once(lab: Lab) -> None:
+def test_a_whole_mesh_may_get_new_addresses_at_once(lab: NetworkLab) -> None:
     """Peers that know no new address find each other through the names of their seeds."""
     hosts = lab.hosts(3)
     lab.dns.set("mesh.example", *(host.address for host in hosts))
@@ -110,7 +110,7 @@ def test_a_whole_mesh_may_get_new_addresses_at_once(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), 30)
 
 
-def test_a_given_address_that_is_gone_is_named(lab: Lab) -> None:
+def test_a_given_address_that_is_gone_is_named(lab: NetworkLab) -> None:
     """With `--advertise` the peer keeps the address, logs both, and reports `degraded`."""
     seed, host = lab.hosts(2)
     first = seed.peer("first")
@@ -123,7 +123,7 @@ def test_a_given_address_that_is_gone_is_named(lab: Lab) -> None:
     assert any(old in line and new in line for line in peer.logged("advertise"))
 
 
-def test_a_host_may_be_without_any_address_for_a_while(lab: Lab) -> None:
+def test_a_host_may_be_without_any_address_for_a_while(lab: NetworkLab) -> None:
     """If the old lease ends before the new one begins, the new address spreads immediately."""
     peers = lab.mesh(3)
     interface = peers[2].host.interfaces[0]
@@ -135,7 +135,7 @@ def test_a_host_may_be_without_any_address_for_a_while(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), 30)
 
 
-def test_a_peer_may_start_before_its_network(lab: Lab) -> None:
+def test_a_peer_may_start_before_its_network(lab: NetworkLab) -> None:
     """The peer serves, logs the missing address, and joins as soon as its host has one."""
     seed, host = lab.hosts(2)
     first = seed.peer("first")
@@ -149,7 +149,7 @@ def test_a_peer_may_start_before_its_network(lab: Lab) -> None:
     everywhere([first, early], shows("early", f"{addresses[0]}:{PORT}"), 10)
 
 
-def test_two_hosts_may_swap_their_addresses(lab: Lab) -> None:
+def test_two_hosts_may_swap_their_addresses(lab: NetworkLab) -> None:
     """Each member is listed at the other's former address, and no member is declared dead."""
     network = lab.network()
     hosts = lab.hosts(4, network)
@@ -182,7 +182,7 @@ def test_two_hosts_may_swap_their_addresses(lab: Lab) -> None:
     ],
 )
 def test_peers_of_one_host_meet_whatever_they_are_bound_to(
-    lab: Lab, first: tuple[str, ...], second: tuple[str, ...]
+    lab: NetworkLab, first: tuple[str, ...], second: tuple[str, ...]
 ) -> None:
     """Without `--bind`, a peer uses loopback if the other peer on its host does.
 
@@ -196,7 +196,9 @@ def test_peers_of_one_host_meet_whatever_they_are_bound_to(
 
 
 @pytest.mark.parametrize("who", ["the first", pytest.param("a joiner", marks=only_lab)])
-def test_a_hosts_file_that_gives_the_own_name_loopback_does_no_harm(lab: Lab, who: str) -> None:
+def test_a_hosts_file_that_gives_the_own_name_loopback_does_no_harm(
+    lab: NetworkLab, who: str
+) -> None:
     """Debian maps the host's own name to 127.0.1.1; a peer advertises an interface's address."""
     debian, other = lab.host(hostname="web-1"), lab.host()
     debian.set_names({"web-1": "127.0.1.1"})
@@ -214,7 +216,7 @@ def test_a_hosts_file_that_gives_the_own_name_loopback_does_no_harm(lab: Lab, wh
     "ipv6", [pytest.param(False, id="ipv4", marks=only_lab), pytest.param(True, id="ipv6")]
 )
 def test_a_host_without_a_default_route_tells_the_address_of_its_interface(
-    lab: Lab, ipv6: bool
+    lab: NetworkLab, ipv6: bool
 ) -> None:
     """In an internal container network, the first peer has neither a seed nor a default route."""
     network = lab.network()
@@ -227,7 +229,7 @@ def test_a_host_without_a_default_route_tells_the_address_of_its_interface(
     throughout(lambda: all(peer.is_calm(3) for peer in peers), 5)
 
 
-def test_who_claims_loopback_is_let_in_by_no_other_host(lab: Lab) -> None:
+def test_who_claims_loopback_is_let_in_by_no_other_host(lab: NetworkLab) -> None:
     """No other host accepts its updates, and both sides log the reason."""
     one, two, three = lab.hosts(3)
     claims = one.peer("claims", "--advertise", f"127.0.0.1:{PORT}")
@@ -239,7 +241,7 @@ def test_who_claims_loopback_is_let_in_by_no_other_host(lab: Lab) -> None:
         eventually(lambda peer=peer: peer.logged(r"loopback"), 30)  # type: ignore[misc]
 
 
-def test_peers_of_one_host_may_all_claim_loopback(lab: Lab) -> None:
+def test_peers_of_one_host_may_all_claim_loopback(lab: NetworkLab) -> None:
     """A mesh on one machine needs no network."""
     host = lab.host()
     first = host.peer("first", "--bind", "127.0.0.1:7940")
@@ -252,7 +254,9 @@ def test_peers_of_one_host_may_all_claim_loopback(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("change_ports", [True, pytest.param(False, marks=only_lab)])
-def test_a_peer_behind_nat_names_both_addresses_and_the_flag(lab: Lab, change_ports: bool) -> None:
+def test_a_peer_behind_nat_names_both_addresses_and_the_flag(
+    lab: NetworkLab, change_ports: bool
+) -> None:
     """The peer is degraded, its status at others is stable, and it suggests `--advertise`."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -269,7 +273,7 @@ def test_a_peer_behind_nat_names_both_addresses_and_the_flag(lab: Lab, change_po
     assert len(changes(peers[2], "hidden", 15)) <= 3
 
 
-def test_a_forwarded_port_that_is_advertised_works(lab: Lab) -> None:
+def test_a_forwarded_port_that_is_advertised_works(lab: NetworkLab) -> None:
     """A peer behind NAT is a normal member if it advertises its forwarded port."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -280,7 +284,7 @@ def test_a_forwarded_port_that_is_advertised_works(lab: Lab) -> None:
 
 
 @only_lab
-def test_a_site_behind_nat_is_told_so_though_its_peers_reach_each_other(lab: Lab) -> None:
+def test_a_site_behind_nat_is_told_so_though_its_peers_reach_each_other(lab: NetworkLab) -> None:
     """Its peers report the address that others see, and their status at others is stable."""
     peers = lab.mesh(3)
     site = lab.hosts(3, lab.network())
@@ -298,7 +302,7 @@ def test_a_site_behind_nat_is_told_so_though_its_peers_reach_each_other(lab: Lab
     "claim",
     ["nobody", *(pytest.param(each, marks=only_lab) for each in ("closed-port", "another-host"))],
 )
-def test_a_peer_that_is_reached_nowhere_is_told_so_and_damped(lab: Lab, claim: str) -> None:
+def test_a_peer_that_is_reached_nowhere_is_told_so_and_damped(lab: NetworkLab, claim: str) -> None:
     """The peer is degraded and names the address; its instances do not come and go at others."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -317,7 +321,7 @@ def test_a_peer_that_is_reached_nowhere_is_told_so_and_damped(lab: Lab, claim: s
 
 
 @only_lab
-def test_refutations_grow_ever_more_rare(lab: Lab) -> None:
+def test_refutations_grow_ever_more_rare(lab: NetworkLab) -> None:
     """In two minutes other members see few changes, instead of forty in thirty seconds."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -329,7 +333,7 @@ def test_refutations_grow_ever_more_rare(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("form", ["name", "interface"])
-def test_advertise_takes_a_name_or_an_interface(lab: Lab, form: str) -> None:
+def test_advertise_takes_a_name_or_an_interface(lab: NetworkLab, form: str) -> None:
     """`interface:eth1` stands for the present address of this interface."""
     backbone = lab.network()
     one, two = lab.hosts(2)
@@ -346,7 +350,7 @@ def test_advertise_takes_a_name_or_an_interface(lab: Lab, form: str) -> None:
 # Peers with both IP versions
 
 
-def test_one_socket_serves_both_families(lab: Lab) -> None:
+def test_one_socket_serves_both_families(lab: NetworkLab) -> None:
     """Without any flag, a peer with both IP versions is a member for peers with only one."""
     both, four, six = lab.host(ipv6=True), lab.host(), lab.host(ipv4=False, ipv6=True)
     first = both.peer("both")
@@ -357,7 +361,7 @@ def test_one_socket_serves_both_families(lab: Lab) -> None:
     eventually(lambda: set(first.members("alive")) == {"both", "four", "six"}, 30)
 
 
-def test_a_death_is_known_in_the_other_family_as_soon(lab: Lab) -> None:
+def test_a_death_is_known_in_the_other_family_as_soon(lab: NetworkLab) -> None:
     """A peer with both versions detects the death, and needs no witness that has only the other."""
     both, four, six = lab.host(ipv6=True), lab.host(), lab.host(ipv4=False, ipv6=True)
     first = both.peer("both")
@@ -370,7 +374,7 @@ def test_a_death_is_known_in_the_other_family_as_soon(lab: Lab) -> None:
     eventually(lambda: second.member("six")["status"] == "dead", 4)
 
 
-def test_a_wildcard_of_ipv6_next_to_ipv4_peers_is_healthy(lab: Lab) -> None:
+def test_a_wildcard_of_ipv6_next_to_ipv4_peers_is_healthy(lab: NetworkLab) -> None:
     """Packets from IPv4 peers have mapped addresses, which must not be reported as a fault."""
     both, four = lab.host(ipv6=True), lab.host()
     first = both.peer("both", "--bind", f"[::]:{PORT}")
@@ -379,7 +383,7 @@ def test_a_wildcard_of_ipv6_next_to_ipv4_peers_is_healthy(lab: Lab) -> None:
     throughout(lambda: first.is_calm(2) and second.is_calm(2), 6)
 
 
-def test_a_seed_of_the_other_family_is_named_for_what_it_is(lab: Lab) -> None:
+def test_a_seed_of_the_other_family_is_named_for_what_it_is(lab: NetworkLab) -> None:
     """A host without IPv6 gets this reason, instead of a name that does not resolve."""
     six, four = lab.host(ipv4=False, ipv6=True), lab.host()
     six.peer("six", "--bind", f"[::]:{PORT}")
@@ -389,7 +393,7 @@ def test_a_seed_of_the_other_family_is_named_for_what_it_is(lab: Lab) -> None:
     assert not peer.logged("seed.example.* does not resolve")
 
 
-def test_a_link_local_seed_works_or_is_refused(lab: Lab) -> None:
+def test_a_link_local_seed_works_or_is_refused(lab: NetworkLab) -> None:
     """A link-local address has a zone, which is valid only on the host that names it."""
     network = lab.network()
     one, two = (lab.host(network=network, ipv6=True) for _ in range(2))
@@ -412,7 +416,7 @@ def test_a_link_local_seed_works_or_is_refused(lab: Lab) -> None:
 # Interfaces that appear, and addresses that move between hosts
 
 
-def test_a_peer_waits_for_the_interface_that_it_is_to_advertise(lab: Lab) -> None:
+def test_a_peer_waits_for_the_interface_that_it_is_to_advertise(lab: NetworkLab) -> None:
     """A VPN often starts after the peer, which joins without waiting for it."""
     one, two = lab.hosts(2)
     second = two.peer("second")
@@ -423,7 +427,7 @@ def test_a_peer_waits_for_the_interface_that_it_is_to_advertise(lab: Lab) -> Non
 
 
 @pytest.mark.parametrize("device", ["eth0", "lo"])
-def test_a_virtual_address_can_be_the_seed(lab: Lab, device: str) -> None:
+def test_a_virtual_address_can_be_the_seed(lab: NetworkLab, device: str) -> None:
     """The host that has the address does not take the seed for itself, and all join through it."""
     one, two = lab.hosts(2)
     virtual = "10.0.1.200"

@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 
 import pytest
-from real.lab import Lab
+from real.lab import NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces, only_lab
 from real.processes import eventually, everywhere, throughout
@@ -35,7 +35,7 @@ def ready(peer: LabPeer) -> bool:
     "kept", [pytest.param(False, id="no-data", marks=only_lab), pytest.param(True, id="data")]
 )
 def test_a_restart_days_ahead_is_told_and_joins_when_its_clock_is_right(
-    lab: Lab, tmp_path: Path, kept: bool
+    lab: NetworkLab, tmp_path: Path, kept: bool
 ) -> None:
     """The peer logs the difference, and is neither joined nor ready until its clock is right."""
     peers = lab.mesh(3)
@@ -61,7 +61,9 @@ def test_a_restart_days_ahead_is_told_and_joins_when_its_clock_is_right(
 @pytest.mark.parametrize(
     "start", ["1970", "suspended", pytest.param("3-days-behind", marks=only_lab)]
 )
-def test_after_all_clocks_were_set_right_peers_restart_and_come(lab: Lab, start: str) -> None:
+def test_after_all_clocks_were_set_right_peers_restart_and_come(
+    lab: NetworkLab, start: str
+) -> None:
     """Peers compare an epoch with the present wall clock, not with the one at their start."""
     before, after = {
         "1970": (in_1970(), 0.0),
@@ -86,7 +88,7 @@ def test_after_all_clocks_were_set_right_peers_restart_and_come(lab: Lab, start:
 
 
 @only_lab
-def test_one_peer_that_starts_in_1970_is_a_member_before_and_after(lab: Lab) -> None:
+def test_one_peer_that_starts_in_1970_is_a_member_before_and_after(lab: NetworkLab) -> None:
     """A machine without a battery for its clock joins, and is known again after a restart."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -102,7 +104,7 @@ def test_one_peer_that_starts_in_1970_is_a_member_before_and_after(lab: Lab) -> 
     everywhere([*peers, again], lambda peer: peer.is_calm(4), 30)
 
 
-def test_a_restart_in_1970_of_a_peer_that_was_known_is_accepted(lab: Lab) -> None:
+def test_a_restart_in_1970_of_a_peer_that_was_known_is_accepted(lab: NetworkLab) -> None:
     """The other members have a later epoch of this peer, and send it."""
     peers = lab.mesh(3)
     host = lab.host()
@@ -116,7 +118,7 @@ def test_a_restart_in_1970_of_a_peer_that_was_known_is_accepted(lab: Lab) -> Non
 
 @only_lab
 @pytest.mark.parametrize("step", [3 * DAY, -3 * DAY, -365 * DAY])
-def test_a_step_while_running_ends_no_lease_early_or_late(lab: Lab, step: float) -> None:
+def test_a_step_while_running_ends_no_lease_early_or_late(lab: NetworkLab, step: float) -> None:
     """Leases run on the monotonic clock, so setting the wall clock does not change them."""
     hosts = lab.hosts(2)
     first = hosts[0].peer("first")
@@ -138,7 +140,7 @@ def test_a_step_while_running_ends_no_lease_early_or_late(lab: Lab, step: float)
 
 @only_lab
 @pytest.mark.parametrize("ahead", [120.0, -300.0])
-def test_a_clock_that_is_off_is_shown_to_all(lab: Lab, ahead: float) -> None:
+def test_a_clock_that_is_off_is_shown_to_all(lab: NetworkLab, ahead: float) -> None:
     """The peer shows the difference in `info` and its log, the others in `members`."""
     peers = lab.mesh(3)
     off = lab.host().peer("off", "--join", peers[0].gossip, clock=ahead)
@@ -154,7 +156,7 @@ def test_a_clock_that_is_off_is_shown_to_all(lab: Lab, ahead: float) -> None:
         assert abs(peer.info()["clock_offset"] or 0) < 5
 
 
-def test_a_way_that_is_slow_in_one_direction_is_no_wrong_clock(lab: Lab) -> None:
+def test_a_way_that_is_slow_in_one_direction_is_no_wrong_clock(lab: NetworkLab) -> None:
     """The clock seems off by half of the extra delay in one direction, and by no more."""
     peers = lab.mesh(3)
     host = lab.host(relay=True)
@@ -175,7 +177,7 @@ def test_a_way_that_is_slow_in_one_direction_is_no_wrong_clock(lab: Lab) -> None
 @pytest.mark.parametrize(
     "ahead", [120.0, *(pytest.param(each, marks=only_lab) for each in (-120.0, -300.0))]
 )
-def test_an_override_holds_for_as_long_as_was_asked(lab: Lab, ahead: float) -> None:
+def test_an_override_holds_for_as_long_as_was_asked(lab: NetworkLab, ahead: float) -> None:
     """At a peer whose clock is minutes off, an override of 10 s ends after 10 s at all peers."""
     peers = lab.mesh(3)
     off = lab.host().peer("off", "--join", peers[0].gossip, clock=ahead)
@@ -200,7 +202,7 @@ def test_an_override_holds_for_as_long_as_was_asked(lab: Lab, ahead: float) -> N
 
 @pytest.mark.parametrize("ahead", [120.0, -120.0], ids=["ahead", "behind"])
 def test_what_was_done_last_holds_after_a_cut_whatever_the_clocks_say(
-    lab: Lab, ahead: float
+    lab: NetworkLab, ahead: float
 ) -> None:
     """The peer with the wrong clock acts first if it is ahead, and last if it is behind."""
     peers = lab.mesh(4)
@@ -246,7 +248,7 @@ def _let_pass(seconds: float) -> None:
     "kept", [pytest.param(False, id="no-data", marks=only_lab), pytest.param(True, id="data")]
 )
 def test_a_lease_that_is_over_does_not_begin_again_with_a_restart(
-    lab: Lab, tmp_path: Path, kept: bool
+    lab: NetworkLab, tmp_path: Path, kept: bool
 ) -> None:
     """An owner that restarts ten seconds after its instance expired does not restore it."""
     peers = lab.mesh(3)
@@ -265,7 +267,7 @@ def test_a_lease_that_is_over_does_not_begin_again_with_a_restart(
 
 
 @only_lab
-def test_restarts_give_a_lease_no_more_time(lab: Lab) -> None:
+def test_restarts_give_a_lease_no_more_time(lab: NetworkLab) -> None:
     """The lease ends its full time after the last contact with the life that got the heartbeat."""
     peers = lab.mesh(3)
     host, flags = lab.host(), ("--join", peers[0].gossip)
@@ -284,7 +286,7 @@ def test_restarts_give_a_lease_no_more_time(lab: Lab) -> None:
 
 @only_lab
 def test_a_lease_that_ended_where_it_was_taken_over_is_over_for_its_first_owner(
-    lab: Lab,
+    lab: NetworkLab,
 ) -> None:
     """The last heartbeat went to another peer, so the first owner must not restore the instance."""
     peers = lab.mesh(3)
@@ -306,7 +308,9 @@ def test_a_lease_that_ended_where_it_was_taken_over_is_over_for_its_first_owner(
 
 
 @only_lab
-def test_what_was_deregistered_behind_a_cut_does_not_come_back_with_its_owner(lab: Lab) -> None:
+def test_what_was_deregistered_behind_a_cut_does_not_come_back_with_its_owner(
+    lab: NetworkLab,
+) -> None:
     """A restarted owner gets its old instances from a peer that missed the deregistration."""
     peers = lab.mesh(4)
     host = lab.host()
@@ -334,7 +338,9 @@ def test_what_was_deregistered_behind_a_cut_does_not_come_back_with_its_owner(la
 @pytest.mark.parametrize(
     "damage", ["clock-was-ahead", "huge", pytest.param("a-digit", marks=only_lab)]
 )
-def test_a_kept_epoch_that_is_ahead_is_set_aside(lab: Lab, tmp_path: Path, damage: str) -> None:
+def test_a_kept_epoch_that_is_ahead_is_set_aside(
+    lab: NetworkLab, tmp_path: Path, damage: str
+) -> None:
     """The peer logs the wrong epoch, takes a new one, and is a normal member."""
     peers = lab.mesh(3)
     host, data = lab.host(), tmp_path / "data"

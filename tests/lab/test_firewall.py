@@ -4,7 +4,7 @@ import socket
 import subprocess
 
 import pytest
-from real.lab import HTTP_PORT, Lab
+from real.lab import HTTP_PORT, NetworkLab
 from real.namespaces import needs_namespaces
 from real.processes import eventually, everywhere
 from samples.deployed import blocks
@@ -12,7 +12,7 @@ from samples.deployed import blocks
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 
 
-def test_a_mesh_lives_behind_the_firewall_of_the_page(quick_lab: Lab) -> None:
+def test_a_mesh_lives_behind_the_firewall_of_the_page(quick_lab: NetworkLab) -> None:
     """Members reach each other, other hosts do not, and a death is still detected on evidence."""
     (rules,) = blocks("nft")
     hosts = quick_lab.hosts(3)

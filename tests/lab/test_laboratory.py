@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from real import lab as lab_module
-from real.lab import Host, Lab, open_lab
+from real.lab import Host, NetworkLab, open_network_lab
 from real.namespaces import needs_namespaces
 from real.processes import eventually
 from real.relay import Shape
@@ -40,7 +40,7 @@ def send(source: Host, target: Host, size: int = 100) -> list[str]:
 
 
 @pytest.mark.parametrize("switched", [True, False])
-def test_faults_drop_by_direction_pair_transport_and_size(lab: Lab, switched: bool) -> None:
+def test_faults_drop_by_direction_pair_transport_and_size(lab: NetworkLab, switched: bool) -> None:
     """A rule affects only the packets that it describes, on one switch and between networks."""
     network = lab.network() if switched else None
     one, two, three = lab.hosts(3, network)
@@ -63,7 +63,7 @@ def test_faults_drop_by_direction_pair_transport_and_size(lab: Lab, switched: bo
     assert send(one, two) == [one.address]
 
 
-def test_a_changed_address_is_the_one_that_rules_mean(lab: Lab) -> None:
+def test_a_changed_address_is_the_one_that_rules_mean(lab: NetworkLab) -> None:
     """A host can get another address, also in another network, and its rules still apply."""
     one, two = lab.host(ipv6=True), lab.host()
     lab.drop(two, one)
@@ -77,7 +77,7 @@ def test_a_changed_address_is_the_one_that_rules_mean(lab: Lab) -> None:
     assert send(two, one) == [two.address]
 
 
-def test_a_relay_delays_doubles_and_loses(lab: Lab) -> None:
+def test_a_relay_delays_doubles_and_loses(lab: NetworkLab) -> None:
     """Each direction of a host's cable can have its own faults, and they affect TCP too."""
     one, two = lab.host(relay=True), lab.host()
     assert one.relay is not None
@@ -94,7 +94,7 @@ def test_a_relay_delays_doubles_and_loses(lab: Lab) -> None:
         assert 0.2 <= time.monotonic() - began < 5
 
 
-def test_a_translated_host_is_seen_and_reached_at_its_public_address(lab: Lab) -> None:
+def test_a_translated_host_is_seen_and_reached_at_its_public_address(lab: NetworkLab) -> None:
     """Others see the public address of the NAT, and reach only the forwarded port there."""
     one, two = lab.hosts(2)
     public = lab.translate(one, {7940: 7940})
@@ -106,7 +106,7 @@ def test_a_translated_host_is_seen_and_reached_at_its_public_address(lab: Lab) -
             two.call(partial(socket.create_connection, (one.address, 7940), 0.3))
 
 
-def test_names_can_change_while_programs_run(lab: Lab) -> None:
+def test_names_can_change_while_programs_run(lab: NetworkLab) -> None:
     """A running process uses the host's own files and the laboratory's DNS server."""
     host = lab.host(hostname="web-1")
     host.use_dns()
@@ -138,7 +138,7 @@ for line in sys.stdin:
         assert ask("db.example") == "none"
 
 
-def test_a_clock_can_be_stepped_while_a_peer_runs(lab: Lab) -> None:
+def test_a_clock_can_be_stepped_while_a_peer_runs(lab: NetworkLab) -> None:
     """A peer's epoch and the times of its updates follow the clock that the test sets."""
     host = lab.host()
     peer = host.peer("a", clock=-3 * 86400)
@@ -159,8 +159,8 @@ def test_a_clock_can_be_stepped_while_a_peer_runs(lab: Lab) -> None:
 
 _KILLED = """
 import os, pathlib, signal, sys
-from real.lab import open_lab
-with open_lab(pathlib.Path(sys.argv[1])) as lab:
+from real.lab import open_network_lab
+with open_network_lab(pathlib.Path(sys.argv[1])) as lab:
     host = lab.host()
     print(host.namespace, host.peer("left").process.pid, flush=True)
     os.kill(os.getpid(), signal.SIGKILL)
@@ -181,7 +181,7 @@ def test_what_a_killed_test_left_is_removed_by_the_next(tmp_path: Path) -> None:
     namespace, pid = killed.stdout.split()
     assert (Path("/run/netns") / namespace).exists()
     (tmp_path / "next").mkdir()
-    with open_lab(tmp_path / "next"):
+    with open_network_lab(tmp_path / "next"):
         assert not (Path("/run/netns") / namespace).exists()
         eventually(lambda: _has_ended(int(pid)), 10)
 

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from real.lab import Host, Lab
+from real.lab import Host, NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces, only_lab
 from real.processes import eventually, everywhere, throughout
@@ -16,7 +16,7 @@ pytestmark = [*needs_namespaces(), pytest.mark.long]
 class Known:
     """A peer `web` with an instance, and two other members."""
 
-    def __init__(self, lab: Lab, data: Path | None = None) -> None:
+    def __init__(self, lab: NetworkLab, data: Path | None = None) -> None:
         self.hosts: list[Host] = lab.hosts(3)
         first, second, home = self.hosts
         self.third = first.peer("third")
@@ -66,7 +66,7 @@ def last_sentence(log: str) -> str:
     ],
 )
 def test_a_newcomer_whose_name_lives_ends_and_nobody_else_minds(
-    lab: Lab, tmp_path: Path, through: str, data: str
+    lab: NetworkLab, tmp_path: Path, through: str, data: str
 ) -> None:
     """The newcomer exits with 2 and one sentence; the first peer keeps its name and instances.
 
@@ -85,7 +85,7 @@ def test_a_newcomer_whose_name_lives_ends_and_nobody_else_minds(
     throughout(known.all_are_well, 5)
 
 
-def test_a_second_peer_of_a_name_on_the_same_host_is_refused_too(lab: Lab) -> None:
+def test_a_second_peer_of_a_name_on_the_same_host_is_refused_too(lab: NetworkLab) -> None:
     """A peer with the same name at another port is refused as well."""
     known = Known(lab)
     home = known.hosts[2]
@@ -95,7 +95,7 @@ def test_a_second_peer_of_a_name_on_the_same_host_is_refused_too(lab: Lab) -> No
     throughout(known.all_are_well, 5)
 
 
-def test_attempts_without_end_are_logged_ever_more_rarely(lab: Lab) -> None:
+def test_attempts_without_end_are_logged_ever_more_rarely(lab: NetworkLab) -> None:
     """If a supervisor restarts the newcomer repeatedly, the logs stay short."""
     known = Known(lab)
     host = lab.host()
@@ -107,7 +107,7 @@ def test_attempts_without_end_are_logged_ever_more_rarely(lab: Lab) -> None:
         assert 1 <= len(peer.logged(rf"\bweb\b.*{host.address}")) <= 4
 
 
-def test_of_two_that_start_together_one_stays(lab: Lab) -> None:
+def test_of_two_that_start_together_one_stays(lab: NetworkLab) -> None:
     """Two peers with one name start through different members; one of them exits with 2."""
     peers = lab.mesh(4)
     rivals = [
@@ -123,7 +123,7 @@ def test_of_two_that_start_together_one_stays(lab: Lab) -> None:
 
 
 @only_lab
-def test_a_conflict_ends_when_the_other_has_gone(lab: Lab) -> None:
+def test_a_conflict_ends_when_the_other_has_gone(lab: NetworkLab) -> None:
     """All members show the conflict for 60 s after the last attempt, and not much longer."""
     known = Known(lab)
     host = lab.host()
@@ -157,7 +157,7 @@ trio.run(main)
 """
 
 
-def test_an_embedded_newcomer_hears_of_the_conflict_and_goes_on_answering(lab: Lab) -> None:
+def test_an_embedded_newcomer_hears_of_the_conflict_and_goes_on_answering(lab: NetworkLab) -> None:
     """`joined()` raises `Conflict`; lookups still work, and others do not see its registrations."""
     known = Known(lab)
     host = lab.host()
@@ -181,7 +181,7 @@ def test_an_embedded_newcomer_hears_of_the_conflict_and_goes_on_answering(lab: L
     ],
 )
 def test_a_name_is_free_again_as_soon_as_its_peer_is_dead(
-    lab: Lab, tmp_path: Path, host_dies: bool, data: str
+    lab: NetworkLab, tmp_path: Path, host_dies: bool, data: str
 ) -> None:
     """A replacement on another host is accepted before any member has detected the death."""
     known = Known(lab, tmp_path / "web" if data == "copied" else None)
@@ -210,7 +210,7 @@ def test_a_name_is_free_again_as_soon_as_its_peer_is_dead(
     assert all(peer.info()["conflict"] is None for peer in present)
 
 
-def test_a_peer_that_left_may_come_back_anywhere(lab: Lab) -> None:
+def test_a_peer_that_left_may_come_back_anywhere(lab: NetworkLab) -> None:
     """A restart on another host is no conflict."""
     known = Known(lab)
     known.web.stop()
@@ -221,7 +221,7 @@ def test_a_peer_that_left_may_come_back_anywhere(lab: Lab) -> None:
     assert all(peer.info()["conflict"] is None for peer in present)
 
 
-def test_after_a_cut_that_hid_a_namesake_the_earlier_one_stays(lab: Lab) -> None:
+def test_after_a_cut_that_hid_a_namesake_the_earlier_one_stays(lab: NetworkLab) -> None:
     """The later peer, which has served, keeps running outside the mesh and reports the conflict."""
     known = Known(lab)
     lab.cut([known.hosts[1]], [known.hosts[0], known.hosts[2]])
@@ -250,7 +250,7 @@ def test_after_a_cut_that_hid_a_namesake_the_earlier_one_stays(lab: Lab) -> None
 
 @pytest.mark.parametrize("how", ["stopped", pytest.param("cut off", marks=only_lab)])
 def test_a_peer_that_was_away_while_another_took_its_name_is_the_later_one(
-    lab: Lab, how: str
+    lab: NetworkLab, how: str
 ) -> None:
     """A peer that returns after another one took its name gives the name up, and reports this."""
     known = Known(lab)
@@ -283,7 +283,7 @@ def test_a_peer_that_was_away_while_another_took_its_name_is_the_later_one(
     throughout(replaced, 5)
 
 
-def test_two_peers_without_a_name_on_one_host_are_two_members(lab: Lab) -> None:
+def test_two_peers_without_a_name_on_one_host_are_two_members(lab: NetworkLab) -> None:
     """`run` uses the host's name, and appends the port if it is not the default one."""
     seed, host = lab.host("seed"), lab.host(hostname="web-1")
     first = seed.peer("seed")
@@ -308,7 +308,9 @@ trio.run(main)
 """
 
 
-def test_services_that_embed_a_peer_without_a_name_do_not_collide(lab: Lab, tmp_path: Path) -> None:
+def test_services_that_embed_a_peer_without_a_name_do_not_collide(
+    lab: NetworkLab, tmp_path: Path
+) -> None:
     """Each name has the host's name and eight hex digits, which a data directory keeps."""
     seed, host = lab.host("seed"), lab.host(hostname="web-1")
     first = seed.peer("seed")

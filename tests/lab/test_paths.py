@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 from real.faults import Transport
-from real.lab import Lab
+from real.lab import NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces, only_lab
 from real.processes import eventually, everywhere, throughout
@@ -30,7 +30,7 @@ def named(*others: str) -> Callable[[LabPeer], bool]:
 
 
 @only_lab
-def test_a_limit_of_size_is_found_in_an_idle_mesh(lab: Lab) -> None:
+def test_a_limit_of_size_is_found_in_an_idle_mesh(lab: NetworkLab) -> None:
     """Both ends report the path and the loss of large packets, without any registration."""
     peers = lab.mesh(3)
     with (
@@ -44,7 +44,7 @@ def test_a_limit_of_size_is_found_in_an_idle_mesh(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), _FOUND)
 
 
-def test_records_that_cannot_come_are_said_to_be_missing(lab: Lab) -> None:
+def test_records_that_cannot_come_are_said_to_be_missing(lab: NetworkLab) -> None:
     """`info`, lookups and the log report whose records are missing, since when and why.
 
     The report ends with the fault.
@@ -74,7 +74,7 @@ def test_records_that_cannot_come_are_said_to_be_missing(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(3), _FOUND)
 
 
-def test_another_peer_brings_what_one_path_loses(lab: Lab) -> None:
+def test_another_peer_brings_what_one_path_loses(lab: NetworkLab) -> None:
     """If two peers cannot exchange large packets, a third one delivers the records."""
     one, two, third = lab.mesh(3)
     lab.drop(one.host, two.host, above=1280)
@@ -92,7 +92,7 @@ def test_another_peer_brings_what_one_path_loses(lab: Lab) -> None:
 @pytest.mark.parametrize("transport", ["udp", "tcp", None], ids=["udp", "tcp", "both"])
 @pytest.mark.parametrize("above", [None, 1280], ids=["all", "large"])
 def test_one_direction_between_two_peers_is_named(
-    lab: Lab, transport: Transport | None, above: int | None
+    lab: NetworkLab, transport: Transport | None, above: int | None
 ) -> None:
     """Only the two peers report each other, no member is declared dead, and the mesh works."""
     peers = lab.mesh(4)
@@ -105,7 +105,7 @@ def test_one_direction_between_two_peers_is_named(
     everywhere(peers, lambda peer: peer.is_calm(4), _FOUND)
 
 
-def test_a_pair_that_is_cut_is_named_by_both(lab: Lab) -> None:
+def test_a_pair_that_is_cut_is_named_by_both(lab: NetworkLab) -> None:
     """Two peers that reach all others but not each other stay members, and report the path."""
     peers = lab.mesh(4)
     one, two, *others = peers
@@ -118,7 +118,7 @@ def test_a_pair_that_is_cut_is_named_by_both(lab: Lab) -> None:
 
 
 @only_lab
-def test_a_peer_that_hears_one_other_alone_is_named(lab: Lab) -> None:
+def test_a_peer_that_hears_one_other_alone_is_named(lab: NetworkLab) -> None:
     """The peer stays a member, and reports all others from which it receives nothing."""
     peers = lab.mesh(5)
     first, *deaf, half = peers
@@ -131,7 +131,7 @@ def test_a_peer_that_hears_one_other_alone_is_named(lab: Lab) -> None:
     everywhere(peers, lambda peer: peer.is_calm(5), _FOUND)
 
 
-def test_a_path_that_doubles_and_reorders_is_no_fault(lab: Lab) -> None:
+def test_a_path_that_doubles_and_reorders_is_no_fault(lab: NetworkLab) -> None:
     """Packets that arrive twice, or out of order, change nothing and are not reported."""
     peers = lab.mesh(2)
     host = lab.host(relay=True)

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from real.command_line import gossamer
-from real.lab import Host, Lab
+from real.lab import Host, NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces
 from real.processes import eventually, everywhere
@@ -13,7 +13,9 @@ from samples.deployed import manifests, peer_container
 pytestmark = [*needs_namespaces(), pytest.mark.long]
 
 
-def test_an_ordered_set_starts_and_is_replaced_peer_by_peer(lab: Lab, tmp_path: Path) -> None:
+def test_an_ordered_set_starts_and_is_replaced_peer_by_peer(
+    lab: NetworkLab, tmp_path: Path
+) -> None:
     """Each peer starts when the previous one is ready, as in the manifest; no instance is lost."""
     key = tmp_path / "mesh.key"
     assert gossamer("keygen", str(key)).code == 0

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from real.command_line import gossamer
-from real.lab import PORT, Host, Lab
+from real.lab import PORT, Host, NetworkLab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces, only_lab
 from real.processes import eventually, everywhere, throughout
@@ -25,7 +25,7 @@ def ready(peer: LabPeer) -> bool:
 
 
 @pytest.mark.parametrize("how", ["hosts", "dns-was-silent", pytest.param("dns", marks=only_lab)])
-def test_a_seed_that_does_not_resolve_yet_is_tried_for_ever(lab: Lab, how: str) -> None:
+def test_a_seed_that_does_not_resolve_yet_is_tried_for_ever(lab: NetworkLab, how: str) -> None:
     """The peer serves, warns, and joins as soon as the name resolves."""
     seed, host = lab.hosts(2)
     first = seed.peer("first")
@@ -57,7 +57,7 @@ trio.run(main)
 """
 
 
-def test_a_service_that_embeds_a_peer_starts_without_dns(lab: Lab) -> None:
+def test_a_service_that_embeds_a_peer_starts_without_dns(lab: NetworkLab) -> None:
     """The service runs, and `joined()` returns once there is another peer."""
     seed, host = lab.hosts(2)
     seed.peer("first")
@@ -71,14 +71,14 @@ def test_a_service_that_embeds_a_peer_starts_without_dns(lab: Lab) -> None:
 @pytest.mark.parametrize(
     "seed", ["seed.example:", "seed.example:99999", "seed example:7940", ":7940", "10.0.0.256:7940"]
 )
-def test_bad_syntax_is_refused(lab: Lab, seed: str) -> None:
+def test_bad_syntax_is_refused(lab: NetworkLab, seed: str) -> None:
     """An invalid seed ends the start with exit code 2, and the error names the flag."""
     code, log = lab.host().peer("a", "--join", seed, serves=False).ended()
     assert code == 2
     assert "--join" in log
 
 
-def test_a_seed_that_moves_is_found_at_its_new_address(lab: Lab) -> None:
+def test_a_seed_that_moves_is_found_at_its_new_address(lab: NetworkLab) -> None:
     """A peer resolves its seeds' names repeatedly, also after it has joined."""
     seed, other, host = lab.hosts(3)
     host.set_names({"seed.example": seed.address})
@@ -92,7 +92,7 @@ def test_a_seed_that_moves_is_found_at_its_new_address(lab: Lab) -> None:
     eventually(lambda: "peer" in second.members("alive"), 30)
 
 
-def test_seeds_may_be_srv_names(lab: Lab) -> None:
+def test_seeds_may_be_srv_names(lab: NetworkLab) -> None:
     """An SRV record also has the port, and the peer follows its changes."""
     seed, host = lab.hosts(2)
     first = seed.peer("first", "--bind", "0.0.0.0:7999")
@@ -103,7 +103,7 @@ def test_seeds_may_be_srv_names(lab: Lab) -> None:
     everywhere([first, peer], lambda each: each.is_calm(2), 60)
 
 
-def test_seeds_may_stand_in_a_file_that_is_read_again(lab: Lab, tmp_path: Path) -> None:
+def test_seeds_may_stand_in_a_file_that_is_read_again(lab: NetworkLab, tmp_path: Path) -> None:
     """The file may appear after the peer has started, and may change."""
     seed, host = lab.hosts(2)
     first = seed.peer("first")
@@ -120,7 +120,7 @@ def test_seeds_may_stand_in_a_file_that_is_read_again(lab: Lab, tmp_path: Path) 
 
 @pytest.mark.parametrize("seeds", ["itself", "nothing", pytest.param("both", marks=only_lab)])
 def test_a_peer_that_finds_only_itself_begins_a_mesh_and_goes_on_looking(
-    lab: Lab, seeds: str
+    lab: NetworkLab, seeds: str
 ) -> None:
     """The peer is ready only after the wait, and later joins peers to which its name resolves."""
     host, other = lab.hosts(2)
@@ -142,7 +142,7 @@ def test_a_peer_that_finds_only_itself_begins_a_mesh_and_goes_on_looking(
     everywhere([peer, second], lambda each: each.is_calm(2), 60)
 
 
-def test_the_wait_is_ten_seconds_unless_it_is_set(lab: Lab) -> None:
+def test_the_wait_is_ten_seconds_unless_it_is_set(lab: NetworkLab) -> None:
     """This is enough time to find other peers that start together."""
     host = lab.host()
     host.set_names({"mesh.example": host.address})
@@ -152,7 +152,7 @@ def test_the_wait_is_ten_seconds_unless_it_is_set(lab: Lab) -> None:
     assert time.monotonic() - began >= 10
 
 
-def test_an_ordered_set_starts(lab: Lab) -> None:
+def test_an_ordered_set_starts(lab: NetworkLab) -> None:
     """Each peer starts when the previous one is ready, and DNS lists only ready ones."""
     hosts = [lab.host(hostname=f"web-{number}") for number in range(3)]
     peers: list[LabPeer] = []
@@ -168,7 +168,7 @@ def test_an_ordered_set_starts(lab: Lab) -> None:
     everywhere(peers, lambda each: each.is_calm(3), 60)
 
 
-def test_two_that_each_see_only_themselves_end_as_one_mesh(lab: Lab) -> None:
+def test_two_that_each_see_only_themselves_end_as_one_mesh(lab: NetworkLab) -> None:
     """Both started together while the name led each to itself; later it lists both."""
     hosts = lab.hosts(2)
     for host in hosts:
@@ -182,7 +182,7 @@ def test_two_that_each_see_only_themselves_end_as_one_mesh(lab: Lab) -> None:
     eventually(lambda: len({peer.info()["mesh"] for peer in peers}) == 1, 30)
 
 
-def test_a_seed_that_is_down_makes_nobody_the_first(lab: Lab) -> None:
+def test_a_seed_that_is_down_makes_nobody_the_first(lab: NetworkLab) -> None:
     """A peer may still live at that seed, so this one does not begin a mesh."""
     gone, host = lab.hosts(2)
     peer = host.peer("a", "--join", gone.seed, "--bootstrap-wait", "2")
@@ -190,14 +190,16 @@ def test_a_seed_that_is_down_makes_nobody_the_first(lab: Lab) -> None:
     assert "not-joined" in peer.reasons()
 
 
-def test_a_peer_without_seeds_begins_its_mesh_at_once(lab: Lab) -> None:
+def test_a_peer_without_seeds_begins_its_mesh_at_once(lab: NetworkLab) -> None:
     """Without seeds there is no other peer to wait for."""
     peer = lab.host().peer("a")
     eventually(lambda: ready(peer), 2)
     assert peer.is_calm(1)
 
 
-def test_a_restart_without_seeds_waits_for_those_who_may_know_it(lab: Lab, tmp_path: Path) -> None:
+def test_a_restart_without_seeds_waits_for_those_who_may_know_it(
+    lab: NetworkLab, tmp_path: Path
+) -> None:
     """Its data directory shows an earlier life, so it waits for state from other members."""
     hosts = lab.hosts(2)
     flags = ("--bootstrap-wait", "6")
@@ -222,7 +224,7 @@ def test_a_restart_without_seeds_waits_for_those_who_may_know_it(lab: Lab, tmp_p
 # Why a peer has not joined
 
 
-def cause(lab: Lab, why: str, seed: Host, host: Host, tmp_path: Path) -> list[str]:
+def cause(lab: NetworkLab, why: str, seed: Host, host: Host, tmp_path: Path) -> list[str]:
     """Prevent joins through `seed` for the reason `why`, and return flags for the joining peer."""
     flags = {"cluster": ["--cluster", "other"]}.get(why, [])
     if why == "tcp":
@@ -249,7 +251,7 @@ def cause(lab: Lab, why: str, seed: Host, host: Host, tmp_path: Path) -> list[st
     ],
 )
 def test_a_peer_that_cannot_join_names_each_seed_and_why(
-    lab: Lab, tmp_path: Path, why: str, sentence: str
+    lab: NetworkLab, tmp_path: Path, why: str, sentence: str
 ) -> None:
     """The first line appears after two seconds, then ever fewer; `info` has the reason too."""
     seed, host = lab.hosts(2)
@@ -262,7 +264,7 @@ def test_a_peer_that_cannot_join_names_each_seed_and_why(
     assert len(peer.logged(re.escape(seed.seed))) <= 6
 
 
-def test_several_seeds_are_named_each_with_its_own_reason(lab: Lab) -> None:
+def test_several_seeds_are_named_each_with_its_own_reason(lab: NetworkLab) -> None:
     """One seed refuses, one is silent, one does not resolve, and one is the peer itself."""
     closed, silent, host = lab.hosts(3)
     lab.drop(host, silent)
@@ -276,7 +278,7 @@ def test_several_seeds_are_named_each_with_its_own_reason(lab: Lab) -> None:
     eventually(all_are_named, 20)
 
 
-def test_the_log_tells_serving_from_joined(lab: Lab) -> None:
+def test_the_log_tells_serving_from_joined(lab: NetworkLab) -> None:
     """Standard output has only the ready line; the log has one line for each of the two."""
     seed, host = lab.hosts(2)
     peer = host.peer("late", "--join", seed.seed)
@@ -289,7 +291,7 @@ def test_the_log_tells_serving_from_joined(lab: Lab) -> None:
 # Lookups before the peer has joined
 
 
-def test_a_peer_that_has_met_nobody_says_so_in_each_answer(lab: Lab) -> None:
+def test_a_peer_that_has_met_nobody_says_so_in_each_answer(lab: NetworkLab) -> None:
     """The 404 has the reason, the command line a sentence, and `--json` the document."""
     seed, host = lab.hosts(2)
     peer = host.peer("early", "--join", seed.seed)
@@ -318,7 +320,7 @@ def test_a_peer_that_has_met_nobody_says_so_in_each_answer(lab: Lab) -> None:
 
 
 @only_lab
-def test_meshes_that_meet_by_a_reused_address_stay_apart(lab: Lab) -> None:
+def test_meshes_that_meet_by_a_reused_address_stay_apart(lab: NetworkLab) -> None:
     """One mesh still lists a dead member at an address that a peer of another mesh uses."""
     network = lab.network()
     hosts = lab.hosts(3, network)
@@ -344,7 +346,7 @@ def test_meshes_that_meet_by_a_reused_address_stay_apart(lab: Lab) -> None:
     everywhere([first, third, *strangers], lambda peer: len(peer.members("alive")) == 4, 60)
 
 
-def test_a_host_that_was_moved_to_another_mesh_is_not_taken_for_a_restart(lab: Lab) -> None:
+def test_a_host_that_was_moved_to_another_mesh_is_not_taken_for_a_restart(lab: NetworkLab) -> None:
     """The host has the name and address that the first mesh lists, but stays apart from it."""
     hosts = lab.hosts(3)
     one = hosts[0].peer("one")

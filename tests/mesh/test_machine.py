@@ -11,7 +11,7 @@ from hypothesis import settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from virtual.random_actions import live_through
 from virtual.seeds import SOAK, trial_seeds
-from virtual.world import World
+from virtual.world import ModelledWorld
 
 _who = st.integers(0, 7)
 _which = st.integers(0, 30)
@@ -21,7 +21,7 @@ _masks = st.integers(1, 254)
 class MeshMachine(RuleBasedStateMachine):
     """A mesh of two to eight peers, with or without keys, and some of the next version."""
 
-    world: World
+    world: ModelledWorld
 
     @initialize(
         seed=st.integers(0, 1 << 16),
@@ -31,11 +31,11 @@ class MeshMachine(RuleBasedStateMachine):
     )
     def begin(self, seed: int, count: int, keyed: bool, later: int) -> None:
         """Start `count` peers that list each other."""
-        self.world = World(seed, count, keyed=keyed, later=later)
+        self.world = ModelledWorld(seed, count, keyed=keyed, later=later)
 
     @rule(who=_who)
     def register(self, who: int) -> None:
-        """See `World`, also for the following rules."""
+        """See `ModelledWorld`, also for the following rules."""
         self.world.register(who)
 
     @rule(who=_who, which=_which)
@@ -178,7 +178,9 @@ def test_sixty_things_that_befall_a_mesh(seed: int) -> None:
     """
     rng = Random(seed)
     live_through(
-        World(seed, rng.randint(4, 8), keyed=seed % 2 == 1, later=rng.getrandbits(8)), rng, 60
+        ModelledWorld(seed, rng.randint(4, 8), keyed=seed % 2 == 1, later=rng.getrandbits(8)),
+        rng,
+        60,
     )
 
 
@@ -190,8 +192,8 @@ def test_a_run_with_faults_is_the_same_under_every_hash_seed() -> None:
     program = (
         "from random import Random\n"
         "from virtual.random_actions import live_through\n"
-        "from virtual.world import World\n"
-        "world = World(11, 6, keyed=True, later=22)\n"
+        "from virtual.world import ModelledWorld\n"
+        "world = ModelledWorld(11, 6, keyed=True, later=22)\n"
         "took = live_through(world, Random(11), 60)\n"
         "print(world.mesh.digest, took, sorted(world.done.items()))\n"
     )

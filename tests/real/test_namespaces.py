@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from real.faults import Transport
-from real.lab import QUICK, Host, Lab, open_lab
+from real.lab import QUICK, Host, NetworkLab, open_network_lab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces
 from real.processes import eventually, everywhere
@@ -16,7 +16,7 @@ pytestmark = [*needs_namespaces(), pytest.mark.long]
 class Halves:
     """Two hosts, with two and three peers of one mesh."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: NetworkLab) -> None:
         self.lab = lab
         self.hosts: list[Host] = lab.hosts(2)
         seed = self.hosts[0].seed
@@ -36,7 +36,7 @@ class Halves:
 @pytest.fixture
 def halves(tmp_path: Path) -> Iterator[Halves]:
     """Yield two hosts whose five peers list each other."""
-    with open_lab(tmp_path) as lab:
+    with open_network_lab(tmp_path) as lab:
         found = Halves(lab)
         eventually(lambda: found.sees(0, alive=5) and found.sees(1, alive=5), 30)
         yield found
@@ -77,7 +77,7 @@ def test_a_blocked_transport_is_named_and_nobody_dies(
     tmp_path: Path, transport: Transport, path: str
 ) -> None:
     """Both peers report the faulty transport in info, members and log, until the fault ends."""
-    with open_lab(tmp_path, QUICK) as lab:
+    with open_network_lab(tmp_path, QUICK) as lab:
         peers = lab.mesh(2)
 
         def is_well(peer: LabPeer) -> bool:

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from real.lab import HTTP_PORT, PORT, QUICK, Host, open_lab
+from real.lab import HTTP_PORT, PORT, QUICK, Host, open_network_lab
 from real.lab_peers import LabPeer
 from real.namespaces import needs_namespaces
 from real.processes import GOSSAMER, eventually
@@ -95,7 +95,7 @@ class Site:
 def test_both_versions_show_the_same(tmp_path: Path) -> None:
     """Old and new peers agree after a partition with changes on both sides, crashes and leaves."""
     earlier = earlier_version(tmp_path / "version")
-    with open_lab(tmp_path, QUICK) as lab:
+    with open_network_lab(tmp_path, QUICK) as lab:
         hosts = lab.hosts(2)
         site = Site(hosts, earlier)
         site.write("before")

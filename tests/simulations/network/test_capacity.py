@@ -4,7 +4,7 @@ import pytest
 import trio
 from hypothesis import given, strategies as st
 from trio.testing import MockClock
-from virtual.three_hosts import A, B, C, Talk, World
+from virtual.three_hosts import A, B, C, Talk, ThreeHosts
 
 from gossamer.simulations import (
     Bandwidth,
@@ -27,11 +27,11 @@ MEGABIT = 1_000_000.0
 
 
 @pytest.fixture
-def world() -> World:
-    return World()
+def world() -> ThreeHosts:
+    return ThreeHosts()
 
 
-def test_packets_of_a_host_leave_one_after_another(world: World) -> None:
+def test_packets_of_a_host_leave_one_after_another(world: ThreeHosts) -> None:
     """Each packet waits for those before it; the latency after the link is added."""
     world.fabric.add(Bandwidth(MEGABIT, 100_000))
     for _ in range(3):
@@ -41,7 +41,7 @@ def test_packets_of_a_host_leave_one_after_another(world: World) -> None:
     assert world.times == pytest.approx([0.108, 0.116, 0.124])
 
 
-def test_each_host_has_a_link_of_its_own(world: World) -> None:
+def test_each_host_has_a_link_of_its_own(world: ThreeHosts) -> None:
     """A host's packets delay neither other hosts' packets nor those that it receives."""
     world.fabric.add(Bandwidth(MEGABIT, 100_000))
     for _ in range(10):
@@ -53,7 +53,7 @@ def test_each_host_has_a_link_of_its_own(world: World) -> None:
     assert sorted(source for source, _, _ in world.heard) == [A[0], B[0], C[0]]
 
 
-def test_what_finds_the_queue_full_is_lost(world: World) -> None:
+def test_what_finds_the_queue_full_is_lost(world: ThreeHosts) -> None:
     """The last packet that fits is sent, and the next is dropped and counted; time makes room."""
     bandwidth = Bandwidth(MEGABIT, 10_000)
     world.fabric.add(bandwidth)
@@ -73,7 +73,7 @@ def test_what_finds_the_queue_full_is_lost(world: World) -> None:
     assert bandwidth.waiting(A[0], world.clock.now) == 0.0
 
 
-def test_an_idle_link_does_not_save_up(world: World) -> None:
+def test_an_idle_link_does_not_save_up(world: ThreeHosts) -> None:
     """After an idle time, packets still leave at the link's rate, not in a burst."""
     world.fabric.add(Bandwidth(MEGABIT, 100_000))
     world.clock.run_for(100.0)
@@ -84,7 +84,7 @@ def test_an_idle_link_does_not_save_up(world: World) -> None:
     assert world.times == pytest.approx([100.108, 100.116])
 
 
-def test_only_named_hosts_have_a_link(world: World) -> None:
+def test_only_named_hosts_have_a_link(world: ThreeHosts) -> None:
     """The rule applies only to packets that its hosts send."""
     world.fabric.add(Bandwidth(MEGABIT, 100_000, hosts=[A[0]]))
     world.send(A, B, bytes(PAYLOAD))
@@ -95,7 +95,7 @@ def test_only_named_hosts_have_a_link(world: World) -> None:
     assert world.times == pytest.approx([0.1, 0.1, 0.108])
 
 
-def test_a_host_reaches_itself_without_its_link(world: World) -> None:
+def test_a_host_reaches_itself_without_its_link(world: ThreeHosts) -> None:
     """Packets within a host use no bandwidth."""
     world.fabric.add(Bandwidth(1000.0, 2000))
     world.send(A, A, bytes(PAYLOAD))
@@ -104,7 +104,7 @@ def test_a_host_reaches_itself_without_its_link(world: World) -> None:
     assert world.times == [0.1]
 
 
-def test_headers_count(world: World) -> None:
+def test_headers_count(world: ThreeHosts) -> None:
     """Headers count for datagrams and for each piece of a stream."""
     bandwidth = Bandwidth(MEGABIT, 100_000)
     world.fabric.add(bandwidth)
@@ -120,7 +120,7 @@ def test_headers_count(world: World) -> None:
     assert bandwidth.waiting(B[0], 0.0) == pytest.approx(expected)
 
 
-def test_streams_get_through_a_full_queue_later(world: World) -> None:
+def test_streams_get_through_a_full_queue_later(world: ThreeHosts) -> None:
     """Pieces that find the queue full are sent again: all arrive later, in order."""
 
     bandwidth = Bandwidth(MEGABIT, 3000)
@@ -137,7 +137,7 @@ def test_streams_get_through_a_full_queue_later(world: World) -> None:
     assert bandwidth.overflowed >= 10
 
 
-def test_a_piece_larger_than_the_queue_goes_through(world: World) -> None:
+def test_a_piece_larger_than_the_queue_goes_through(world: ThreeHosts) -> None:
     """Exchanges have frames larger than any queue; TCP splits them, so they only take longer."""
     world.fabric.add(Bandwidth(MEGABIT, 10_000))
     end = dial(world.fabric, A, B, Talk())
@@ -152,7 +152,7 @@ def test_a_piece_larger_than_the_queue_goes_through(world: World) -> None:
     assert far.said == [frame]
 
 
-def test_a_datagram_larger_than_the_queue_is_lost(world: World) -> None:
+def test_a_datagram_larger_than_the_queue_is_lost(world: ThreeHosts) -> None:
     """A datagram is lost if one of its fragments finds no room."""
     world.fabric.add(Bandwidth(MEGABIT, 10_000))
     world.send(A, B, bytes(20_000))
@@ -161,7 +161,7 @@ def test_a_datagram_larger_than_the_queue_is_lost(world: World) -> None:
     assert (world.heard, world.fabric.dropped) == ([], 1)
 
 
-def test_a_copy_takes_the_link_again(world: World) -> None:
+def test_a_copy_takes_the_link_again(world: ThreeHosts) -> None:
     """A duplicated datagram uses the link twice."""
     world.fabric.add(Duplication(1.0))
     world.fabric.add(Bandwidth(MEGABIT, 100_000))
@@ -174,7 +174,7 @@ def test_a_copy_takes_the_link_again(world: World) -> None:
 def test_a_link_begins_idle_on_each_fabric() -> None:
     """A queue on one fabric does not affect another, which has its own clock."""
     bandwidth = Bandwidth(MEGABIT, 10_000)
-    first, second = World(), World()
+    first, second = ThreeHosts(), ThreeHosts()
     with first.fabric.add(bandwidth):
         for _ in range(10):
             first.send(A, B, bytes(PAYLOAD))
@@ -207,7 +207,7 @@ def test_a_link_never_carries_more_than_it_can(
 
     No packet waits longer than a full queue takes.
     """
-    world = World(latency=ConstantLatency(0.1))
+    world = ThreeHosts(latency=ConstantLatency(0.1))
     bandwidth = Bandwidth(rate, queue)
     world.fabric.add(bandwidth)
     sent_at: list[float] = []
@@ -239,7 +239,7 @@ def test_a_link_never_carries_more_than_it_can(
 
 def test_a_link_may_come_before_any_latency() -> None:
     """Random latency is added to the queue's delay, so no packet arrives too early."""
-    world = World(3, LogNormalLatency(0.01, 0.1))
+    world = ThreeHosts(3, LogNormalLatency(0.01, 0.1))
     world.fabric.add(Bandwidth(MEGABIT, 1_000_000))
     for number in range(200):
         world.send(A, B, number.to_bytes(2, "big") + bytes(PAYLOAD - 2))

@@ -2,7 +2,7 @@ from itertools import pairwise
 
 import pytest
 from hypothesis import given, strategies as st
-from virtual.three_hosts import A, B, C, World
+from virtual.three_hosts import A, B, C, ThreeHosts
 
 from gossamer.simulations import ConstantLatency, LogNormalLatency, UniformLatency, ZoneLatency
 
@@ -14,7 +14,7 @@ HOSTS = {A[0]: A, B[0]: B, C[0]: C}
 @pytest.mark.parametrize(("median", "p99"), [(0.08, 0.2), (0.001, 0.1), (2.0, 2.1)])
 def test_log_normal_has_the_quantiles_it_was_given(seed: int, median: float, p99: float) -> None:
     """Half of all delays are below the median, and 99 of 100 below the 99th percentile."""
-    world = World(seed, LogNormalLatency(median, p99))
+    world = ThreeHosts(seed, LogNormalLatency(median, p99))
     count = 20_000
     for _ in range(count):
         world.send(A, B)
@@ -28,7 +28,7 @@ def test_log_normal_has_the_quantiles_it_was_given(seed: int, median: float, p99
 
 def test_log_normal_without_a_tail_is_constant() -> None:
     """If the 99th percentile equals the median, every packet has that latency."""
-    world = World(latency=LogNormalLatency(0.25, 0.25))
+    world = ThreeHosts(latency=LogNormalLatency(0.25, 0.25))
     for _ in range(100):
         world.send(A, B)
     world.clock.run_for(1.0)
@@ -38,7 +38,7 @@ def test_log_normal_without_a_tail_is_constant() -> None:
 
 def test_log_normal_applies_to_its_hosts_alone() -> None:
     """Packets of other hosts pass to the next rule."""
-    world = World()
+    world = ThreeHosts()
     world.fabric.add(LogNormalLatency(5.0, 6.0, hosts=[C[0]]))
     world.send(A, B)
     world.send(A, C)
@@ -53,7 +53,7 @@ def test_the_same_seed_gives_the_same_delays() -> None:
     """Delays depend only on the seed."""
 
     def delays(seed: int) -> list[float]:
-        world = World(seed, LogNormalLatency(0.1, 0.5))
+        world = ThreeHosts(seed, LogNormalLatency(0.1, 0.5))
         for _ in range(100):
             world.send(A, B)
         world.clock.run_for(60.0)
@@ -70,7 +70,7 @@ def test_each_pair_of_zones_has_its_own_latency() -> None:
         {("here", "there"): ConstantLatency(0.5), ("afar", "here"): ConstantLatency(0.9)},
         ConstantLatency(0.01),
     )
-    world = World(latency=rule)
+    world = ThreeHosts(latency=rule)
     for source, target in [(A, B), (B, A), (A, C), (C, A), (B, C), (C, B), (A, A)]:
         world.send(source, target)
     world.clock.run_for(1.0)
@@ -97,7 +97,7 @@ def test_a_zone_may_have_a_latency_within_itself() -> None:
         {("wide", "wide"): ConstantLatency(0.3)},
         ConstantLatency(0.01),
     )
-    world = World(latency=rule)
+    world = ThreeHosts(latency=rule)
     world.send(A, B)
     world.send(A, C)
     world.clock.run_for(1.0)
@@ -111,7 +111,7 @@ def test_a_host_can_be_placed_later() -> None:
     rule = ZoneLatency(
         {A[0]: "here"}, {("here", "there"): ConstantLatency(0.5)}, ConstantLatency(0.01)
     )
-    world = World(latency=rule)
+    world = ThreeHosts(latency=rule)
     world.send(A, B)
     world.send(B, A)
     world.clock.run_for(1.0)
@@ -125,7 +125,7 @@ def test_a_host_can_be_placed_later() -> None:
 
 def test_zones_in_front_of_a_chain_may_pass() -> None:
     """If a path's rule covers only some hosts, the next rules decide for the others."""
-    world = World()
+    world = ThreeHosts()
     nobody = UniformLatency(5.0, 6.0, hosts=["10.7.7.7"])
     world.fabric.add(ZoneLatency({A[0]: "x", B[0]: "y"}, {("x", "y"): nobody}, nobody))
     world.send(A, B)
@@ -145,7 +145,7 @@ def test_zones_are_symmetric(zones: list[str], paths: dict[frozenset[str], float
     """For any paths, both directions take the same time, which is that of the path."""
     rules = {(min(pair), max(pair)): ConstantLatency(seconds) for pair, seconds in paths.items()}
     place = dict(zip(HOSTS, zones, strict=True))
-    world = World(latency=ZoneLatency(place, rules, ConstantLatency(0.0)))
+    world = ThreeHosts(latency=ZoneLatency(place, rules, ConstantLatency(0.0)))
     for one, other in pairwise([A, B, C, A]):
         world.send(one, other)
         world.send(other, one)

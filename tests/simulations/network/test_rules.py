@@ -3,7 +3,7 @@ from math import inf, nan
 
 import pytest
 from hypothesis import given, strategies as st
-from virtual.three_hosts import A, B, C, Talk, World
+from virtual.three_hosts import A, B, C, Talk, ThreeHosts
 
 from gossamer.simulations import (
     Address,
@@ -28,11 +28,11 @@ from gossamer.simulations import (
 
 
 @pytest.fixture
-def world() -> World:
-    return World()
+def world() -> ThreeHosts:
+    return ThreeHosts()
 
 
-def test_constant_latency_applies_to_its_hosts_alone(world: World) -> None:
+def test_constant_latency_applies_to_its_hosts_alone(world: ThreeHosts) -> None:
     """Packets from and to this host have its latency, and others the default."""
     world.fabric.add(ConstantLatency(0.4, hosts=[B[0]]))
     world.send(A, B)
@@ -48,7 +48,7 @@ def test_constant_latency_applies_to_its_hosts_alone(world: World) -> None:
     assert world.times == [0.1, 0.4, 0.4]
 
 
-def test_uniform_latency_stays_within_its_bounds(world: World) -> None:
+def test_uniform_latency_stays_within_its_bounds(world: ThreeHosts) -> None:
     """All delays lie between the bounds, and they differ."""
     world.fabric.add(UniformLatency(0.2, 0.3))
     for _ in range(200):
@@ -59,7 +59,7 @@ def test_uniform_latency_stays_within_its_bounds(world: World) -> None:
     assert 0.29 < max(world.times) <= 0.3
 
 
-def test_uniform_latency_passes_for_other_hosts(world: World) -> None:
+def test_uniform_latency_passes_for_other_hosts(world: ThreeHosts) -> None:
     """A latency for one host leaves the others to the next rule."""
     world.fabric.add(UniformLatency(0.2, 0.3, hosts=[C[0]]))
     world.send(A, B)
@@ -68,7 +68,7 @@ def test_uniform_latency_passes_for_other_hosts(world: World) -> None:
     assert world.times == [0.1]
 
 
-def test_lag_comes_on_top(world: World) -> None:
+def test_lag_comes_on_top(world: ThreeHosts) -> None:
     """Several lags add up, and the latency is added to them."""
     world.fabric.add(Lag(1.0, hosts=[A[0]]))
     world.fabric.add(Lag(2.0))
@@ -80,7 +80,7 @@ def test_lag_comes_on_top(world: World) -> None:
 
 
 @pytest.mark.parametrize(("probability", "arrived"), [(0.0, 1000), (1.0, 0)])
-def test_loss_at_its_ends(world: World, probability: float, arrived: int) -> None:
+def test_loss_at_its_ends(world: ThreeHosts, probability: float, arrived: int) -> None:
     """At 0 every packet arrives, and at 1 none."""
     world.fabric.add(Loss(probability))
     for _ in range(1000):
@@ -90,7 +90,7 @@ def test_loss_at_its_ends(world: World, probability: float, arrived: int) -> Non
     assert len(world.heard) == arrived
 
 
-def test_loss_takes_its_share(world: World) -> None:
+def test_loss_takes_its_share(world: ThreeHosts) -> None:
     """At 0.1, about a tenth is lost, and every packet is either lost or delivered."""
     world.fabric.add(Loss(0.1))
     for _ in range(2000):
@@ -101,7 +101,7 @@ def test_loss_takes_its_share(world: World) -> None:
     assert world.fabric.dropped + world.fabric.delivered == 2000
 
 
-def test_loss_delays_streams_instead(world: World) -> None:
+def test_loss_delays_streams_instead(world: ThreeHosts) -> None:
     """A stream's pieces all arrive in order, even if the link loses half of the packets."""
     world.fabric.add(Loss(0.5))
     talk = Talk()
@@ -118,7 +118,7 @@ def test_loss_delays_streams_instead(world: World) -> None:
     assert far.said == [*pieces, "ended"]
 
 
-def test_duplication_delivers_twice_and_never_more(world: World) -> None:
+def test_duplication_delivers_twice_and_never_more(world: ThreeHosts) -> None:
     """At probability 1, each datagram arrives exactly twice, and each piece of a stream once."""
     world.fabric.add(Duplication(1.0))
     world.send(A, B)
@@ -132,7 +132,7 @@ def test_duplication_delivers_twice_and_never_more(world: World) -> None:
     assert far.said == [b"once"]
 
 
-def test_duplication_keeps_the_lag_of_the_original(world: World) -> None:
+def test_duplication_keeps_the_lag_of_the_original(world: ThreeHosts) -> None:
     """The copy does not change the delays of other rules for the original."""
     world.fabric.add(Duplication(1.0))
     world.fabric.add(Lag(1.0))
@@ -142,7 +142,7 @@ def test_duplication_keeps_the_lag_of_the_original(world: World) -> None:
     assert world.times == pytest.approx([1.1, 1.1])
 
 
-def test_reordering_lets_later_datagrams_overtake(world: World) -> None:
+def test_reordering_lets_later_datagrams_overtake(world: ThreeHosts) -> None:
     """Some datagrams take longer by a fixed time; all arrive, in another order."""
     world.fabric.add(Reordering(0.25, 0.5))
     data = [number.to_bytes(2, "big") for number in range(2000)]
@@ -157,7 +157,7 @@ def test_reordering_lets_later_datagrams_overtake(world: World) -> None:
     assert sorted(heard) == data
 
 
-def test_reordering_leaves_streams_alone(world: World) -> None:
+def test_reordering_leaves_streams_alone(world: ThreeHosts) -> None:
     """A stream is no slower on a link that reorders every datagram."""
     world.fabric.add(Reordering(1.0, 5.0))
     talk = Talk()
@@ -173,7 +173,7 @@ def test_reordering_leaves_streams_alone(world: World) -> None:
 
 @pytest.mark.parametrize(("probability", "seconds", "at"), [(0.0, 5.0, 0.1), (1.0, 0.0, 0.1)])
 def test_reordering_at_its_ends_is_none(
-    world: World, probability: float, seconds: float, at: float
+    world: ThreeHosts, probability: float, seconds: float, at: float
 ) -> None:
     """A probability or an extra time of 0 changes nothing."""
     world.fabric.add(Reordering(probability, seconds))
@@ -184,7 +184,7 @@ def test_reordering_at_its_ends_is_none(
     assert world.times == [at] * 50
 
 
-def test_a_cut_separates_groups_both_ways(world: World) -> None:
+def test_a_cut_separates_groups_both_ways(world: ThreeHosts) -> None:
     """No packet passes between the groups; packets within one, and of other hosts, do."""
     world.fabric.add(Cut([A[0]], [B[0]]))
 
@@ -194,7 +194,7 @@ def test_a_cut_separates_groups_both_ways(world: World) -> None:
     assert world.passes(C, B)
 
 
-def test_a_cut_may_have_three_sides(world: World) -> None:
+def test_a_cut_may_have_three_sides(world: ThreeHosts) -> None:
     """Each of the three groups is alone."""
     world.fabric.add(Cut([A[0]], [B[0]], [C[0]]))
 
@@ -202,7 +202,7 @@ def test_a_cut_may_have_three_sides(world: World) -> None:
     assert world.passes(A, A)
 
 
-def test_a_one_way_cut_leaves_the_way_back(world: World) -> None:
+def test_a_one_way_cut_leaves_the_way_back(world: ThreeHosts) -> None:
     """Only the given direction is lost, including packets in flight."""
     world.send(A, B)
     world.fabric.add(OneWayCut([A[0]], [B[0], C[0]]))
@@ -212,7 +212,7 @@ def test_a_one_way_cut_leaves_the_way_back(world: World) -> None:
     assert world.heard == [(B[0], A[0], b"x")]
 
 
-def test_a_one_way_cut_can_be_of_one_transport(world: World) -> None:
+def test_a_one_way_cut_can_be_of_one_transport(world: ThreeHosts) -> None:
     """The other transport still works."""
     with world.fabric.add(OneWayCut([A[0]], [B[0]], kind="stream")):
         assert world.passes(A, B)
@@ -221,7 +221,7 @@ def test_a_one_way_cut_can_be_of_one_transport(world: World) -> None:
 
 
 @pytest.mark.parametrize(("size", "most"), [(100, 140), (5000, 1500)])
-def test_a_one_way_cut_can_be_of_large_packets(world: World, size: int, most: int) -> None:
+def test_a_one_way_cut_can_be_of_large_packets(world: ThreeHosts, size: int, most: int) -> None:
     """The limit includes headers; a stream's pieces travel in packets of up to 1,500 bytes."""
     for above, arrives in ((most - 1, False), (most, True)):
         talk = Talk()
@@ -235,7 +235,7 @@ def test_a_one_way_cut_can_be_of_large_packets(world: World, size: int, most: in
             assert far.said == [bytes(size)] * arrives
 
 
-def test_silence_is_about_all_that_a_host_does(world: World) -> None:
+def test_silence_is_about_all_that_a_host_does(world: ThreeHosts) -> None:
     """A silent host neither sends nor receives."""
     world.fabric.add(Silence([A[0]]))
 
@@ -244,7 +244,7 @@ def test_silence_is_about_all_that_a_host_does(world: World) -> None:
     assert world.passes(B, C)
 
 
-def test_block_stops_one_kind(world: World) -> None:
+def test_block_stops_one_kind(world: ThreeHosts) -> None:
     """Streams still open while datagrams are blocked, and the reverse."""
     with world.fabric.add(Block("udp")):
         assert not world.passes(A, B)
@@ -265,7 +265,7 @@ def test_block_stops_one_kind(world: World) -> None:
         assert talk.said == []
 
 
-def test_hold_keeps_packets_until_release(world: World) -> None:
+def test_hold_keeps_packets_until_release(world: ThreeHosts) -> None:
     """Held packets, including those in flight, arrive in order after the release."""
     world.send(A, B, b"in flight")
     hold = Hold([B[0]])
@@ -286,7 +286,7 @@ def test_hold_keeps_packets_until_release(world: World) -> None:
     assert not world.passes(A, B)
 
 
-def test_hold_lets_go_when_it_is_taken_away(world: World) -> None:
+def test_hold_lets_go_when_it_is_taken_away(world: ThreeHosts) -> None:
     """The removal of the rule releases its packets."""
     with world.fabric.add(Hold()):
         world.send(A, B)
@@ -297,7 +297,7 @@ def test_hold_lets_go_when_it_is_taken_away(world: World) -> None:
     assert world.heard == [(A[0], B[0], b"x")]
 
 
-def test_hold_has_a_limit(world: World) -> None:
+def test_hold_has_a_limit(world: ThreeHosts) -> None:
     """Packets beyond the limit are lost and counted."""
     hold = Hold(limit=2)
     world.fabric.add(hold)
@@ -401,7 +401,7 @@ def test_rules_leave_alone_whom_they_do_not_name(
     make: Callable[[list[str]], Rule], source: Address, target: Address
 ) -> None:
     """A rule has no effect on packets between other hosts, nor on the random numbers."""
-    world = World()
+    world = ThreeHosts()
     dice = world.fabric.rng.getstate()
     rule = make([_LISTED])
     world.fabric.add(rule)
@@ -413,7 +413,7 @@ def test_rules_leave_alone_whom_they_do_not_name(
     assert world.fabric.sent == 0
 
 
-def test_the_first_verdict_wins(world: World) -> None:
+def test_the_first_verdict_wins(world: ThreeHosts) -> None:
     """The rule added last decides, and the others never see the packet."""
     world.fabric.add(Loss(1.0))
     with world.fabric.add(ConstantLatency(0.7)):
@@ -428,7 +428,7 @@ def test_the_first_verdict_wins(world: World) -> None:
 @pytest.mark.parametrize("make", _SCOPED)
 def test_a_guard_takes_its_rule_away(make: Callable[[list[str]], Rule]) -> None:
     """Afterwards, only the remaining rules decide about a packet."""
-    world = World()
+    world = ThreeHosts()
     guard = world.fabric.add(make([A[0]]))
     guard.remove()
     start = world.clock.now
@@ -439,7 +439,7 @@ def test_a_guard_takes_its_rule_away(make: Callable[[list[str]], Rule]) -> None:
     assert not guard.active
 
 
-def test_a_cut_takes_what_waits_in_a_link(world: World) -> None:
+def test_a_cut_takes_what_waits_in_a_link(world: ThreeHosts) -> None:
     """Rules that only add time leave a packet in flight, where a partition can drop it."""
     world.fabric.add(Bandwidth(8 * 1028, 1500))
     world.fabric.add(Reordering(1.0, 1.0))

@@ -29,7 +29,7 @@ from virtual.promises import (
     UNSHARED,
 )
 from virtual.sleeping import sleep
-from virtual.world import HOUR, SERVICE, Fact, World
+from virtual.world import HOUR, SERVICE, Fact, ModelledWorld
 from virtual.written_keys import KEYS
 
 from gossamer.gossip import (
@@ -102,7 +102,7 @@ def _awaits_new_seeds(peer: SimulatedPeer) -> bool:
     return peer.running and inside.mesh_ids.remembered and not inside.seeds.lead_back
 
 
-class SmallWorld(World):
+class SmallWorld(ModelledWorld):
     """Peers with disks; the last `apart` of them form a mesh of their own."""
 
     source = "http"
@@ -465,7 +465,7 @@ class SmallWorld(World):
             super().heal()
 
     def settle(self) -> float:
-        """As `World.settle`, in which frozen processes continue, and learn what they missed."""
+        """As `ModelledWorld.settle`, in which frozen processes continue, and learn what they missed."""
         self._faulty_at = self.mesh.now
         return super().settle()
 

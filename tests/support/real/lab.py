@@ -1,6 +1,6 @@
 """A laboratory for real peers: hosts in network namespaces, behind a router with faults.
 
-    with open_lab(tmp_path) as lab:
+    with open_network_lab(tmp_path) as lab:
         one, two = lab.hosts(2)
         a = one.peer("a")
         b = two.peer("b", "--join", one.seed)
@@ -50,7 +50,7 @@ _numbers = itertools.count()
 class Host:
     """One host of a laboratory, with its interfaces, its `/etc` files and its peers."""
 
-    def __init__(self, lab: "Lab", name: str, hostname: str) -> None:
+    def __init__(self, lab: "NetworkLab", name: str, hostname: str) -> None:
         self.name = name
         self.hostname = hostname
         self.namespace = lab.start_namespace(name)
@@ -174,7 +174,7 @@ class Host:
         return inside(self.namespace, call)
 
 
-class Lab:
+class NetworkLab:
     """Hosts, their networks, and the router between them with its faults."""
 
     def __init__(self, directory: Path, stack: ExitStack, settings: Path | None) -> None:
@@ -329,7 +329,9 @@ def _remove_remains() -> None:
 
 
 @contextmanager
-def open_lab(directory: Path, protocol: Mapping[str, float] | None = None) -> Iterator[Lab]:
+def open_network_lab(
+    directory: Path, protocol: Mapping[str, float] | None = None
+) -> Iterator[NetworkLab]:
     """Open an empty laboratory; `protocol` has settings for all its peers, such as `QUICK`."""
     settings = None
     if protocol:
@@ -338,4 +340,4 @@ def open_lab(directory: Path, protocol: Mapping[str, float] | None = None) -> It
         settings.write_text("\n".join(["[protocol]", *lines, ""]))
     _remove_remains()
     with ExitStack() as stack:
-        yield Lab(directory, stack, settings)
+        yield NetworkLab(directory, stack, settings)

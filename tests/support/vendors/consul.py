@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import trio
-from virtual.http_wire import Lab, Reply, Wire, serve_lab
+from virtual.http_wire import HttpLab, Reply, Wire, serve_lab
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.consul.server import ConsulMount
@@ -16,7 +16,7 @@ from gossamer.peers.system.http import HttpFront
 class Client:
     """Sends requests to one peer, over one connection."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: HttpLab) -> None:
         self._lab = lab
         self.wire: Wire = lab.connect()
 

@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 import trio
-from virtual.http_wire import Lab, Reply, Wire, serve_lab
+from virtual.http_wire import HttpLab, Reply, Wire, serve_lab
 
 from gossamer.peers import Peer, PeerConfig
 from gossamer.peers.fronts.nacos.server import NacosFront
@@ -16,7 +16,7 @@ from gossamer.peers.runtime.access import Authenticator
 class Client:
     """Sends requests to one peer, over one connection."""
 
-    def __init__(self, lab: Lab, address: str) -> None:
+    def __init__(self, lab: HttpLab, address: str) -> None:
         self.wire: Wire = lab.connect(address=address)
 
     async def ask(

@@ -167,7 +167,7 @@ class SomeApi:
         return MountedRoutes(self, self._routes)
 
 
-class Lab:
+class HttpLab:
     """A server with in-memory connections."""
 
     def __init__(self, nursery: trio.Nursery, server: HttpServer) -> None:
@@ -187,24 +187,26 @@ class Lab:
 
 
 @asynccontextmanager
-async def open_lab(*places: MountedRoutes, limits: HttpLimits = HttpLimits()) -> AsyncIterator[Lab]:
+async def open_http_lab(
+    *places: MountedRoutes, limits: HttpLimits = HttpLimits()
+) -> AsyncIterator[HttpLab]:
     """Serve some mounts until the block ends."""
     async with serve_lab(HttpServer(Site(places), limits)) as lab:
         yield lab
 
 
 @asynccontextmanager
-async def serve_lab(server: HttpServer) -> AsyncIterator[Lab]:
+async def serve_lab(server: HttpServer) -> AsyncIterator[HttpLab]:
     """Serve in-memory connections until the block ends."""
     async with trio.open_nursery() as nursery:
-        yield Lab(nursery, server)
+        yield HttpLab(nursery, server)
         nursery.cancel_scope.cancel()
 
 
 @asynccontextmanager
 async def open_peer_lab(
     peer: Peer, limits: NativeLimits = NativeLimits(), access: Authenticator | None = None
-) -> AsyncIterator[Lab]:
+) -> AsyncIterator[HttpLab]:
     """Serve a peer's native API until the block ends."""
     operator = peer if access is None else access.guard_operator(peer)
     front = HttpFront([NativeMount(operator, limits)], access=access)

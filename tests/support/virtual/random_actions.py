@@ -3,10 +3,10 @@
 from collections.abc import Callable
 from random import Random
 
-from virtual.world import World
+from virtual.world import ModelledWorld
 
 # Each with its relative frequency.
-ACTIONS: dict[str, tuple[int, Callable[[World, Random], None]]] = {
+ACTIONS: dict[str, tuple[int, Callable[[ModelledWorld, Random], None]]] = {
     "register": (6, lambda world, rng: world.register(rng.randrange(64))),
     "change": (4, lambda world, rng: world.change(rng.randrange(64), rng.randrange(99))),
     "deregister": (4, lambda world, rng: world.deregister(rng.randrange(64), rng.randrange(99))),
@@ -43,7 +43,7 @@ ACTIONS: dict[str, tuple[int, Callable[[World, Random], None]]] = {
 }
 
 
-def live_through(world: World, rng: Random, steps: int) -> float:
+def live_through(world: ModelledWorld, rng: Random, steps: int) -> float:
     """Run this many random actions, each with a check after it; return how long recovery took."""
     names = list(ACTIONS)
     weights = [weight for weight, _ in ACTIONS.values()]

@@ -16,7 +16,7 @@ B: Address = ("10.0.0.2", 1)
 C: Address = ("10.0.0.3", 1)
 
 
-class World:
+class ThreeHosts:
     """Three hosts that record what arrives; packets take 0.1 s by default."""
 
     def __init__(self, seed: int = 1, latency: Rule | None = None) -> None:
@@ -40,7 +40,7 @@ class World:
 
 
 class _Host:
-    def __init__(self, world: World, ip: str) -> None:
+    def __init__(self, world: ThreeHosts, ip: str) -> None:
         self._world = world
         self._ip = ip
 

@@ -105,7 +105,7 @@ class Fact:
         return bool(self.removed_by)
 
 
-class World:
+class ModelledWorld:
     """One mesh, the actions on it, and the expected result."""
 
     source = "process"

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 from trio.testing import MockClock
-from virtual.http_wire import Lab, Wire, serve_lab
+from virtual.http_wire import HttpLab, Wire, serve_lab
 from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer, PeerConfig
@@ -38,13 +38,13 @@ async def peer() -> AsyncIterator[Peer]:
 
 
 @pytest.fixture
-async def lab(peer: Peer) -> AsyncIterator[Lab]:
+async def lab(peer: Peer) -> AsyncIterator[HttpLab]:
     async with serve_lab(HttpFront([KeyValueMount(peer.kv), NoLocks()]).server(peer)) as lab:
         yield lab
 
 
 @pytest.fixture
-def wire(lab: Lab) -> Wire:
+def wire(lab: HttpLab) -> Wire:
     return lab.connect()
 
 
@@ -84,7 +84,7 @@ async def test_lists_have_one_level_or_all(wire: Wire, peer: Peer) -> None:
 
 
 async def test_a_long_poll_answers_when_its_own_key_changes(
-    autojump_clock: MockClock, lab: Lab, wire: Wire, peer: Peer
+    autojump_clock: MockClock, lab: HttpLab, wire: Wire, peer: Peer
 ) -> None:
     """A change of another key with the same beginning ends only a poll for a list."""
     peer.kv.put("app", "1")

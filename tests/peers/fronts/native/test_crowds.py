@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 import trio
 from trio.testing import MockClock
-from virtual.http_wire import Lab, Wire, serve_lab
+from virtual.http_wire import HttpLab, Wire, serve_lab
 
 from gossamer.peers import Peer
 from gossamer.peers.fronts.native import NativeMount
@@ -35,7 +35,7 @@ async def poll(wire: Wire) -> None:
     await wire.send("GET", "/v1/services/none?wait=300")
 
 
-async def beat_and_ask(lab: Lab) -> None:
+async def beat_and_ask(lab: HttpLab) -> None:
     """Send the requests that must always succeed, each on a new connection."""
     for method, target, body, status in (
         ("PUT", f"{ONE}/heartbeat", None, 204),

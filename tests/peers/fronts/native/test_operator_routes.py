@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import trio
 from trio.testing import MockClock
-from virtual.http_wire import Wire, open_lab, open_peer_lab
+from virtual.http_wire import Wire, open_http_lab, open_peer_lab
 from virtual.whole_peers import Town, alive, status, until
 
 from gossamer.peers import Peer
@@ -242,7 +242,7 @@ async def test_readiness_asks_for_the_condition_alone() -> None:
     """Probes come every second, so no document about the peer is built for them."""
     stub: Any = Stub()
     mount = NativeMount(operator=stub)
-    async with open_lab(MountedRoutes(mount, mount.routes(stub))) as lab:
+    async with open_http_lab(MountedRoutes(mount, mount.routes(stub))) as lab:
         wire = lab.connect()
         assert (await wire.get("/health/ready")).status == 200
         stub.joined = False
@@ -253,7 +253,7 @@ async def test_a_peer_is_ready_unless_one_of_its_interfaces_is_silent() -> None:
     """Other failing components are listed, but are no reason to use another peer."""
     stub: Any = Stub()
     mount = NativeMount(operator=stub)
-    async with open_lab(MountedRoutes(mount, mount.routes(stub))) as lab:
+    async with open_http_lab(MountedRoutes(mount, mount.routes(stub))) as lab:
         wire = lab.connect()
         stub.failing = tuple(FailingComponent(each, False, 1, 0.0, "") for each in ("file", "dns"))
         reply = await wire.get("/health/ready")

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
-from virtual.http_wire import Lab, Reply, Wire, open_peer_lab
+from virtual.http_wire import HttpLab, Reply, Wire, open_peer_lab
 from virtual.whole_peers import Town, until
 
 from gossamer.peers import Peer
@@ -15,7 +15,7 @@ ORDERS = "/v1/services/orders"
 
 
 @pytest.fixture
-async def lab(peer: Peer) -> AsyncIterator[Lab]:
+async def lab(peer: Peer) -> AsyncIterator[HttpLab]:
     async with open_peer_lab(peer) as lab:
         yield lab
 
@@ -49,7 +49,7 @@ async def background() -> AsyncIterator[trio.Nursery]:
         nursery.cancel_scope.cancel()
 
 
-async def begin(background: trio.Nursery, lab: Lab, query: str) -> Poll:
+async def begin(background: trio.Nursery, lab: HttpLab, query: str) -> Poll:
     """Start a poll, and return when the peer waits or has answered."""
     poll = Poll()
     background.start_soon(poll.ask, lab.connect(), query)
@@ -61,7 +61,7 @@ async def begin(background: trio.Nursery, lab: Lab, query: str) -> Poll:
 
 
 async def test_a_poll_is_answered_when_the_service_changes(
-    background: trio.Nursery, lab: Lab, peer: Peer, autojump_clock: MockClock
+    background: trio.Nursery, lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """A poll returns the new state immediately, with the index for the next poll."""
     peer.register("orders", port=1, id="one")
@@ -79,7 +79,7 @@ async def test_a_poll_is_answered_when_the_service_changes(
 
 
 async def test_a_poll_is_about_its_service_alone(
-    background: trio.Nursery, lab: Lab, peer: Peer, autojump_clock: MockClock
+    background: trio.Nursery, lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """Changes of other services do not end a poll. After its time, it returns the present state."""
     peer.register("orders", port=1)
@@ -96,7 +96,7 @@ async def test_a_poll_is_about_its_service_alone(
 
 @pytest.mark.parametrize("query", ["", "wait=60", "index={}", "wait=0&index={}", "wait=60&index=7"])
 async def test_a_poll_that_has_nothing_to_wait_for_is_answered_at_once(
-    background: trio.Nursery, lab: Lab, peer: Peer, query: str, autojump_clock: MockClock
+    background: trio.Nursery, lab: HttpLab, peer: Peer, query: str, autojump_clock: MockClock
 ) -> None:
     """A poll without `wait`, or without the present index, returns immediately."""
     peer.register("orders", port=1)
@@ -105,7 +105,7 @@ async def test_a_poll_that_has_nothing_to_wait_for_is_answered_at_once(
 
 
 async def test_a_poll_may_ask_for_some_of_the_instances(
-    background: trio.Nursery, lab: Lab, peer: Peer, autojump_clock: MockClock
+    background: trio.Nursery, lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """Any change of the service ends a poll, whose answer is filtered like a lookup."""
     peer.register("orders", port=1, id="one", tags=["v2"])
@@ -118,7 +118,7 @@ async def test_a_poll_may_ask_for_some_of_the_instances(
 
 
 async def test_a_poll_waits_for_a_service_to_appear(
-    background: trio.Nursery, lab: Lab, peer: Peer, autojump_clock: MockClock
+    background: trio.Nursery, lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """Changes of other services do not end a poll for an unknown one."""
     poll = await begin(background, lab, "wait=60")
@@ -132,7 +132,7 @@ async def test_a_poll_waits_for_a_service_to_appear(
 
 
 async def test_a_poll_for_a_service_that_never_appears_is_404(
-    background: trio.Nursery, lab: Lab, autojump_clock: MockClock
+    background: trio.Nursery, lab: HttpLab, autojump_clock: MockClock
 ) -> None:
     """A poll for an unknown service waits for its whole time, and then returns 404."""
     poll = await begin(background, lab, "wait=60")
@@ -142,7 +142,7 @@ async def test_a_poll_for_a_service_that_never_appears_is_404(
 
 
 async def test_a_poll_is_told_of_the_end_of_its_service(
-    background: trio.Nursery, lab: Lab, peer: Peer, autojump_clock: MockClock
+    background: trio.Nursery, lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """When its service ends, a poll returns 404 with an index to wait for the service's return."""
     peer.register("orders", port=1, id="one")
@@ -159,7 +159,7 @@ async def test_a_poll_is_told_of_the_end_of_its_service(
 
 
 async def test_a_poll_hears_of_another_peer(
-    background: trio.Nursery, town: Town, lab: Lab, peer: Peer, autojump_clock: MockClock
+    background: trio.Nursery, town: Town, lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """A registration at another peer ends the poll within 0.1 s."""
     other = await town.start(2)
@@ -172,7 +172,7 @@ async def test_a_poll_hears_of_another_peer(
 
 
 async def test_a_poll_at_a_peer_that_stops_is_told(
-    background: trio.Nursery, lab: Lab, peer: Peer, autojump_clock: MockClock
+    background: trio.Nursery, lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """When its peer stops, a poll returns 503, so that the client asks another peer."""
     poll = await begin(background, lab, "wait=60&index=0")
@@ -181,7 +181,9 @@ async def test_a_poll_at_a_peer_that_stops_is_told(
     assert poll.reply.status == 503
 
 
-async def test_a_poll_ends_with_its_client(lab: Lab, peer: Peer, autojump_clock: MockClock) -> None:
+async def test_a_poll_ends_with_its_client(
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
+) -> None:
     """When a client disconnects, the subscription of its poll ends."""
     before = peer.statistics()["subscriptions"]
     wire = lab.connect()
@@ -229,7 +231,7 @@ async def watch(wire: Wire, query: str = "") -> Events:
 
 
 async def test_a_stream_of_one_service_begins_with_its_state(
-    lab: Lab, peer: Peer, autojump_clock: MockClock
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """After the present state, a stream has each change of its service, and none of others."""
     peer.register("orders", port=1, id="one")
@@ -245,7 +247,7 @@ async def test_a_stream_of_one_service_begins_with_its_state(
 
 
 async def test_a_stream_of_an_unknown_service_begins_empty(
-    lab: Lab, peer: Peer, autojump_clock: MockClock
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """You can watch a service before its first instance is registered."""
     events = await watch(lab.connect(), "?service=orders")
@@ -255,7 +257,7 @@ async def test_a_stream_of_an_unknown_service_begins_empty(
 
 
 async def test_a_stream_can_have_instances_that_are_not_up(
-    lab: Lab, peer: Peer, autojump_clock: MockClock
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """While you drain an instance, you need to see it until it is gone."""
     peer.register("orders", port=1, id="one")
@@ -268,7 +270,7 @@ async def test_a_stream_can_have_instances_that_are_not_up(
 
 
 async def test_a_stream_of_all_services_tells_whichever_changed(
-    lab: Lab, peer: Peer, autojump_clock: MockClock
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """The stream begins with the state of each service."""
     peer.register("orders", port=1, id="one")
@@ -285,7 +287,7 @@ async def test_a_stream_of_all_services_tells_whichever_changed(
 
 
 async def test_a_slow_reader_gets_the_latest_value(
-    lab: Lab, peer: Peer, autojump_clock: MockClock
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """Intermediate values are skipped, so that there is no backlog."""
     peer.register("orders", port=1, id="one")
@@ -301,7 +303,7 @@ async def test_a_slow_reader_gets_the_latest_value(
 
 
 async def test_changes_that_follow_each_other_are_gathered(
-    lab: Lab, peer: Peer, autojump_clock: MockClock
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """The first change after a pause is sent immediately, and later ones together every 50 ms."""
     peer.register("orders", port=1, id="one")
@@ -331,7 +333,7 @@ async def test_changes_that_follow_each_other_are_gathered(
 
 
 async def test_long_polls_gather_changes_as_well(
-    background: trio.Nursery, lab: Lab, peer: Peer, autojump_clock: MockClock
+    background: trio.Nursery, lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """A client that polls without a pause gets at most 20 states per second, and the last one."""
     peer.register("orders", port=1, id="one")
@@ -352,7 +354,7 @@ async def test_long_polls_gather_changes_as_well(
 
 
 async def test_a_large_service_is_answered_in_slices(
-    lab: Lab, peer: Peer, autojump_clock: MockClock
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """Lookups, long polls and streams have the same content as for a small service."""
     for number in range(450):
@@ -366,7 +368,7 @@ async def test_a_large_service_is_answered_in_slices(
 
 
 async def test_a_quiet_stream_is_kept_alive(
-    lab: Lab, peer: Peer, autojump_clock: MockClock
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """A stream has a comment every 15 s without changes, and sends changes immediately."""
     peer.register("orders", port=1, id="one")
@@ -382,7 +384,7 @@ async def test_a_quiet_stream_is_kept_alive(
 
 
 async def test_a_stream_ends_with_its_client(
-    lab: Lab, peer: Peer, autojump_clock: MockClock
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """When a client disconnects, the subscription of its stream ends."""
     before = peer.statistics()["subscriptions"]
@@ -395,7 +397,9 @@ async def test_a_stream_ends_with_its_client(
     assert peer.statistics()["subscriptions"] == before
 
 
-async def test_a_stream_ends_with_its_peer(lab: Lab, peer: Peer, autojump_clock: MockClock) -> None:
+async def test_a_stream_ends_with_its_peer(
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
+) -> None:
     """When the peer stops, a stream ends properly, so that the client knows that it is complete."""
     wire = lab.connect()
     await wire.send("GET", "/v1/watch")
@@ -406,14 +410,14 @@ async def test_a_stream_ends_with_its_peer(lab: Lab, peer: Peer, autojump_clock:
 
 @pytest.mark.parametrize(("query", "field"), [("service=", "service"), ("tag=a", "tag")])
 async def test_what_is_wrong_with_a_watch_is_named(
-    lab: Lab, query: str, field: str, autojump_clock: MockClock
+    lab: HttpLab, query: str, field: str, autojump_clock: MockClock
 ) -> None:
     reply = await lab.connect().get(f"/v1/watch?{query}")
     assert (reply.status, reply.json["field"]) == (400, field)
 
 
 async def test_a_poll_for_all_services_is_answered_at_any_change(
-    lab: Lab, peer: Peer, autojump_clock: MockClock
+    lab: HttpLab, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """A new service ends the poll too. The answer counts the instances of each status."""
     wire = lab.connect()

@@ -9,7 +9,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 from vendors.eureka import instance
-from virtual.http_wire import Lab, Reply, Wire, open_peer_lab, serve_lab
+from virtual.http_wire import HttpLab, Reply, Wire, open_peer_lab, serve_lab
 from virtual.whole_peers import open_town, until
 
 from gossamer.peers import PeerConfig
@@ -46,7 +46,7 @@ def token_file(directory: Path, text: str = TOKENS) -> Path:
 
 
 @pytest.fixture
-async def lab(tmp_path: Path) -> AsyncIterator[Lab]:
+async def lab(tmp_path: Path) -> AsyncIterator[HttpLab]:
     async with open_town() as town:
         peer = await town.start(1)
         peer.register("orders", port=1, id="a")
@@ -56,7 +56,7 @@ async def lab(tmp_path: Path) -> AsyncIterator[Lab]:
 
 
 @pytest.fixture
-def wire(lab: Lab) -> Wire:
+def wire(lab: HttpLab) -> Wire:
     return lab.connect()
 
 

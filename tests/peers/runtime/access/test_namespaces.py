@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock
 from vendors.eureka import instance
 from virtual.guarded_peer import OWNER, open_guarded_peer
-from virtual.http_wire import Lab, Reply, serve_lab
+from virtual.http_wire import HttpLab, Reply, serve_lab
 from virtual.whole_peers import open_town
 
 from gossamer.gossip import SetAside
@@ -53,7 +53,7 @@ class Guarded:
     peer: Peer
     file: Path
     access: Authenticator
-    lab: Lab
+    lab: HttpLab
 
     async def ask(
         self, who: str, target: str, method: str = "GET", body: object = None, **headers: str

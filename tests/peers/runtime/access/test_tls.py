@@ -10,7 +10,7 @@ import pytest
 import trio
 from samples.certificates import certificate_for
 from trio.testing import MockClock
-from virtual.http_wire import Lab, Wire, open_peer_lab
+from virtual.http_wire import HttpLab, Wire, open_peer_lab
 from virtual.whole_peers import open_town
 
 from gossamer.peers import ConfigError, PeerConfig
@@ -24,7 +24,7 @@ def server(tmp_path: Path) -> Path:
 
 
 @asynccontextmanager
-async def open_lab(**settings: Any) -> AsyncIterator[tuple[Lab, Authenticator]]:
+async def open_http_lab(**settings: Any) -> AsyncIterator[tuple[HttpLab, Authenticator]]:
     async with open_town() as town:
         access = Authenticator(PeerConfig(name="p1", **settings))
         async with open_peer_lab(await town.start(1), access=access) as lab:
@@ -54,7 +54,7 @@ def _damaged(directory: Path) -> Path:
 
 async def test_answers_are_encrypted(server: Path) -> None:
     """A TLS connection carries several requests, and pages of the certificate's host may write."""
-    async with open_lab(http_cert=server, http_key=server) as (lab, _):
+    async with open_http_lab(http_cert=server, http_key=server) as (lab, _):
         wire = encrypt(lab.connect(), server)
         assert (await wire.get("/health/live")).status == 200
         headers = {"Host": "peer.example", "Origin": "https://peer.example"}
@@ -68,10 +68,10 @@ async def test_who_speaks_the_other_protocol_is_told(
     server: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A plain request to an HTTPS port gets a plain 400; a TLS client on an HTTP port is logged."""
-    async with open_lab(http_cert=server, http_key=server) as (lab, _):
+    async with open_http_lab(http_cert=server, http_key=server) as (lab, _):
         reply = await lab.connect().get("/v1/info")
         assert (reply.status, b"use https://" in reply.body) == (400, True)
-    async with open_lab() as (lab, _):
+    async with open_http_lab() as (lab, _):
         with pytest.raises(trio.BrokenResourceError):
             await encrypt(lab.connect(), server).get("/v1/info")
     assert "a client used https://, but this peer has no setting http_cert" in caplog.text
@@ -84,7 +84,7 @@ async def test_a_handshake_that_does_not_end_is_ended(
 
     A client that disconnects by itself causes no line in the log.
     """
-    async with open_lab(http_cert=server, http_key=server) as (lab, _):
+    async with open_http_lab(http_cert=server, http_key=server) as (lab, _):
         for opening in (b"", b"\x16\x03\x01\x02\x00\x01"):
             wire = lab.connect()
             await wire.stream.send_all(opening)
@@ -102,7 +102,7 @@ async def test_clients_show_certificates(
     """Without a token file, every client needs a certificate; with one, it can replace a token."""
     client, stranger = (certificate_for(name, tmp_path) for name in ("orders", "stranger"))
     files = {"http_cert": server, "http_key": server, "http_client_ca": client}
-    async with open_lab(**files) as (lab, _):
+    async with open_http_lab(**files) as (lab, _):
         for certificate, path, status in (
             (client, "/v1/info", 200),
             (None, "/v1/info", 403),
@@ -121,7 +121,7 @@ async def test_clients_show_certificates(
     tokens = tmp_path / "tokens.toml"
     tokens.write_text('[a]\ncertificate = "orders"\nscopes = ["read"]\n')
     tokens.chmod(0o600)
-    async with open_lab(**files, http_token_file=tokens) as (lab, _):
+    async with open_http_lab(**files, http_token_file=tokens) as (lab, _):
         for certificate, status in ((client, 200), (None, 401)):
             reply = await encrypt(lab.connect(), server, certificate).get("/v1/info")
             assert reply.status == status
@@ -133,7 +133,7 @@ async def test_a_new_certificate_is_used_without_a_restart(
     """The peer logs a damaged certificate and continues with the old one."""
     (tmp_path / "new").mkdir()
     new = certificate_for("peer.example", tmp_path / "new")
-    async with open_lab(http_cert=server, http_key=server) as (lab, access):
+    async with open_http_lab(http_cert=server, http_key=server) as (lab, access):
         old = _copy(server, server.with_name("old.pem"))
         _copy(_damaged(tmp_path), server)
         access.reload()
@@ -152,7 +152,7 @@ async def test_another_authority_of_clients_is_used_without_a_restart(
     old, new = (certificate_for(name, tmp_path) for name in ("old", "new"))
     authority = _copy(old, tmp_path / "authority.pem")
     files = {"http_cert": server, "http_key": server, "http_client_ca": authority}
-    async with open_lab(**files) as (lab, _):
+    async with open_http_lab(**files) as (lab, _):
         for accepted, refused in ((old, new), (new, old)):
             _copy(accepted, authority)
             await trio.sleep(6)
@@ -187,7 +187,7 @@ async def test_streams_end_when_their_authority_is_removed(
     old, new = (certificate_for(name, tmp_path) for name in ("old", "new"))
     authority = _copy(old, tmp_path / "authority.pem")
     files = {"http_cert": server, "http_key": server, "http_client_ca": authority}
-    async with open_lab(**files) as (lab, access):
+    async with open_http_lab(**files) as (lab, access):
         wire, other = encrypt(lab.connect(), server, old), encrypt(lab.connect(), server)
         await wire.send("GET", "/v1/services/orders?wait=2")
         assert (await other.get("/health/live")).status == 200

@@ -1,7 +1,7 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from virtual.http_wire import Lab, SomeApi, Wire, open_lab
+from virtual.http_wire import HttpLab, SomeApi, Wire, open_http_lab
 from virtual.small_site import LIMITS, Application
 
 
@@ -11,11 +11,11 @@ def application() -> Application:
 
 
 @pytest.fixture
-async def lab(application: Application) -> AsyncIterator[Lab]:
-    async with open_lab(SomeApi(application.routes).place(), limits=LIMITS) as lab:
+async def lab(application: Application) -> AsyncIterator[HttpLab]:
+    async with open_http_lab(SomeApi(application.routes).place(), limits=LIMITS) as lab:
         yield lab
 
 
 @pytest.fixture
-def wire(lab: Lab) -> Wire:
+def wire(lab: HttpLab) -> Wire:
     return lab.connect()

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from virtual.http_wire import SomeApi, Wire, open_lab
+from virtual.http_wire import SomeApi, Wire, open_http_lab
 
 from gossamer.peers.system.http import (
     Pending,
@@ -35,7 +35,7 @@ async def wire() -> AsyncIterator[Wire]:
         Route("GET", "/page", on_condition(page)),
         Route("GET", "/late", on_condition(late)),
     ]
-    async with open_lab(SomeApi(routes).place()) as lab:
+    async with open_http_lab(SomeApi(routes).place()) as lab:
         yield lab.connect()
 
 

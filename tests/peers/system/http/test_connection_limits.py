@@ -3,7 +3,7 @@
 import pytest
 import trio
 from real.descriptors import descriptor_limit
-from virtual.http_wire import Lab, SomeApi, Wire, open_lab
+from virtual.http_wire import HttpLab, SomeApi, Wire, open_http_lab
 from virtual.small_site import Application, request_of
 
 from gossamer.peers.system.http import HttpLimits, Remedies
@@ -70,7 +70,7 @@ async def test_large_bodies_have_places_of_their_own(application: Application) -
     """Slow clients may occupy all of these places, and others can still send small bodies."""
     api = SomeApi(application.routes, remedies=Remedies(body_bytes=2_000))
     limits = HttpLimits(body_bytes=1_000, large_bodies=1)
-    async with open_lab(api.place(), limits=limits) as lab:
+    async with open_http_lab(api.place(), limits=limits) as lab:
         slow, other = lab.connect(), lab.connect()
         head = b"PUT /echo/a HTTP/1.1\r\nHost: x\r\nContent-Length: 2000\r\n\r\n"
         await slow.stream.send_all(head + b"x" * 1_999)
@@ -178,7 +178,7 @@ async def test_a_wait_has_no_limit_of_the_connection(
 
 @pytest.mark.parametrize(("target", "dropped"), [("/big", 0), ("/stream", 1)])
 async def test_a_client_that_does_not_read_is_closed(
-    lab: Lab, autojump_clock: trio.testing.MockClock, target: str, dropped: int
+    lab: HttpLab, autojump_clock: trio.testing.MockClock, target: str, dropped: int
 ) -> None:
     """A client that reads nothing must not occupy a connection, or a stream's memory, for ever."""
     wire = lab.connect(lockstep=True)
@@ -190,7 +190,7 @@ async def test_a_client_that_does_not_read_is_closed(
 
 
 async def test_a_follower_that_stops_reading_is_dropped(
-    lab: Lab, application: Application, autojump_clock: trio.testing.MockClock
+    lab: HttpLab, application: Application, autojump_clock: trio.testing.MockClock
 ) -> None:
     """A client that keeps reading stays, however rare the events are."""
     reads, stops = (lab.connect(lockstep=True) for _ in range(2))
@@ -208,7 +208,7 @@ async def test_a_follower_that_stops_reading_is_dropped(
 
 
 async def test_a_client_that_goes_on_sending_after_a_refusal_is_closed(
-    lab: Lab, autojump_clock: trio.testing.MockClock
+    lab: HttpLab, autojump_clock: trio.testing.MockClock
 ) -> None:
     """The server discards the further data for a second, and then closes the connection."""
     wire = lab.connect()

@@ -7,7 +7,7 @@ import h11
 import pytest
 import trio
 from hypothesis import given, strategies as st
-from virtual.http_wire import Lab
+from virtual.http_wire import HttpLab
 
 from gossamer.peers.system.http._fast_path import read_plain
 
@@ -110,7 +110,7 @@ def test_each_byte_in_a_header_means_the_same_as_in_h11(place: bytes) -> None:
         _check_against_h11(b"PUT / HTTP/1.1\r\nHost: x\r\n" + place % bytes([byte]) + b"\r\n\r\n")
 
 
-async def _answer(lab: Lab, *pieces: bytes) -> bytes:
+async def _answer(lab: HttpLab, *pieces: bytes) -> bytes:
     stream = lab.connect().stream
     for piece in pieces:
         await stream.send_all(piece)
@@ -131,12 +131,14 @@ async def _answer(lab: Lab, *pieces: bytes) -> bytes:
         b"GET /echo/a HTTP/1.1\r\nHost: x\r\nX-Fill: " + b"x" * 2000 + b"\r\n\r\n",
     ],
 )
-async def test_the_answer_does_not_depend_on_the_pieces_of_a_request(lab: Lab, sent: bytes) -> None:
+async def test_the_answer_does_not_depend_on_the_pieces_of_a_request(
+    lab: HttpLab, sent: bytes
+) -> None:
     """h11 writes the answer to a request in two pieces; it has the same bytes."""
     assert await _answer(lab, sent) == await _answer(lab, sent[:9], sent[9:])
 
 
-async def test_a_client_may_read_a_long_answer_slowly(lab: Lab) -> None:
+async def test_a_client_may_read_a_long_answer_slowly(lab: HttpLab) -> None:
     """The system takes only a part of the answer at once; the rest follows."""
     ours, theirs = trio.socket.socketpair()
     theirs.setsockopt(trio.socket.SOL_SOCKET, trio.socket.SO_SNDBUF, 4096)

@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 from hypothesis import example, given, strategies as st
-from virtual.http_wire import Lab, SomeApi, Wire, open_lab
+from virtual.http_wire import HttpLab, SomeApi, Wire, open_http_lab
 
 from gossamer.peers.system.http import HttpLimits, MountedRoutes, Request, Response, Route
 
@@ -60,7 +60,7 @@ async def test_a_malformed_request_is_refused_and_the_connection_closed(
     sent: bytes, status: int
 ) -> None:
     """The server cannot know where the next request would begin."""
-    async with open_lab(place(), limits=LIMITS) as lab:
+    async with open_http_lab(place(), limits=LIMITS) as lab:
         wire = lab.connect()
         reply = await wire.raw(sent)
         assert reply.status == status
@@ -72,7 +72,7 @@ async def test_a_malformed_request_is_refused_and_the_connection_closed(
 @pytest.mark.parametrize("target", ["a", "*", "ftp://x/a", "http:/a", "?q"])
 async def test_a_target_that_is_no_path_is_refused(target: str) -> None:
     """The request is otherwise well-formed, so the connection stays open."""
-    async with open_lab(place(), limits=LIMITS) as lab:
+    async with open_http_lab(place(), limits=LIMITS) as lab:
         wire = lab.connect()
         reply = await wire.get(target)
         assert (reply.status, reply.json["field"]) == (400, None)
@@ -85,7 +85,7 @@ async def test_a_target_that_is_no_path_is_refused(target: str) -> None:
 )
 async def test_a_request_that_breaks_off_is_refused_at_once(sent: bytes) -> None:
     """If a client closes its half of the connection within a request, the server does not wait."""
-    async with open_lab(place(), limits=LIMITS) as lab:
+    async with open_http_lab(place(), limits=LIMITS) as lab:
         wire = lab.connect()
         await wire.stream.send_all(sent)
         await wire.stream.send_eof()
@@ -95,7 +95,7 @@ async def test_a_request_that_breaks_off_is_refused_at_once(sent: bytes) -> None
 
 async def test_a_client_that_only_closes_is_not_answered() -> None:
     """A client that connects and closes may be a probe for an open port."""
-    async with open_lab(place(), limits=LIMITS) as lab:
+    async with open_http_lab(place(), limits=LIMITS) as lab:
         wire = lab.connect()
         await wire.stream.send_eof()
         assert await wire.is_closed()
@@ -108,7 +108,7 @@ async def _drink(wire: Wire) -> bytes:
     return received
 
 
-async def _pour(lab: Lab, pieces: list[bytes]) -> bytes:
+async def _pour(lab: HttpLab, pieces: list[bytes]) -> bytes:
     """Send the pieces, close our half, and return all answers."""
     wire = lab.connect()
     received = b""
@@ -162,7 +162,7 @@ async def test_no_bytes_are_a_fault_of_the_server(pieces: list[bytes]) -> None:
     logger = logging.getLogger("gossamer.http")
     logger.addHandler(handler)
     try:
-        async with open_lab(place(), limits=LIMITS) as lab:
+        async with open_http_lab(place(), limits=LIMITS) as lab:
             with trio.fail_after(5):
                 received = await _pour(lab, pieces)
             assert (await lab.connect().get("/still-there")).status == 200

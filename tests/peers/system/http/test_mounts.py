@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 import trio
-from virtual.http_wire import SomeApi, open_lab
+from virtual.http_wire import SomeApi, open_http_lab
 
 from gossamer.peers.system.http import (
     HttpError,
@@ -67,7 +67,7 @@ PLACES = (NATIVE.place(), PLAIN.place())
 )
 async def test_each_mount_has_its_own_form_of_error(method: str, path: str, status: int) -> None:
     """The longest prefix decides, whether a route, a handler or the server refuses."""
-    async with open_lab(*PLACES) as lab:
+    async with open_http_lab(*PLACES) as lab:
         wire = lab.connect()
         native = await wire.ask(method, "/v1" + path)
         assert (native.status, native.json.keys()) == (status, {"error", "field"})
@@ -81,7 +81,7 @@ async def test_each_mount_has_its_own_form_of_error(method: str, path: str, stat
 
 async def test_what_is_under_no_prefix_has_the_first_mounts_form() -> None:
     """A prefix must match whole segments. Each 404 has the advice of its API."""
-    async with open_lab(*PLACES) as lab:
+    async with open_http_lab(*PLACES) as lab:
         wire = lab.connect()
         for path in ("/", "/agents", "/v2/hello", "//v1/agent/hello"):
             assert (await wire.get(path)).error.endswith("use a path that is served.")
@@ -111,7 +111,7 @@ async def test_the_servers_own_refusals_have_the_form_of_the_api_that_was_asked(
     sent: bytes, status: int, autojump_clock: trio.testing.MockClock
 ) -> None:
     """The first line is enough to find the API, even if the request is incomplete."""
-    async with open_lab(*PLACES, limits=LIMITS) as lab:
+    async with open_http_lab(*PLACES, limits=LIMITS) as lab:
         for before in (b"", b"GET /v1/hello HTTP/1.1\r\nHost: x\r\n\r\n"):
             plain = lab.connect()
             await plain.stream.send_all(before + b"PUT /v1/agent/hello" + sent)
@@ -131,7 +131,7 @@ async def test_what_is_no_request_at_all_is_refused_in_the_first_mounts_form(
     opening: bytes,
 ) -> None:
     """Data that is not HTTP cannot name an API."""
-    async with open_lab(*PLACES) as lab:
+    async with open_http_lab(*PLACES) as lab:
         wire = lab.connect()
         await wire.stream.send_all(opening)
         await wire.stream.send_eof()

@@ -3,13 +3,13 @@
 import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
-from virtual.http_wire import Lab, SomeApi, Wire, open_lab
+from virtual.http_wire import HttpLab, SomeApi, Wire, open_http_lab
 from virtual.small_site import Application
 
 from gossamer.peers.system.http import HttpLimits
 
 
-async def connect(lab: Lab, *sent: bytes) -> Wire:
+async def connect(lab: HttpLab, *sent: bytes) -> Wire:
     """Open a connection, send something, and wait a moment."""
     wire = lab.connect()
     for piece in sent:
@@ -26,7 +26,9 @@ async def is_open(wire: Wire) -> bool:
         return False
 
 
-async def test_a_newcomer_gets_the_place_of_the_idlest(autojump_clock: MockClock, lab: Lab) -> None:
+async def test_a_newcomer_gets_the_place_of_the_idlest(
+    autojump_clock: MockClock, lab: HttpLab
+) -> None:
     """The idle client sees a normal end of its connection, and all others stay connected."""
     wires = [lab.connect() for _ in range(3)]
     for wire in (wires[1], wires[0], wires[2], wires[1]):
@@ -43,7 +45,9 @@ async def test_a_newcomer_gets_the_place_of_the_idlest(autojump_clock: MockClock
     assert counters["connections_open"] == 3
 
 
-async def test_who_connected_and_says_nothing_is_idle(autojump_clock: MockClock, lab: Lab) -> None:
+async def test_who_connected_and_says_nothing_is_idle(
+    autojump_clock: MockClock, lab: HttpLab
+) -> None:
     """Silence from the beginning counts like silence between two requests."""
     silent = await connect(lab)
     others = [lab.connect() for _ in range(2)]
@@ -58,7 +62,7 @@ async def test_who_connected_and_says_nothing_is_idle(autojump_clock: MockClock,
 
 
 async def test_a_request_on_its_way_is_kept_while_another_connection_is_idle(
-    autojump_clock: MockClock, lab: Lab
+    autojump_clock: MockClock, lab: HttpLab
 ) -> None:
     """An idle connection is closed first, even if a request has been arriving for longer."""
     reading = await connect(lab, b"PUT /echo/a HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\n\r\nbo")
@@ -80,7 +84,7 @@ async def test_a_request_on_its_way_is_kept_while_another_connection_is_idle(
     ids=["head", "body"],
 )
 async def test_the_slowest_goes_if_nobody_is_idle(
-    autojump_clock: MockClock, lab: Lab, sent: bytes
+    autojump_clock: MockClock, lab: HttpLab, sent: bytes
 ) -> None:
     """A client that sends slowly keeps its place only until another client needs it."""
     slow = [await connect(lab, sent) for _ in range(3)]
@@ -93,7 +97,7 @@ async def test_the_slowest_goes_if_nobody_is_idle(
 
 
 async def test_who_does_not_read_its_answer_goes_if_nobody_is_idle(
-    autojump_clock: MockClock, lab: Lab
+    autojump_clock: MockClock, lab: HttpLab
 ) -> None:
     """An unread answer occupies a place just like an unfinished request."""
     for _ in range(3):
@@ -106,7 +110,7 @@ async def test_who_does_not_read_its_answer_goes_if_nobody_is_idle(
 
 
 async def test_health_checks_get_through_slow_clients_that_come_again_and_again(
-    autojump_clock: MockClock, lab: Lab
+    autojump_clock: MockClock, lab: HttpLab
 ) -> None:
     """Slow clients reconnect immediately, but a probe whose request takes a moment is served."""
     served = []
@@ -137,7 +141,7 @@ async def test_health_checks_get_through_slow_clients_that_come_again_and_again(
 
 @pytest.mark.parametrize("target", ["/wait", "/stream"])
 async def test_answers_that_wait_leave_places_to_others(
-    autojump_clock: MockClock, lab: Lab, application: Application, target: str
+    autojump_clock: MockClock, lab: HttpLab, application: Application, target: str
 ) -> None:
     """A wait beyond the limit gets 503 with the limit and a remedy; other requests are answered."""
     waiting = [lab.connect() for _ in range(2)]
@@ -170,7 +174,7 @@ async def test_actions_that_take_time_leave_places_to_others(
 ) -> None:
     """Joins may look up names for minutes, and must not block health checks."""
     limits = HttpLimits(connections=4, waiting=2, acting=1)
-    async with open_lab(SomeApi(application.routes).place(), limits=limits) as lab:
+    async with open_http_lab(SomeApi(application.routes).place(), limits=limits) as lab:
         for method, target in (("GET", "/wait"), ("GET", "/stream"), ("POST", "/act")):
             await lab.connect().send(method, target)
         await wait_all_tasks_blocked()
@@ -189,7 +193,7 @@ async def test_actions_that_take_time_leave_places_to_others(
 
 
 async def test_the_place_of_a_wait_is_free_when_its_client_goes(
-    autojump_clock: MockClock, lab: Lab
+    autojump_clock: MockClock, lab: HttpLab
 ) -> None:
     """The limit of waits counts only clients that are still connected."""
     for _ in range(5):
@@ -202,7 +206,7 @@ async def test_the_place_of_a_wait_is_free_when_its_client_goes(
 
 
 async def test_nobody_loses_a_place_while_the_server_works_for_it(
-    autojump_clock: MockClock, lab: Lab, application: Application
+    autojump_clock: MockClock, lab: HttpLab, application: Application
 ) -> None:
     """If all clients are waiting for their answers, a further one is refused."""
     acting = [lab.connect() for _ in range(3)]
@@ -223,7 +227,7 @@ async def test_nobody_loses_a_place_while_the_server_works_for_it(
 
 
 async def test_a_flood_beyond_the_limit_is_closed_unheard(
-    autojump_clock: MockClock, lab: Lab
+    autojump_clock: MockClock, lab: HttpLab
 ) -> None:
     """Sending each of them a refusal would take memory too, so only some get one."""
     for _ in range(3):
@@ -240,7 +244,7 @@ async def test_a_flood_beyond_the_limit_is_closed_unheard(
 
 
 async def test_the_log_reports_closed_connections_once_in_ten_minutes(
-    autojump_clock: MockClock, lab: Lab, caplog: pytest.LogCaptureFixture
+    autojump_clock: MockClock, lab: HttpLab, caplog: pytest.LogCaptureFixture
 ) -> None:
     """One line says why connections are closed, and the remedy, however many clients come."""
     for _ in range(50):

@@ -1,7 +1,7 @@
 """Requests from web pages of other sites are refused, and requests from programs are not."""
 
 import pytest
-from virtual.http_wire import SomeApi, open_lab
+from virtual.http_wire import SomeApi, open_http_lab
 
 from gossamer.peers.system.http import HttpError, RemoteEnd, Request, Response, Route, is_local
 from gossamer.peers.system.http._request_checks import check_origin
@@ -149,7 +149,7 @@ async def test_the_guard_stands_before_every_route() -> None:
         reached.append(request.method)
         return Response(200)
 
-    async with open_lab(SomeApi([Route("POST", "/a", handler)]).place()) as lab:
+    async with open_http_lab(SomeApi([Route("POST", "/a", handler)]).place()) as lab:
         wire = lab.connect()
         refused = await wire.ask("POST", "/a", b"x", Origin="http://evil.example")
         assert refused.status == 403

@@ -2,12 +2,12 @@
 
 import pytest
 import trio
-from virtual.http_wire import Lab, Wire
+from virtual.http_wire import HttpLab, Wire
 from virtual.small_site import Application
 
 
 async def test_a_wait_ends_when_the_client_goes(
-    lab: Lab, application: Application, autojump_clock: trio.testing.MockClock
+    lab: HttpLab, application: Application, autojump_clock: trio.testing.MockClock
 ) -> None:
     """A wait ends immediately when its client closes the connection or its half of it."""
     closed, half_closed = lab.connect(), lab.connect()
@@ -25,7 +25,7 @@ async def test_a_wait_ends_when_the_client_goes(
     assert trio.current_time() < 0.1 + autojump_clock.autojump_threshold
 
 
-async def test_a_stream_ends_when_the_client_goes(lab: Lab, application: Application) -> None:
+async def test_a_stream_ends_when_the_client_goes(lab: HttpLab, application: Application) -> None:
     """A stream ends with its client even if there is nothing to send, so that no write can fail."""
     wire = lab.connect()
     await wire.send("GET", "/stream")
@@ -39,7 +39,7 @@ async def test_a_stream_ends_when_the_client_goes(lab: Lab, application: Applica
 
 
 async def test_what_changes_something_is_not_given_up_midway(
-    lab: Lab, application: Application
+    lab: HttpLab, application: Application
 ) -> None:
     """An action continues after its client has disconnected."""
     wire = lab.connect()
@@ -75,7 +75,7 @@ async def test_requests_sent_while_waiting_are_answered_after(
 
 @pytest.mark.parametrize(("size", "ended"), [(500, []), (501, ["cancelled"])])
 async def test_too_much_sent_while_waiting_ends_the_connection(
-    lab: Lab, application: Application, size: int, ended: list[str]
+    lab: HttpLab, application: Application, size: int, ended: list[str]
 ) -> None:
     """Requests that arrive early are kept in memory, so they have a limit."""
     wire = lab.connect()

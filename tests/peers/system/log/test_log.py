@@ -13,7 +13,7 @@ import trio.lowlevel
 from samples.keys import key, ring, sealer
 from trio.testing import MockClock
 from virtual.cores import about, datagram
-from virtual.http_wire import SomeApi, open_lab
+from virtual.http_wire import SomeApi, open_http_lab
 from virtual.small_site import LIMITS, Application
 from virtual.whole_peers import PORT, Town, open_town, schedule_by_seed, until, wall
 
@@ -169,7 +169,7 @@ async def test_a_fault_of_the_http_interface_is_logged_once_with_its_traceback(
     """Clients that repeat the request do not fill the disk."""
     async with (
         trio.open_nursery() as nursery,
-        open_lab(SomeApi(Application().routes).place(), limits=LIMITS) as lab,
+        open_http_lab(SomeApi(Application().routes).place(), limits=LIMITS) as lab,
     ):
         nursery.start_soon(keep_log)
         wire = lab.connect()

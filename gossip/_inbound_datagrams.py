@@ -7,7 +7,7 @@ If either of them is over, this peer answers with the later one, and acts on not
 from typing import assert_never
 
 from ._rate_limits import MISDIRECTED, UNADDRESSED, RateLimits
-from .context import Context, Outcome
+from .context import Component, Context, Outcome
 from .dissemination import Broadcaster, UnknownUpdates
 from .envelope import Refused
 from .join import PartitionHealing, SplitCoordinator
@@ -47,7 +47,7 @@ _DATAGRAM_LIMIT = 1400
 _CORRECTION_INTERVAL = 0.5
 
 
-class InboundDatagrams:
+class InboundDatagrams(Component):
     """Receives the datagrams of one peer."""
 
     def __init__(
@@ -66,12 +66,9 @@ class InboundDatagrams:
         write_acks: WriteAcks,
         heartbeat_forwarder: HeartbeatForwarder,
     ) -> None:
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._digest = context.digest
         self._pending_acks = context.pending_acks
-        self._signals = context.signals
-        self._counters = context.counters
         self._refusals = context.refusals
         self._seal = context.seal
         self._outbox = context.outbox

@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Protocol
 
-from gossamer.gossip.context import Context, Purpose
+from gossamer.gossip.context import Component, Context, Purpose
 from gossamer.gossip.membership import NameClaims, NameVerdict
 from gossamer.gossip.messages import Busy, Denial, Denied, EpochRefused, Greeting, Meeting
 from gossamer.gossip.state import (
@@ -53,19 +53,15 @@ def may_read(refusal: Refusal | Busy) -> bool:
     return isinstance(refusal, Denied) and refusal.denial == Denial.NAME
 
 
-class Handshake:
+class Handshake(Component):
     """Checks the update that a peer sends about itself in OPEN or HELLO."""
 
     def __init__(self, context: Context, name_claims: NameClaims) -> None:
-        self._me = context.me
+        super().__init__(context)
         self._name_claims = name_claims
-        self._table = context.table
         self._isolation = context.isolation
         self._clock = context.clock
         self._epochs = context.epochs
-        self._counters = context.counters
-        self._signals = context.signals
-        self._events = context.events
         context.signals.refused.listen(self._refused)
 
     def greet(self, now: float) -> Greeting:
@@ -182,16 +178,13 @@ class Encounter(Protocol):
     finished: bool
 
 
-class MeshAdmission:
+class MeshAdmission(Component):
     """Decides with which peers of other meshes this one exchanges state."""
 
     def __init__(
         self, context: Context, handshake: Handshake, mesh_ids: MeshIds, seeds: Seeds
     ) -> None:
-        self._me = context.me
-        self._table = context.table
-        self._events = context.events
-        self._signals = context.signals
+        super().__init__(context)
         self._handshake = handshake
         self._mesh_ids = mesh_ids
         self._seeds = seeds

@@ -9,7 +9,7 @@ While none of its seeds answers, the peer waits, and keeps everything that it re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from gossamer.gossip.context import Context, Exchange
+from gossamer.gossip.context import Component, Context, Exchange
 from gossamer.gossip.envelope import Refused
 from gossamer.gossip.messages import (
     Ask,
@@ -96,13 +96,12 @@ _MOVING = Meeting.REMEMBERED | Meeting.JOINING
 _Question = Callable[[Mapping[Address, int], Address, float], bool]
 
 
-class Invitations:
+class Invitations(Component):
     """Answers the meshes that contact this peer while it is alone."""
 
     def __init__(self, context: Context, mesh_ids: MeshIds, seeds: Seeds, now: float) -> None:
+        super().__init__(context)
         self._context = context
-        self._me = context.me
-        self._table = context.table
         self._mesh_ids = mesh_ids
         self._seeds = seeds
         self._seeds_first_until = now + SEEDS_FIRST

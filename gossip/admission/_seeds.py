@@ -18,7 +18,7 @@ from dataclasses import field
 from enum import Enum
 from typing import NamedTuple
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import (
     NEVER_PARTED,
     Address,
@@ -104,15 +104,11 @@ class _SeedState:
     failure: str = ""
 
 
-class Seeds:
+class Seeds(Component):
     """The seeds of one peer, and the results of its attempts."""
 
     def __init__(self, context: Context, earlier: EarlierMesh | None) -> None:
-        self._rng = context.rng
-        self._me = context.me
-        self._table = context.table
-        self._timers = context.timers
-        self._events = context.events
+        super().__init__(context)
         self._given: Given = {}
         self._seeds: dict[Address, _SeedState] = {}
         self._earlier = earlier or EarlierMesh()

@@ -9,7 +9,7 @@ between.
 from collections.abc import Sequence
 from itertools import islice
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.messages import (
     SEED_TEXT_LIMIT,
     SEEDS_TOLD,
@@ -27,14 +27,11 @@ from ._seeds import Seeds
 _ASK_AGAIN = 200
 
 
-class SplitOrders:
+class SplitOrders(Component):
     """Handles orders to part from other members."""
 
     def __init__(self, context: Context, mesh_ids: MeshIds, seeds: Seeds) -> None:
-        self._me = context.me
-        self._table = context.table
-        self._timers = context.timers
-        self._events = context.events
+        super().__init__(context)
         self._mesh_ids = mesh_ids
         self._seeds = seeds
 

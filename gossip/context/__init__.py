@@ -1,6 +1,7 @@
 """The state that all components of one peer's protocol share: identity, clock, outbox, health."""
 
 from ._context import (
+    Component as Component,
     Context as Context,
     Outbox as Outbox,
     Signals as Signals,

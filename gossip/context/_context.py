@@ -242,3 +242,20 @@ class Context:
             events=events,
             calls=[],
         )
+
+
+class Component:
+    """The base of a peer's long-lived components: what most of them need from the context."""
+
+    # Python reads the attributes of an object more slowly if it has 30 or more; slots do not count.
+    __slots__ = ("_config", "_counters", "_events", "_me", "_rng", "_signals", "_table", "_timers")
+
+    def __init__(self, context: Context) -> None:
+        self._config = context.config
+        self._rng = context.rng
+        self._me = context.me
+        self._table = context.table
+        self._timers = context.timers
+        self._signals = context.signals
+        self._counters = context.counters
+        self._events = context.events

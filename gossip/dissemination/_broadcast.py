@@ -20,7 +20,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from math import gcd, inf
 from zlib import crc32
 
-from gossamer.gossip.context import Context, Outcome
+from gossamer.gossip.context import Component, Context, Outcome
 from gossamer.gossip.messages import (
     Ack,
     LaterUpdate,
@@ -115,16 +115,11 @@ _LEAST_PADDING = 256
 _OVERHEAD = 3
 
 
-class Broadcaster:
+class Broadcaster(Component):
     """Sends datagrams, fills them with rumors, and passes on updates that are new to this peer."""
 
     def __init__(self, context: Context) -> None:
-        self._config = context.config
-        self._rng = context.rng
-        self._me = context.me
-        self._table = context.table
-        self._timers = context.timers
-        self._counters = context.counters
+        super().__init__(context)
         self._seal = context.seal
         self._outbox = context.outbox
         limit = context.config.queue_limit
@@ -451,7 +446,7 @@ class Broadcaster:
 _ORIGINS_LIMIT = 16_384
 
 
-class UnknownUpdates:
+class UnknownUpdates(Component):
     """Passes on updates of kinds that only later versions understand.
 
     Every such update begins with [kind, origin, epoch, number, ...].
@@ -468,10 +463,8 @@ class UnknownUpdates:
     """
 
     def __init__(self, context: Context, broadcaster: Broadcaster) -> None:
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._epochs = context.epochs
-        self._counters = context.counters
         self._broadcaster = broadcaster
         # By origin and kind: the last epoch and number. The latest change is at the end.
         self._last = BoundedMap[tuple[str, int], tuple[int, int]](_ORIGINS_LIMIT)

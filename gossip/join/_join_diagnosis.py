@@ -7,7 +7,7 @@ Before a line, the seeds that do not answer over TCP are pinged: a firewall may 
 from collections.abc import Iterator
 
 from gossamer.gossip.admission import Seeds
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import Address, ConditionChanged, NobodyMet, Reason
 from gossamer.gossip.sync import SILENCE, ContactPings, Exchanges, SyncExchange
 
@@ -25,7 +25,7 @@ _UNTRIED = "was not tried yet"
 _NO_SEEDS = "it has no seeds, and no member of its earlier mesh has contacted it"
 
 
-class JoinDiagnosis:
+class JoinDiagnosis(Component):
     """Reports why this peer has met no other one."""
 
     def __init__(
@@ -36,9 +36,7 @@ class JoinDiagnosis:
         contacts: ContactPings,
         joining: Joining,
     ) -> None:
-        self._me = context.me
-        self._timers = context.timers
-        self._events = context.events
+        super().__init__(context)
         self._exchanges = exchanges
         self._seeds = seeds
         self._contacts = contacts

@@ -16,7 +16,7 @@ The second half of this file handles a refusal by the mesh.
 from collections.abc import Collection
 
 from gossamer.gossip.admission import SEEDS_FIRST, Given, Invitations, MeshIds, Seeds
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.membership import LocalMember
 from gossamer.gossip.messages import Denial, Denied, EpochRefused
 from gossamer.gossip.state import (
@@ -35,7 +35,7 @@ from gossamer.gossip.util import Timer, describe_time
 _JOINS_AT_ONCE = 3
 
 
-class Joining:
+class Joining(Component):
     """Tries the seeds until one has answered, and records whether this peer has joined."""
 
     def __init__(
@@ -49,12 +49,7 @@ class Joining:
         *,
         restarted: bool,
     ) -> None:
-        self._config = context.config
-        self._me = context.me
-        self._table = context.table
-        self._timers = context.timers
-        self._signals = context.signals
-        self._events = context.events
+        super().__init__(context)
         self._exchanges = exchanges
         self._seeds = seeds
         self._mesh_ids = mesh_ids
@@ -216,7 +211,7 @@ _ASKED_AT_ONCE = 2
 _CLOSE_MS = 12 * 3600 * 1000
 
 
-class JoinRefusal:
+class JoinRefusal(Component):
     """Records why the mesh does not admit this peer, and tries again to be admitted."""
 
     def __init__(
@@ -227,13 +222,8 @@ class JoinRefusal:
         joining: Joining,
         seeds: Seeds,
     ) -> None:
-        self._config = context.config
-        self._rng = context.rng
-        self._me = context.me
+        super().__init__(context)
         self._clock = context.clock
-        self._table = context.table
-        self._timers = context.timers
-        self._events = context.events
         self._local_member = local_member
         self._name_conflict = local_member.name_conflict
         self._exchanges = exchanges

@@ -13,7 +13,7 @@ These exchanges carry nothing else.
 from bisect import bisect_left
 
 from gossamer.gossip.admission import MeshIds
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.messages import Meeting
 from gossamer.gossip.state import Member, MeshChanged, MeshesMerged
 from gossamer.gossip.sync import Exchanges, SyncExchange
@@ -25,19 +25,14 @@ _NOW_AND_THEN = 300.0
 _BEGINNING = 3000
 
 
-class MeshMerge:
+class MeshMerge(Component):
     """Merges the mesh ids of other peers, and passes on new ones."""
 
     def __init__(
         self, context: Context, mesh_ids: MeshIds, exchanges: Exchanges, now: float
     ) -> None:
-        self._config = context.config
-        self._rng = context.rng
-        self._me = context.me
+        super().__init__(context)
         self._clock = context.clock
-        self._table = context.table
-        self._timers = context.timers
-        self._events = context.events
         self._mesh_ids = mesh_ids
         self._exchanges = exchanges
         # The remaining waits; None while there are no new ids to pass on.

@@ -9,7 +9,7 @@ Peers ping dead members until they forget them, and seeds forever.
 """
 
 from gossamer.gossip.admission import MeshAdmission, Seeds
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.state import Address, Member, SeedReturned
 from gossamer.gossip.sync import AntiEntropy, ContactPings, Exchanges, SyncExchange
@@ -24,7 +24,7 @@ _RETURN_WAIT = 0.02
 _LONGEST_RETURN_WAIT = 3.0
 
 
-class PartitionHealing:
+class PartitionHealing(Component):
     """Pings dead members, and exchanges state with members that have returned."""
 
     def __init__(
@@ -39,13 +39,8 @@ class PartitionHealing:
         anti_entropy: AntiEntropy,
         now: float,
     ) -> None:
-        self._config = context.config
-        self._rng = context.rng
-        self._events = context.events
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._health = context.health
-        self._timers = context.timers
         self._membership = membership
         self._exchanges = exchanges
         self._seeds = seeds

@@ -18,7 +18,7 @@ from dataclasses import field, replace
 from enum import Enum
 
 from gossamer.gossip.admission import Handshake, MeshIds, SplitOrders, are_strange
-from gossamer.gossip.context import Context, Exchange, Identity, LocalEnd
+from gossamer.gossip.context import Component, Context, Exchange, Identity, LocalEnd
 from gossamer.gossip.messages import (
     PARTED_LIMIT,
     Busy,
@@ -180,16 +180,13 @@ Otherwise a member that leaves a little later would hide the instances of those 
 """
 
 
-class SplitCoordinator:
+class SplitCoordinator(Component):
     """Carries out the orders of this peer's operators, one at a time."""
 
     def __init__(
         self, context: Context, handshake: Handshake, mesh_ids: MeshIds, orders: SplitOrders
     ) -> None:
-        self._me = context.me
-        self._rng = context.rng
-        self._table = context.table
-        self._timers = context.timers
+        super().__init__(context)
         self._endpoint = context.endpoint
         self._calls = context.calls
         self._handshake = handshake

@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import Address, ConditionChanged, Member
 from gossamer.gossip.util import BoundedMap, Timer
 
@@ -29,7 +29,7 @@ _SEVERAL = 2
 _DEATHS_LIMIT = 256
 
 
-class RecentDeaths:
+class RecentDeaths(Component):
     """The latest deaths on evidence.
 
     Hosts limit how many ICMP errors they send (Linux: one per second and receiver, after a burst of
@@ -39,9 +39,8 @@ class RecentDeaths:
     """
 
     def __init__(self, context: Context) -> None:
+        super().__init__(context)
         self._lately = _LATELY * context.config.probe_interval
-        self._rng = context.rng
-        self._table = context.table
         # Members' addresses that their hosts reported as unreachable, and when.
         self._closed = BoundedMap[Address, float](_DEATHS_LIMIT)
         # The host, zone and time of each death.
@@ -97,7 +96,7 @@ class UrgentProbe(NamedTuple):
     """Whether it was chosen at random, and not because of something known about it."""
 
 
-class UrgentProbes:
+class UrgentProbes(Component):
     """The queue of probes out of turn, and its budget."""
 
     def __init__(
@@ -109,14 +108,10 @@ class UrgentProbes:
         probe: Callable[[UrgentProbe, float], None],
     ) -> None:
         """`probe` is called for each member, as the budget of the period allows."""
+        super().__init__(context)
         self._interval = context.config.probe_interval
         self._is_enabled = context.config.witnesses
-        self._timers = context.timers
-        self._rng = context.rng
-        self._me = context.me
-        self._table = context.table
         self._answers = context.answers
-        self._events = context.events
         self._deaths = deaths
         self._suspicions = suspicions
         self._probe_order = probe_order

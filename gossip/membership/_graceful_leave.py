@@ -5,7 +5,7 @@ It does not rely on rumors alone, because the process may exit before they have 
 
 from collections.abc import Callable
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import LeaveNotice
 from gossamer.gossip.state import Address, LeaveCompleted
@@ -17,19 +17,14 @@ _RECIPIENTS = 8
 _ACKNOWLEDGED = 3
 
 
-class GracefulLeave:
+class GracefulLeave(Component):
     """Sends this peer's leave to members, and waits for acknowledgements."""
 
     def __init__(
         self, context: Context, broadcaster: Broadcaster, *, is_meeting: Callable[[], bool]
     ) -> None:
-        self._config = context.config
-        self._rng = context.rng
-        self._me = context.me
-        self._table = context.table
-        self._timers = context.timers
+        super().__init__(context)
         self._pending_acks = context.pending_acks
-        self._events = context.events
         self._broadcaster = broadcaster
         # Whether an exchange is running: its other side may know us before we know it.
         self._is_meeting = is_meeting

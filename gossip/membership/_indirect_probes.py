@@ -9,7 +9,7 @@ A relay always answers, with one of three results:
   the path to it work).
 """
 
-from gossamer.gossip.context import Context, SequenceNumbers
+from gossamer.gossip.context import Component, Context, SequenceNumbers
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ack, Gone, Nack, Ping, PingFlags, PingReq, Relayed
 from gossamer.gossip.paths import PathFaults
@@ -19,16 +19,15 @@ from gossamer.gossip.util import Timer, slotted
 from ._membership import Membership
 
 
-class PingResponder:
+class PingResponder(Component):
     """Answers pings."""
 
     def __init__(
         self, context: Context, broadcaster: Broadcaster, membership: Membership, paths: PathFaults
     ) -> None:
-        self._me = context.me
+        super().__init__(context)
         self._digest = context.digest
         self._clock = context.clock
-        self._signals = context.signals
         self._broadcaster = broadcaster
         self._membership = membership
         self._paths = paths
@@ -68,18 +67,15 @@ class Relay:
     timer: Timer
 
 
-class Relays:
+class Relays(Component):
     """The pings that other peers have asked for, until they are answered."""
 
     def __init__(
         self, context: Context, broadcaster: Broadcaster, sequence: SequenceNumbers
     ) -> None:
-        self._config = context.config
-        self._table = context.table
+        super().__init__(context)
         self._digest = context.digest
-        self._timers = context.timers
         self._pending_acks = context.pending_acks
-        self._counters = context.counters
         self._broadcaster = broadcaster
         self._sequence = sequence
         # By the sequence number of this peer's own ping.

@@ -7,7 +7,7 @@ If another running process has the same name, _name_conflict.py decides which of
 An outdated update about this peer is answered with the current one.
 """
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import MEMBERSHIP, Broadcaster
 from gossamer.gossip.state import (
     EPOCH_LIMIT,
@@ -28,21 +28,15 @@ from ._name_conflict import NameConflictResolver
 _RAISE_INTERVAL = 1.0
 
 
-class LocalMember:
+class LocalMember(Component):
     """Keeps this peer's epoch and incarnation above those of any update against it."""
 
     def __init__(self, context: Context, broadcaster: Broadcaster) -> None:
-        self._config = context.config
-        self._me = context.me
+        super().__init__(context)
         self._clock = context.clock
         self._epochs = context.epochs
-        self._table = context.table
         self._store = context.store
         self._health = context.health
-        self._signals = context.signals
-        self._counters = context.counters
-        self._events = context.events
-        self._timers = context.timers
         self._broadcaster = broadcaster
         self._announced_at = float("-inf")
         self._raised_at = float("-inf")

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import Literal
 
-from gossamer.gossip.context import Context, Outcome
+from gossamer.gossip.context import Component, Context, Outcome
 from gossamer.gossip.dissemination import MEMBERSHIP, Broadcaster
 from gossamer.gossip.paths import Unreached
 from gossamer.gossip.state import (
@@ -52,7 +52,7 @@ Channel = Literal["rumor", "exchange", "direct", "met"]
 """
 
 
-class Membership:
+class Membership(Component):
     """The member table, with the rules by which updates change it."""
 
     def __init__(
@@ -65,16 +65,11 @@ class Membership:
         left_by: Callable[[str], int],
     ) -> None:
         """`left_by` returns the epoch of an absent owner's part, or -1 if there is none."""
-        self._config = context.config
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._digest = context.digest
         self._epochs = context.epochs
         self._isolation = context.isolation
         self._clock = context.clock
-        self._signals = context.signals
-        self._counters = context.counters
-        self._events = context.events
         self._broadcaster = broadcaster
         self._probe_order = probe_order
         self._local_member = local_member

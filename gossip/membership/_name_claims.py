@@ -10,7 +10,7 @@ The ping contains the newcomer's address, so the member learns of its rival.
 from collections.abc import Callable
 from enum import Enum
 
-from gossamer.gossip.context import Context, ProbeExchange, ProbeResult, SequenceNumbers
+from gossamer.gossip.context import Component, Context, ProbeExchange, ProbeResult, SequenceNumbers
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import Address, Member, MemberUpdate
@@ -44,15 +44,14 @@ class _NameQuery:
     concluded_at: float = 0.0
 
 
-class NameClaims:
+class NameClaims(Component):
     """Asks members whether they still run, and caches the results for a moment."""
 
     def __init__(
         self, context: Context, broadcaster: Broadcaster, sequence: SequenceNumbers
     ) -> None:
-        self._config = context.config
+        super().__init__(context)
         self._endpoint = context.endpoint
-        self._timers = context.timers
         self._open = context.pending_acks
         self._calls = context.calls
         self._broadcaster = broadcaster

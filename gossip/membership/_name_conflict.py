@@ -23,7 +23,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Literal
 
-from gossamer.gossip.context import REFUSAL, Context, Exchange, LocalEnd
+from gossamer.gossip.context import REFUSAL, Component, Context, Exchange, LocalEnd
 from gossamer.gossip.messages import Frame, Hello, Open
 from gossamer.gossip.state import (
     EPOCH_LIMIT,
@@ -129,7 +129,7 @@ _INHERITS_FOR = 30.0
 _SMALL_MESH = 8
 
 
-class NameConflictResolver:
+class NameConflictResolver(Component):
     """Tracks other processes with this peer's name, and decides whether this peer keeps it."""
 
     def __init__(
@@ -141,17 +141,13 @@ class NameConflictResolver:
         refute: Callable[[int, float], None],
     ) -> None:
         """`raise_epoch` outbids a rival's epoch, `refute` one that no running process has."""
+        super().__init__(context)
         self._patience = context.config.probe_interval
         self._endpoint = context.endpoint
         self._calls = context.calls
-        self._me = context.me
         self._clock = context.clock
-        self._table = context.table
         self._store = context.store
         self._isolation = context.isolation
-        self._counters = context.counters
-        self._events = context.events
-        self._signals = context.signals
         self._announce = announce
         self._raise_epoch = raise_epoch
         self._refute = refute

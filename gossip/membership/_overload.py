@@ -13,7 +13,7 @@ ten.
 So a peer announces it at most once in ten minutes.
 """
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import ConditionChanged, Member, MemberFlags, Reason, read_tail
 from gossamer.gossip.util import BoundedMap
 
@@ -32,14 +32,12 @@ _REASON = Reason(
 )
 
 
-class Overload:
+class Overload(Component):
     """Notices that this peer answers late, and announces it."""
 
     def __init__(self, context: Context, local_member: LocalMember) -> None:
-        self._me = context.me
+        super().__init__(context)
         self._limit = context.config.probe_timeout / 2
-        self._timers = context.timers
-        self._events = context.events
         self._local_member = local_member
         self._until: float | None = None
         self._announced_at = float("-inf")

@@ -29,7 +29,7 @@ It counts against its target only if the target's host has answered, or if many 
 from collections.abc import Iterator
 from dataclasses import field
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.paths import PathFaults
 from gossamer.gossip.state import Address, ConditionChanged, IsolationChanged, Member
 from gossamer.gossip.util import BoundedMap, Timer, slotted
@@ -127,7 +127,7 @@ class ActiveProbe:
 _SILENT_RELAYS = 2
 
 
-class ProbeResults:
+class ProbeResults(Component):
     """Judges the probes of this peer."""
 
     def __init__(
@@ -138,13 +138,10 @@ class ProbeResults:
         deaths: RecentDeaths,
         urgent: UrgentProbes,
     ) -> None:
-        self._config = context.config
-        self._table = context.table
+        super().__init__(context)
         self._health = context.health
         self._isolation = context.isolation
         self._answers = context.answers
-        self._counters = context.counters
-        self._events = context.events
         self._membership = membership
         self._unreached = membership.unreached
         self._deaths = deaths

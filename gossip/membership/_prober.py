@@ -26,7 +26,7 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from heapq import nlargest
 
-from gossamer.gossip.context import Context, ProbeExchange, ProbeResult, SequenceNumbers
+from gossamer.gossip.context import Component, Context, ProbeExchange, ProbeResult, SequenceNumbers
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ack, Ping, PingFlags, PingReq
 from gossamer.gossip.paths import PathFaults
@@ -51,7 +51,7 @@ _DRAWN = 16
 _LIMIT = 256
 
 
-class RelayPicker:
+class RelayPicker(Component):
     """Chooses the relays for a probe.
 
     Members that were heard within the last few periods come first, so that a peer that has lost
@@ -60,10 +60,8 @@ class RelayPicker:
     """
 
     def __init__(self, context: Context) -> None:
+        super().__init__(context)
         self._lately = _LATELY * context.config.probe_interval
-        self._rng = context.rng
-        self._me = context.me
-        self._table = context.table
         # The last relay that reached each member: it may be one of the few that can.
         self._proven = BoundedMap[str, str](_LIMIT)
         # Members whose hosts reported that they are gone, and when.
@@ -107,7 +105,7 @@ _LOOK_UPS = 10
 _CLOCK_PERIODS = 8
 
 
-class Prober:
+class Prober(Component):
     """Probes one member each period, and more while members are being lost."""
 
     def __init__(
@@ -119,22 +117,15 @@ class Prober:
         paths: PathFaults,
         sequence: SequenceNumbers,
     ) -> None:
+        super().__init__(context)
         self._paths = paths
         self._sequence = sequence
         self._endpoint = context.endpoint
-        self._config = context.config
-        self._rng = context.rng
-        self._me = context.me
-        self._table = context.table
         self._clock = context.clock
         self._health = context.health
         self._isolation = context.isolation
         self._answers = context.answers
-        self._timers = context.timers
-        self._signals = context.signals
         self._pending_acks = context.pending_acks
-        self._counters = context.counters
-        self._events = context.events
         self._calls = context.calls
         self._broadcaster = broadcaster
         self._membership = membership

@@ -20,7 +20,7 @@ from dataclasses import replace
 from functools import partial
 from math import log, log10
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import MEMBERSHIP, Broadcaster
 from gossamer.gossip.state import Member, MemberSuspected, MemberUpdate, Status
 from gossamer.gossip.util import Timer
@@ -95,7 +95,7 @@ _NOTIFIED = 64
 _PATIENCE = 3
 
 
-class DeferredSuspicions:
+class DeferredSuspicions(Component):
     """Mass accusations: one exchange accuses many members that are alive here.
 
     The usual cause is a healed partition, where each side had declared the other dead.
@@ -111,10 +111,7 @@ class DeferredSuspicions:
         broadcaster: Broadcaster,
         suspect: Callable[[MemberUpdate, str, float], object],
     ) -> None:
-        self._config = context.config
-        self._rng = context.rng
-        self._table = context.table
-        self._timers = context.timers
+        super().__init__(context)
         self._broadcaster = broadcaster
         self._suspect = suspect
         # By the accused member's name, with the peer that sent the accusation.
@@ -164,7 +161,7 @@ class DeferredSuspicions:
 _URGENT_SUSPICIONS = 8
 
 
-class Suspicions:
+class Suspicions(Component):
     """The suspects in the member table, each with the timer that ends its suspicion."""
 
     def __init__(
@@ -180,16 +177,9 @@ class Suspicions:
         Its arguments are the suspect, the first accuser, whether the suspect's host refused this
         peer, and the time.
         """
-        self._config = context.config
-        self._counters = context.counters
-        self._rng = context.rng
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._isolation = context.isolation
         self._answers = context.answers
-        self._signals = context.signals
-        self._timers = context.timers
-        self._events = context.events
         self._broadcaster = broadcaster
         self._probe_order = probe_order
         self._time_is_over = time_is_over

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from itertools import islice
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import (
@@ -34,7 +34,7 @@ _GONE_LIMIT = 4096
 _TOMBSTONE_LIMIT = 20_000
 
 
-class Tombstones:
+class Tombstones(Component):
     """The last epoch of each forgotten member.
 
     Without it, a late update about the ended epoch would bring the member back.
@@ -42,10 +42,8 @@ class Tombstones:
 
     def __init__(self, context: Context, *, left_by: Callable[[str], int]) -> None:
         """`left_by` returns the epoch of an absent owner's part, or -1 if there is none."""
-        self._config = context.config
-        self._table = context.table
+        super().__init__(context)
         self._clock = context.clock
-        self._events = context.events
         self._left_by = left_by
         # By name: last epoch, time of forgetting, and whether the member had left.
         self._tombstones = BoundedMap[str, tuple[int, float, bool]](_TOMBSTONE_LIMIT)
@@ -115,7 +113,7 @@ _PINGS = 3
 _Lives = dict[str, int]
 
 
-class Removals:
+class Removals(Component):
     """Removes members in batches, and first pings those that may be alive."""
 
     def __init__(
@@ -126,12 +124,8 @@ class Removals:
         turn: Callable[[Member, MemberUpdate, bytes, str, float], None],
     ) -> None:
         """`turn` writes an update into a row, and broadcasts it."""
-        self._config = context.config
-        self._me = context.me
-        self._rng = context.rng
-        self._table = context.table
+        super().__init__(context)
         self._store = context.store
-        self._timers = context.timers
         self._broadcaster = broadcaster
         self._turn = turn
         # As large as the table, so that every member can wait here.

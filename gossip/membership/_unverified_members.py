@@ -24,7 +24,7 @@ A newcomer accepts everything in its first exchange, because it has nothing to c
 
 from collections.abc import Callable
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import Address, Member, MemberUpdate, encoded_update, update_about
@@ -56,7 +56,7 @@ class _Candidate:
     timer: Timer | None = None
 
 
-class UnverifiedMembers:
+class UnverifiedMembers(Component):
     """Decides which unknown members are listed immediately, and pings the others."""
 
     def __init__(
@@ -68,13 +68,9 @@ class UnverifiedMembers:
         drop: Callable[[Member], None],
     ) -> None:
         """`enlist` takes a new member that answered, `drop` a listed one that did not."""
-        self._config = context.config
-        self._rng = context.rng
-        self._table = context.table
+        super().__init__(context)
         self._store = context.store
-        self._timers = context.timers
         self._pending_acks = context.pending_acks
-        self._counters = context.counters
         self._broadcaster = broadcaster
         self._unverified = unverified
         self._enlist = enlist

@@ -18,7 +18,7 @@ The first answer ends the report.
 from collections.abc import Callable, Iterator
 from math import inf
 
-from gossamer.gossip.context import Context, SequenceNumbers
+from gossamer.gossip.context import Component, Context, SequenceNumbers
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ping, PingFlags
 from gossamer.gossip.state import (
@@ -96,7 +96,7 @@ _ASKED_PERIODS = 30
 _STREAM_LEAST = 2.0
 
 
-class PathFaults:
+class PathFaults(Component):
     """Tests the paths to members, and reports which ones have faults."""
 
     def __init__(
@@ -107,13 +107,7 @@ class PathFaults:
         *,
         probe_soon: Callable[[str], None],
     ) -> None:
-        self._config = context.config
-        self._rng = context.rng
-        self._me = context.me
-        self._table = context.table
-        self._counters = context.counters
-        self._events = context.events
-        self._signals = context.signals
+        super().__init__(context)
         self._broadcaster = broadcaster
         self._probe_soon = probe_soon
         self._probes = PathProbes(context, broadcaster, sequence, self._answered)

@@ -22,7 +22,7 @@ If there are any, only their pings count.
 from collections import Counter
 from collections.abc import Callable
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import (
     Address,
     ConditionChanged,
@@ -41,7 +41,7 @@ from gossamer.gossip.state import (
 from gossamer.gossip.util import BoundedMap, Timer
 
 
-class OutOfReach:
+class OutOfReach(Component):
     """Members that share no IP version with this peer.
 
     Both sides know of each other only through members that have both versions.
@@ -49,8 +49,7 @@ class OutOfReach:
     """
 
     def __init__(self, context: Context) -> None:
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
 
     def describe(self, name: str) -> str:
         """Return why a member is out of reach, without its name."""
@@ -143,15 +142,12 @@ _LATELY = 10
 _OBSERVERS_LIMIT = 256
 
 
-class SelfReachability:
+class SelfReachability(Component):
     """Notices whether other members reach this peer at its address."""
 
     def __init__(self, context: Context, *, renew: Callable[[float], None]) -> None:
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._interval = context.config.probe_interval
-        self._timers = context.timers
-        self._events = context.events
         self._renew = renew
         # The last member that pinged this peer at its present address, and when.
         self._pinger: str | None = None

@@ -15,7 +15,7 @@ from dataclasses import field
 from functools import partial
 from math import inf
 
-from gossamer.gossip.context import Context, SequenceNumbers
+from gossamer.gossip.context import Component, Context, SequenceNumbers
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import MARKS_LIMIT, Ack, Renew
 from gossamer.gossip.state import Address, LeasesRenewed, RenewalsHeard
@@ -34,20 +34,16 @@ class _Renewal:
     sent: int = 0
 
 
-class HeartbeatForwarder:
+class HeartbeatForwarder(Component):
     """Forwards heartbeats to owners, and receives those for this peer's own leases."""
 
     def __init__(
         self, context: Context, broadcaster: Broadcaster, sequence: SequenceNumbers
     ) -> None:
+        super().__init__(context)
         self._patience = context.config.probe_timeout / 2
-        self._me = context.me
         self._digest = context.digest
-        self._table = context.table
-        self._timers = context.timers
         self._pending_acks = context.pending_acks
-        self._counters = context.counters
-        self._events = context.events
         self._broadcaster = broadcaster
         self._sequence = sequence
         self._gathered: dict[str, _Renewal] = {}

@@ -15,7 +15,7 @@ When the part is full, reminders are removed to make room.
 from collections.abc import Callable, Mapping, Sequence
 from math import inf
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import REGISTRY, Broadcaster
 from gossamer.gossip.messages import encode_delta, encode_head
 from gossamer.gossip.state import (
@@ -59,21 +59,16 @@ def rumor_limit(context: Context) -> int:
     return context.config.packet_limit - context.seal.overhead - NAME_LIMIT - _BODY_COST
 
 
-class LocalState:
+class LocalState(Component):
     """Writes this peer's part, and announces its changes."""
 
     def __init__(
         self, context: Context, broadcaster: Broadcaster, *, overtaken: Callable[[int, float], None]
     ) -> None:
-        self._config = context.config
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._store = context.store
         self._digest = context.digest
         self._epochs = context.epochs
-        self._timers = context.timers
-        self._counters = context.counters
-        self._events = context.events
         self._broadcaster = broadcaster
         # Called if other peers have records of this name from this peer's epoch or a later one.
         self._overtaken = overtaken

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import field
 from functools import partial
 
-from gossamer.gossip.context import Context, Outcome
+from gossamer.gossip.context import Component, Context, Outcome
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Delta, encode_head
 from gossamer.gossip.util import BoundedMap, slotted
@@ -24,16 +24,14 @@ class PendingDelta:
     source: str
 
 
-class ReorderBuffer:
+class ReorderBuffer(Component):
     """Deltas that arrived out of order.
 
     If the missing delta does not arrive in time, the whole part is requested.
     """
 
     def __init__(self, context: Context) -> None:
-        self._timers = context.timers
-        self._signals = context.signals
-        self._counters = context.counters
+        super().__init__(context)
         self._waiting: dict[str, list[PendingDelta]] = {}
 
     def __len__(self) -> int:
@@ -92,7 +90,7 @@ class _PendingLife:
     """By the version that each one follows."""
 
 
-class UnannouncedEpochs:
+class UnannouncedEpochs(Component):
     """Changes from a later epoch of a member that is alive under an earlier one.
 
     The member may have restarted, and its announcement is still on its way.
@@ -111,12 +109,9 @@ class UnannouncedEpochs:
         *,
         merge: Callable[[Delta, bytes, str, float], object],
     ) -> None:
+        super().__init__(context)
         self._warn_after = _WARN_AFTER * context.config.probe_interval
-        self._table = context.table
         self._store = context.store
-        self._timers = context.timers
-        self._signals = context.signals
-        self._counters = context.counters
         self._broadcaster = broadcaster
         self._merge = merge
         self._lives = BoundedMap[tuple[str, int], _PendingLife](_LIVES_LIMIT)

@@ -10,7 +10,7 @@ others.
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from gossamer.gossip.context import Context, Outcome
+from gossamer.gossip.context import Component, Context, Outcome
 from gossamer.gossip.dissemination import REGISTRY, Broadcaster
 from gossamer.gossip.messages import Delta, Head, encode_dropped, encode_head, encode_part
 from gossamer.gossip.state import Operation, OwnerState, PartChanged, PartDropped, operation_size
@@ -36,7 +36,7 @@ class AbsentOwners(dict[str, tuple[int, float]]):
         return self.get(owner, (-1, 0.0))[0]
 
 
-class Replicas:
+class Replicas(Component):
     """The parts of other owners, with the rules by which updates change them."""
 
     def __init__(
@@ -47,16 +47,10 @@ class Replicas:
         absent_owners: AbsentOwners,
         now: float,
     ) -> None:
-        self._config = context.config
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._store = context.store
         self._digest = context.digest
         self._epochs = context.epochs
-        self._timers = context.timers
-        self._signals = context.signals
-        self._counters = context.counters
-        self._events = context.events
         self._broadcaster = broadcaster
         self._own = own
         self.absent_owners = absent_owners

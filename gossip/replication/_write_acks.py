@@ -9,7 +9,7 @@ To know whether a change would survive this peer, a caller asks for a number of 
 
 from dataclasses import dataclass, field
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import ReceiptReply, ReceiptRequest
 from gossamer.gossip.util import BoundedMap
@@ -37,16 +37,12 @@ class WriteAck:
         return len(self.holders) >= self.wanted
 
 
-class WriteAcks:
+class WriteAcks(Component):
     """Asks members for a version of this peer's part until enough of them have confirmed."""
 
     def __init__(self, context: Context, broadcaster: Broadcaster) -> None:
-        self._rng = context.rng
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._store = context.store
-        self._timers = context.timers
-        self._counters = context.counters
         self._broadcaster = broadcaster
         self._open = BoundedMap[int, WriteAck](_OPEN_LIMIT)
         self._sequence = 0

@@ -13,7 +13,7 @@ In metrics, such an exchange has the purpose `repair`.
 from collections import deque
 
 from gossamer.gossip.admission import Seeds
-from gossamer.gossip.context import Context, SequenceNumbers
+from gossamer.gossip.context import Component, Context, SequenceNumbers
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import Ping
 from gossamer.gossip.replication import Replicas
@@ -31,14 +31,12 @@ from ._push_pull import SyncExchange
 _CONTACTS_LIMIT = 64
 
 
-class ContactPings:
+class ContactPings(Component):
     """Pings members and addresses, and reports the answers."""
 
     def __init__(self, context: Context, broadcaster: Broadcaster, seeds: Seeds) -> None:
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._pending_acks = context.pending_acks
-        self._signals = context.signals
         self._broadcaster = broadcaster
         self._seeds = seeds
         self._addresses = BoundedMap[int, Address](_CONTACTS_LIMIT)
@@ -116,7 +114,7 @@ _COMPARED_FOR = 10.0
 _SECOND_LOOKS = (0.25, 0.8)
 
 
-class AntiEntropy:
+class AntiEntropy(Component):
     """Compares digests, and begins an exchange if they stay different."""
 
     def __init__(
@@ -128,13 +126,8 @@ class AntiEntropy:
         contacts: ContactPings,
         now: float,
     ) -> None:
-        self._config = context.config
-        self._counters = context.counters
-        self._rng = context.rng
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._digest = context.digest
-        self._timers = context.timers
         self._broadcaster = broadcaster
         self._replicas = replicas
         self._exchanges = exchanges

@@ -10,7 +10,7 @@ owner is gone.
 
 from dataclasses import field
 
-from gossamer.gossip.context import Context
+from gossamer.gossip.context import Component, Context
 from gossamer.gossip.paths import PathFaults
 from gossamer.gossip.replication import Replicas
 from gossamer.gossip.state import ConditionChanged, MissingChanged, MissingPart, Reason
@@ -33,12 +33,11 @@ class _Wanted:
     not_before: float = 0.0
 
 
-class Fetches:
+class Fetches(Component):
     """The parts that are still to be fetched, by the peer that announced them."""
 
     def __init__(self, context: Context, exchanges: Exchanges) -> None:
-        self._table = context.table
-        self._timers = context.timers
+        super().__init__(context)
         self._exchanges = exchanges
         self._wanted: dict[str, _Wanted] = {}
         context.signals.part_wanted.listen(self.want)
@@ -141,7 +140,7 @@ class _LackedPart:
     why: str = "no member was asked for them yet"
 
 
-class MissingParts:
+class MissingParts(Component):
     """Tracks missing parts until they have arrived."""
 
     def __init__(
@@ -152,12 +151,8 @@ class MissingParts:
         fetches: Fetches,
         paths: PathFaults,
     ) -> None:
-        self._rng = context.rng
-        self._me = context.me
-        self._table = context.table
+        super().__init__(context)
         self._clock = context.clock
-        self._timers = context.timers
-        self._events = context.events
         self._replicas = replicas
         self._fetches = fetches
         self._paths = paths

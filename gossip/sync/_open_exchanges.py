@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from gossamer.gossip.context import REFUSAL, Context, Purpose
+from gossamer.gossip.context import REFUSAL, Component, Context, Purpose
 from gossamer.gossip.envelope import ForeignKey, describe_key
 from gossamer.gossip.messages import Denial, Denied
 from gossamer.gossip.state import Address, Member, format_address
@@ -18,13 +18,11 @@ _BUSY_MS = (100, 400)
 _BROUGHT_WINDOW = 10.0
 
 
-class InboundLimits:
+class InboundLimits(Component):
     """The slots for inbound exchanges, and the number of items that each host sent recently."""
 
     def __init__(self, context: Context, now: float) -> None:
-        self._config = context.config
-        self._rng = context.rng
-        self._counters = context.counters
+        super().__init__(context)
         self.slots = FairSlots(context.config.inbound_exchanges)
         # The number of items from each host that was served in this window.
         self._brought: dict[str, int] = {}
@@ -55,7 +53,7 @@ _OUTBOUND_LIMIT = 6
 _FIRST_FRAME = 2.0
 
 
-class Exchanges:
+class Exchanges(Component):
     """Begins and accepts exchanges, and announces their end.
 
     The listeners of `ended` receive the exchange, the reason if it failed (else None), and the
@@ -63,11 +61,8 @@ class Exchanges:
     """
 
     def __init__(self, context: Context, sync_context: SyncContext, now: float) -> None:
+        super().__init__(context)
         self._context = context
-        self._config = context.config
-        self._me = context.me
-        self._signals = context.signals
-        self._counters = context.counters
         self._calls = context.calls
         self._sync_context = sync_context
         self.inbound_limits = InboundLimits(context, now)

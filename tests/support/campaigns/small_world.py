@@ -465,7 +465,7 @@ class SmallWorld(ModelledWorld):
             super().heal()
 
     def settle(self) -> float:
-        """As `ModelledWorld.settle`, in which frozen processes continue, and learn what they missed."""
+        """As `ModelledWorld.settle`: frozen processes continue, and learn what they missed."""
         self._faulty_at = self.mesh.now
         return super().settle()
 

@@ -33,51 +33,36 @@ from .membership import (
 from .paths import OutOfReach, PathFaults, SelfReachability
 from .replication import AbsentOwners, HeartbeatForwarder, LocalState, Replicas, WriteAcks
 from .sync import AntiEntropy, ContactPings, Exchanges, Fetches, MissingParts, SyncContext
-from .util import PROTOCOL, Kind, Metric, Statistic, measured
+from .util import PROTOCOL, Metric, gauge, measured
 
 _STATISTICS = (
-    Statistic(
-        "timers",
-        "gossamer_timers",
-        Kind.GAUGE,
-        "timers",
-        "Running timers of the protocol.",
-    ),
-    Statistic(
+    gauge("timers", "timers", "Running timers of the protocol."),
+    gauge(
         "health",
-        "gossamer_health_score",
-        Kind.GAUGE,
         "points",
         "Lifeguard's local health score: 0 is healthy, and more makes this peer more patient.",
+        name="health_score",
         in_info=False,
     ),
-    Statistic(
+    gauge(
         "joined",
-        "gossamer_joined",
-        Kind.GAUGE,
         "bool",
         "Whether this peer has met another, or has begun a mesh (1), or not (0).",
         in_info=False,
     ),
-    Statistic(
+    gauge(
         "isolated",
-        "gossamer_isolated",
-        Kind.GAUGE,
         "bool",
         "Whether most recent probes failed, so that this peer accuses no member (1), or not (0).",
         in_info=False,
     ),
-    Statistic(
+    gauge(
         "path_faults",
-        "gossamer_path_faults",
-        Kind.GAUGE,
         "members",
         "Living members with a path fault: some packets to or from them are lost.",
     ),
-    Statistic(
+    gauge(
         "missing_parts",
-        "gossamer_missing_parts",
-        Kind.GAUGE,
         "members",
         "Members whose latest registrations this peer could not fetch for 30 s or more.",
     ),

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from math import ceil, inf, log10
 
-from gossamer.gossip.util import GossipConfig, Kind, Statistic, family, slotted
+from gossamer.gossip.util import GossipConfig, Kind, counter, family, slotted
 
 # Below ten members, the tree alone would use up all sends. During a new partition all of these can
 # be lost, and digests do not show an accusation that only one peer knows.
@@ -246,10 +246,8 @@ RUMORS = (
         "class",
         {f"rumors_{kind.name}": kind.name for kind in CLASSES},
     ),
-    Statistic(
+    counter(
         "rumors_dropped",
-        "gossamer_rumors_dropped_total",
-        Kind.COUNTER,
         "rumors",
         "Updates that were dropped from a full queue; repair delivers them.",
     ),

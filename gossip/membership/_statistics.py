@@ -1,42 +1,27 @@
 """The metrics of membership."""
 
 from gossamer.gossip.state import Status
-from gossamer.gossip.util import Kind, Statistic, family
+from gossamer.gossip.util import Kind, Statistic, family, gauge
 
 MEMBERS = (
     *(
-        Statistic(
+        gauge(
             f"members_{status.label}",
-            "gossamer_members",
-            Kind.GAUGE,
             "members",
             "Members that this peer lists, itself included, by status.",
-            (("status", status.label),),
+            name="members",
+            labels=(("status", status.label),),
             in_info=False,
         )
         for status in Status
     ),
-    Statistic(
-        "suspicions",
-        "gossamer_suspicions",
-        Kind.GAUGE,
-        "members",
-        "Members whose suspicion has not ended yet.",
-    ),
-    Statistic(
+    gauge("suspicions", "members", "Members whose suspicion has not ended yet."),
+    gauge(
         "doubts",
-        "gossamer_doubts",
-        Kind.GAUGE,
         "accusations",
         "Accusations from one large batch, whose members still have time to refute them.",
     ),
-    Statistic(
-        "removals",
-        "gossamer_removals",
-        Kind.GAUGE,
-        "members",
-        "Members that wait to be removed, on behalf of an operator.",
-    ),
+    gauge("removals", "members", "Members that wait to be removed, on behalf of an operator."),
     *family(
         "gossamer_tombstones",
         Kind.GAUGE,

@@ -1,26 +1,16 @@
 """The metrics of replication."""
 
-from gossamer.gossip.util import Kind, Statistic, family
+from gossamer.gossip.util import Kind, family, gauge
 
 REPLICAS = (
-    Statistic(
+    gauge(
         "parts",
-        "gossamer_parts",
-        Kind.GAUGE,
         "parts",
         "Parts that this peer stores, including its own, of owners that have published something.",
     ),
-    Statistic(
-        "records",
-        "gossamer_records",
-        Kind.GAUGE,
-        "records",
-        "Records in the parts that this peer stores.",
-    ),
-    Statistic(
+    gauge("records", "records", "Records in the parts that this peer stores."),
+    gauge(
         "record_bytes",
-        "gossamer_record_bytes",
-        Kind.GAUGE,
         "bytes",
         "Size of the records that this peer stores, as it counts against the limit.",
     ),
@@ -32,10 +22,8 @@ REPLICAS = (
         "kind",
         {"part_tombstones": "part"},
     ),
-    Statistic(
+    gauge(
         "waiting_deltas",
-        "gossamer_waiting_deltas",
-        Kind.GAUGE,
         "deltas",
         "Changes that arrived before an earlier change, or before their owner's new epoch.",
     ),

@@ -48,7 +48,9 @@ from ._statistics import (
     Statistic as Statistic,
     Value as Value,
     by_key as by_key,
+    counter as counter,
     family as family,
+    gauge as gauge,
     measured as measured,
 )
 from ._timers import Signal as Signal, Timer as Timer, Timers as Timers

@@ -13,7 +13,7 @@ from typing import ParamSpec, TypeVar
 from ._bounded_maps import BoundedMap
 from ._dataclasses import frozen
 from ._formatting import describe_error
-from ._statistics import Kind, Metric, Statistic
+from ._statistics import Metric, counter
 
 SET_ASIDE_LIMIT = 64
 """Limit for the records that are listed by name; all are counted."""
@@ -21,10 +21,8 @@ SET_ASIDE_LIMIT = 64
 P = ParamSpec("P")
 T = TypeVar("T")
 
-SET_ASIDE = Statistic(
+SET_ASIDE = counter(
     "set_aside",
-    "gossamer_set_aside_total",
-    Kind.COUNTER,
     "errors",
     "Records and events that this peer set aside because it could not read or show them.",
 )

@@ -5,9 +5,9 @@ kind, a unit, labels and a sentence.
 `info` shows numbers by their keys, metrics show them by name and labels; both are made from these
 tables.
 
+Declare one with `counter` or `gauge`, and several values of one label with `family`.
 To count, call `counters.add(key)`, or return the value under its key where the room calls
 `measured`.
-Use `family` for several values of one label.
 Only a new room has to add its `metrics()` to `Peer.metrics`.
 """
 
@@ -17,6 +17,8 @@ from enum import StrEnum
 from itertools import accumulate
 
 from ._dataclasses import late_dataclass
+
+Labels = tuple[tuple[str, str], ...]
 
 
 class Kind(StrEnum):
@@ -44,7 +46,7 @@ class Statistic:
     unit: str
     """The things that are counted, or the base unit of the value."""
     sentence: str
-    labels: tuple[tuple[str, str], ...] = ()
+    labels: Labels = ()
     in_info: bool = True
     """Whether `info` lists it among its counters; histograms never are."""
 
@@ -123,6 +125,21 @@ class Histogram:
         return Distribution(tuple(zip(bounds, accumulate(self._counts), strict=True)), self._sum)
 
 
+def counter(
+    key: str, unit: str, sentence: str, *, name: str = "", labels: Labels = (), in_info: bool = True
+) -> Statistic:
+    """Declare the counter `gossamer_NAME_total`; `name` defaults to the key."""
+    name = f"gossamer_{name or key}_total"
+    return Statistic(key, name, Kind.COUNTER, unit, sentence, labels, in_info)
+
+
+def gauge(
+    key: str, unit: str, sentence: str, *, name: str = "", labels: Labels = (), in_info: bool = True
+) -> Statistic:
+    """Declare the gauge `gossamer_NAME`; `name` defaults to the key."""
+    return Statistic(key, f"gossamer_{name or key}", Kind.GAUGE, unit, sentence, labels, in_info)
+
+
 def family(
     name: str, kind: Kind, unit: str, sentence: str, label: str, keys: Mapping[str, str]
 ) -> tuple[Statistic, ...]:
@@ -180,10 +197,6 @@ _REFUSALS = (
 )  # fmt: skip
 
 
-def _count(key: str, name: str, unit: str, sentence: str) -> Statistic:
-    return Statistic(key, f"gossamer_{name}_total", Kind.COUNTER, unit, sentence)
-
-
 PROTOCOL: tuple[Statistic, ...] = (
     *family(
         "gossamer_datagrams_total", Kind.COUNTER, "datagrams",
@@ -220,24 +233,24 @@ PROTOCOL: tuple[Statistic, ...] = (
             "probes_definite": "definite",
         },
     ),
-    _count(
-        "suspicions_begun", "suspicions_begun", "suspicions",
+    counter(
+        "suspicions_begun", "suspicions",
         "Times that a member became a suspect at this peer, whoever accused it.",
     ),
-    _count(
-        "refutations", "refutations", "refutations",
+    counter(
+        "refutations", "refutations",
         "Times that other peers listed this peer as suspect or dead, and it had to refute that.",
     ),
-    _count(
-        "accusations_withheld", "accusations_withheld", "accusations",
+    counter(
+        "accusations_withheld", "accusations",
         "Failed probes that led to no accusation, because this peer may itself be cut off.",
     ),
-    _count(
-        "introductions_answered", "introductions_answered", "members",
+    counter(
+        "introductions_answered", "members",
         "Members that other peers listed, and that answered a ping before this peer listed them.",
     ),
-    _count(
-        "lags", "lags", "lags",
+    counter(
+        "lags", "lags",
         "Times that this process was suspended or starved, and dropped its pending probes.",
     ),
     *family(
@@ -262,44 +275,45 @@ PROTOCOL: tuple[Statistic, ...] = (
         "Comparisons of this peer's root, a fingerprint of its state, with another peer's.",
         "result", {"roots_equal": "equal", "roots_different": "different"},
     ),
-    _count(
-        "exchanges_failed", "exchanges_failed", "exchanges",
+    counter(
+        "exchanges_failed", "exchanges",
         "Exchanges of state that failed before both sides were up to date.",
     ),
-    _count(
-        "exchanges_cut", "exchanges_cut", "exchanges",
+    counter(
+        "exchanges_cut", "exchanges",
         "Exchanges of state that a limit cut short; a later exchange continues them.",
     ),
-    _count(
-        "gaps", "gaps", "gaps",
+    counter(
+        "gaps", "gaps",
         "Changes of a part that did not follow this peer's version, so that it fetched the rest.",
     ),
-    _count(
-        "receipts_given_up", "receipts_given_up", "receipts",
+    counter(
+        "receipts_given_up", "receipts",
         "Requests to confirm that other peers have stored a record, given up without an answer.",
     ),
-    _count(
-        "renewals_unanswered", "renewals_unanswered", "renewals",
+    counter(
+        "renewals_unanswered", "renewals",
         "Forwarded heartbeats for leases of another peer that it did not acknowledge.",
     ),
-    _count(
-        "rumors_too_large", "rumors_too_large", "rumors",
+    counter(
+        "rumors_too_large", "rumors",
         "Updates that are too large for a datagram, and travel only in exchanges.",
     ),
-    _count(
-        "name_conflicts", "name_conflicts", "conflicts",
+    counter(
+        "name_conflicts", "conflicts",
         "Times that this peer found another living process with its name.",
     ),
-    _count(
-        "own_part_ahead", "own_part_ahead", "parts",
+    counter(
+        "own_part_ahead", "parts",
         "Times that other peers had a later version of this peer's own part than the peer itself.",
     ),
-    _count(
-        "raises_withheld", "epoch_raises_withheld", "raises",
+    counter(
+        "raises_withheld", "raises",
         "Times that this peer did not raise its epoch, because it had just raised it.",
+        name="epoch_raises_withheld",
     ),
-    _count(
-        "unknown", "unknown", "items",
+    counter(
+        "unknown", "items",
         "Messages, updates, entries and frames of kinds that only later versions understand.",
     ),
     *family(

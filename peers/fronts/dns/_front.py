@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.peers.model import DnsConfig
-from gossamer.peers.model.api import Kind, Metric, Statistic, family
+from gossamer.peers.model.api import Kind, Metric, Statistic, counter, family, gauge
 from gossamer.peers.system.process import open_listeners
 
 from ._answers import DnsAnswers
@@ -133,75 +133,59 @@ _DNS: tuple[Statistic, ...] = (
             for code in ("noerror", "nxdomain", "servfail", "refused", "formerr", "other")
         },
     ),
-    Statistic(
+    counter(
         "ignored",
-        "gossamer_dns_ignored_total",
-        Kind.COUNTER,
         "datagrams",
         "Datagrams and messages that were not queries, and got no answer.",
+        name="dns_ignored",
     ),
-    Statistic(
+    counter(
         "limited",
-        "gossamer_dns_limited_total",
-        Kind.COUNTER,
         "answers",
         "Answers by UDP that were left empty, because the client's address may be forged.",
+        name="dns_limited",
     ),
-    Statistic(
+    counter(
         "answers_dropped",
-        "gossamer_dns_answers_dropped_total",
-        Kind.COUNTER,
         "answers",
         "Answers by UDP that could not be sent, or would have waited with too many others.",
+        name="dns_answers_dropped",
     ),
-    Statistic(
-        "receive_errors",
-        "gossamer_dns_receive_errors_total",
-        Kind.COUNTER,
-        "errors",
-        "Errors of the sockets for UDP.",
+    counter(
+        "receive_errors", "errors", "Errors of the sockets for UDP.", name="dns_receive_errors"
     ),
-    Statistic(
+    counter(
         "forwarded",
-        "gossamer_dns_forwarded_total",
-        Kind.COUNTER,
         "queries",
         "Queries for other domains, which were forwarded to a recursor.",
+        name="dns_forwarded",
     ),
-    Statistic(
+    counter(
         "forwarded_in_vain",
-        "gossamer_dns_forwarded_in_vain_total",
-        Kind.COUNTER,
         "queries",
         "Forwarded queries that no recursor has answered.",
+        name="dns_forwarded_in_vain",
     ),
-    Statistic(
-        "connections",
-        "gossamer_dns_connections_total",
-        Kind.COUNTER,
-        "connections",
-        "Connections that were accepted.",
+    counter(
+        "connections", "connections", "Connections that were accepted.", name="dns_connections"
     ),
-    Statistic(
+    gauge(
         "connections_open",
-        "gossamer_dns_connections_open",
-        Kind.GAUGE,
         "connections",
         "Connections that are open now.",
+        name="dns_connections_open",
     ),
-    Statistic(
+    counter(
         "connections_shed",
-        "gossamer_dns_connections_shed_total",
-        Kind.COUNTER,
         "connections",
         "Connections that were closed to make room for other clients.",
+        name="dns_connections_shed",
     ),
-    Statistic(
+    counter(
         "accept_errors",
-        "gossamer_dns_accept_errors_total",
-        Kind.COUNTER,
         "errors",
         "Connections that had to wait, because the process had no descriptor left for them.",
+        name="dns_accept_errors",
     ),
 )
 

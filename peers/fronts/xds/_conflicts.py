@@ -11,7 +11,7 @@ from math import inf
 from typing import Final
 
 from gossamer.peers.model import Instance, Lookup, format_address, split_name
-from gossamer.peers.model.api import Catalog, Kind, Metric, Statistic
+from gossamer.peers.model.api import Catalog, Metric, counter
 
 _log = logging.getLogger("gossamer.xds")
 
@@ -85,13 +85,12 @@ def report(counts: Counter[str], left_out: Mapping[str, str], before: Mapping[st
 
 def left_out_metric(front: str, counts: Counter[str]) -> Metric:
     """Return the count of `report`, for the streams or for HTTP."""
-    declared = Statistic(
+    declared = counter(
         "xds_left_out" if front == "xds" else f"{front}_xds_left_out",
-        "gossamer_xds_left_out_total",
-        Kind.COUNTER,
         "entries",
         "Services and instances that clients did not get, since they would harm others; the log"
         " names them.",
+        name="xds_left_out",
         labels=(("front", front),),
     )
     return Metric(declared, counts["left_out"])

@@ -12,9 +12,9 @@ from gossamer.peers.model.api import (
     Address,
     Catalog,
     KeyValueAccess,
-    Kind,
     Metric,
-    Statistic,
+    counter,
+    gauge,
     measured,
 )
 from gossamer.peers.system.http import AccessControl
@@ -28,19 +28,9 @@ if TYPE_CHECKING:
 
 _SERVICE = "/envoy.service.discovery.v3.AggregatedDiscoveryService"
 _STATISTICS = (
-    Statistic(
-        "xds_clients",
-        "gossamer_xds_clients",
-        Kind.GAUGE,
-        "clients",
-        "Proxies and programs that follow services through this peer.",
-    ),
-    Statistic(
-        "xds_rejected",
-        "gossamer_xds_rejected_total",
-        Kind.COUNTER,
-        "responses",
-        "Responses that a client has refused; the log has its reason.",
+    gauge("xds_clients", "clients", "Proxies and programs that follow services through this peer."),
+    counter(
+        "xds_rejected", "responses", "Responses that a client has refused; the log has its reason."
     ),
 )
 

@@ -11,7 +11,9 @@ from gossamer.gossip import (
     Kind as Kind,
     Metric as Metric,
     Statistic as Statistic,
+    counter as counter,
     family as family,
+    gauge as gauge,
     measured as measured,
 )
 

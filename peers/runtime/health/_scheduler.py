@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from gossamer.gossip import Kind, Metric, Statistic, family, measured
+from gossamer.gossip import Kind, Metric, Statistic, family, gauge, measured
 from gossamer.peers.model import (
     CHECK_COUNT,
     UNNAMED,
@@ -70,20 +70,8 @@ class KeptDefinitions(Protocol):
 
 
 CHECKS: tuple[Statistic, ...] = (
-    Statistic(
-        "checks",
-        "gossamer_checks",
-        Kind.GAUGE,
-        "checks",
-        "Health checks of this peer's instances.",
-    ),
-    Statistic(
-        "checks_critical",
-        "gossamer_checks_critical",
-        Kind.GAUGE,
-        "checks",
-        "Health checks of this peer's instances that fail.",
-    ),
+    gauge("checks", "checks", "Health checks of this peer's instances."),
+    gauge("checks_critical", "checks", "Health checks of this peer's instances that fail."),
     *family(
         "gossamer_check_runs_total",
         Kind.COUNTER,

@@ -15,7 +15,9 @@ from gossamer.gossip import (
     SetAside,
     Statistic,
     Status,
+    counter,
     family,
+    gauge,
 )
 from gossamer.peers.model import (
     FailingComponent,
@@ -123,22 +125,11 @@ DRIVER: tuple[Statistic, ...] = (
             "streams_silent": "silent",
         },
     ),
-    Statistic(
-        "ticks",
-        "gossamer_ticks_total",
-        Kind.COUNTER,
-        "ticks",
-        "Times that the clock woke the protocol or its followers.",
-    ),
+    counter("ticks", "ticks", "Times that the clock woke the protocol or its followers."),
 )
 
-UPTIME = Statistic(
-    "uptime",
-    "gossamer_uptime_seconds",
-    Kind.GAUGE,
-    "seconds",
-    "Time since this peer was started.",
-    in_info=False,
+UPTIME = gauge(
+    "uptime", "seconds", "Time since this peer was started.", name="uptime_seconds", in_info=False
 )
 
 LAG = Statistic(
@@ -152,12 +143,11 @@ LAG = Statistic(
 # The usual times, the length of slices of long work, the limit for the log, and for other peers.
 LAG_BOUNDS = (0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
 
-REFUSED_FULL = Statistic(
+REFUSED_FULL = counter(
     "refused_full",
-    "gossamer_actions_refused_total",
-    Kind.COUNTER,
     "actions",
     "Registrations and other changes that this peer refused, since a limit of its own is reached.",
+    name="actions_refused",
 )
 
 LOOKUPS = family(
@@ -169,22 +159,19 @@ LOOKUPS = family(
     {"lookups_known": "known", "lookups_unknown": "unknown"},
 )
 
-DEGRADED = Statistic(
+DEGRADED = gauge(
     "degraded",
-    "gossamer_degraded",
-    Kind.GAUGE,
     "reasons",
     "Reasons why some answers of this peer may be out of date or incomplete, by code; no series"
     " if all is well.",
     in_info=False,
 )
 
-PEER = Statistic(
+PEER = gauge(
     "peer",
-    "gossamer_peer_info",
-    Kind.GAUGE,
     "peers",
     "Always 1; the labels have the peer's name, cluster, zone and version.",
+    name="peer_info",
     in_info=False,
 )
 
@@ -270,24 +257,16 @@ def identity(config: PeerConfig, name: str) -> Metric:
 # Statistics of components that a peer may lack; then their values are 0.
 
 DISK = (
-    Statistic(
-        "disk_writes",
-        "gossamer_disk_writes_total",
-        Kind.COUNTER,
-        "writes",
-        "Batches of changes that this peer wrote to its data directory.",
+    counter(
+        "disk_writes", "writes", "Batches of changes that this peer wrote to its data directory."
     ),
-    Statistic(
+    counter(
         "disk_writes_failed",
-        "gossamer_disk_writes_failed_total",
-        Kind.COUNTER,
         "writes",
         "Batches of changes that could not be written; the peer tries again with all new changes.",
     ),
-    Statistic(
+    gauge(
         "disk_failing",
-        "gossamer_disk_failing",
-        Kind.GAUGE,
         "state",
         "Whether this peer cannot write to its data directory, so that a restart would lose new"
         " changes (1), or not (0).",
@@ -295,12 +274,11 @@ DISK = (
 )
 
 KEYS = (
-    Statistic(
+    counter(
         "refused_key_records",
-        "gossamer_key_records_refused_total",
-        Kind.COUNTER,
         "records",
         "Key records of other peers that this peer could not read, or that contained a decision"
         " with a wrong proof or an implausible stamp.",
+        name="key_records_refused",
     ),
 )

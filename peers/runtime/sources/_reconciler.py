@@ -24,7 +24,7 @@ from gossamer.peers.model import (
     Registration,
     one_name,
 )
-from gossamer.peers.model.api import Catalog, Kind, Metric, Statistic
+from gossamer.peers.model.api import Catalog, Metric, Statistic, gauge
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import describe_fault, ends_peer, name_some
 
@@ -34,16 +34,18 @@ def source_metrics(
 ) -> Iterator[Metric]:
     """Return the metrics of one source."""
 
-    def gauge(key: str, unit: str, sentence: str) -> Statistic:
-        name, labels = f"gossamer_source_{key}", (("source", source),)
-        return Statistic(f"source_{source}_{key}", name, Kind.GAUGE, unit, sentence, labels)
+    def of_source(key: str, unit: str, sentence: str) -> Statistic:
+        labels = (("source", source),)
+        return gauge(f"source_{source}_{key}", unit, sentence, name=f"source_{key}", labels=labels)
 
     yield Metric(
-        gauge("instances", "instances", "Instances that this peer has registered for a source."),
+        of_source(
+            "instances", "instances", "Instances that this peer has registered for a source."
+        ),
         instances,
     )
     yield Metric(
-        gauge(
+        of_source(
             "refused",
             "instances",
             "Instances of a source that this peer cannot register; `info` has the reasons.",
@@ -51,7 +53,7 @@ def source_metrics(
         refused,
     )
     yield Metric(
-        gauge(
+        of_source(
             "failing",
             "sources",
             "1 while a part of a source cannot be read; its instances stay as they were.",
@@ -59,7 +61,7 @@ def source_metrics(
         int(unread > 0),
     )
     yield Metric(
-        gauge(
+        of_source(
             "unread",
             "parts",
             "Files or interfaces of a source that cannot be read; `info` names them.",
@@ -67,7 +69,7 @@ def source_metrics(
         unread,
     )
     yield Metric(
-        gauge(
+        of_source(
             "left_out",
             "entries",
             "Services, instances or ports that a source leaves out; the log has the reasons.",

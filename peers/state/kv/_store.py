@@ -20,8 +20,9 @@ from gossamer.gossip import (
     Metric,
     PreviousLife,
     Quarantine,
-    Statistic,
+    counter,
     family,
+    gauge,
     measured,
 )
 from gossamer.peers.model import (
@@ -64,38 +65,25 @@ FAMILIES = (*KEY_VALUES, KEY_NOTICE)
 """The families of the records that the store reads."""
 
 KV = (
-    Statistic(
-        "kv_keys",
-        "gossamer_kv_keys",
-        Kind.GAUGE,
-        "keys",
-        "Keys of the key-value store that have a value.",
-    ),
-    Statistic(
+    gauge("kv_keys", "keys", "Keys of the key-value store that have a value."),
+    gauge(
         "kv_bytes",
-        "gossamer_kv_size_bytes",
-        Kind.GAUGE,
         "bytes",
         "Size of the key-value store, earlier values included, as it counts against the limit.",
+        name="kv_size_bytes",
     ),
-    Statistic(
+    counter(
         "kv_conflicts",
-        "gossamer_kv_conflicts_total",
-        Kind.COUNTER,
         "values",
         "Values that lost to one whose writer had not seen them, such as after a partition.",
     ),
-    Statistic(
+    counter(
         "kv_conflicts_dropped",
-        "gossamer_kv_conflicts_dropped_total",
-        Kind.COUNTER,
         "values",
         "Conflicts that were dropped within a day, since each key keeps ten of them, and 1 MiB.",
     ),
-    Statistic(
+    counter(
         "kv_adopted",
-        "gossamer_kv_adopted_total",
-        Kind.COUNTER,
         "records",
         "Records of the key-value store that this peer has taken over from departed peers.",
     ),

@@ -4,29 +4,20 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Protocol
 
-from gossamer.gossip import Kind, Metric, Statistic, family, measured
-
-
-def _gauge(key: str, unit: str, sentence: str, name: str | None = None) -> Statistic:
-    return Statistic(key, f"gossamer_{name or key}", Kind.GAUGE, unit, sentence)
-
-
-def _count(key: str, unit: str, sentence: str, name: str | None = None) -> Statistic:
-    return Statistic(key, f"gossamer_{name or key}_total", Kind.COUNTER, unit, sentence)
-
+from gossamer.gossip import Kind, Metric, Statistic, counter, family, gauge, measured
 
 REGISTRY: tuple[Statistic, ...] = (
-    _gauge("instances", "instances", "Instances of all owners that lookups show."),
-    _gauge("instances_owned", "instances", "Instances that this peer owns."),
-    _gauge(
+    gauge("instances", "instances", "Instances of all owners that lookups show."),
+    gauge("instances_owned", "instances", "Instances that this peer owns."),
+    gauge(
         "instances_unverified",
         "instances",
         "Instances whose owner does not answer this peer, so that they may be out of date.",
     ),
-    _gauge("services", "services", "Services that have an instance."),
-    _gauge("leases", "leases", "This peer's own instances that need heartbeats."),
-    _count("leases_expired", "leases", "Leases that ended without a heartbeat in time."),
-    _count(
+    gauge("services", "services", "Services that have an instance."),
+    gauge("leases", "leases", "This peer's own instances that need heartbeats."),
+    counter("leases_expired", "leases", "Leases that ended without a heartbeat in time."),
+    counter(
         "lease_stalls",
         "stalls",
         "Times that leases were extended, because this process itself was stopped or starved.",
@@ -48,97 +39,94 @@ REGISTRY: tuple[Statistic, ...] = (
         "kind",
         {"overrides_dropped": "override", "reports_dropped": "report"},
     ),
-    _count(
+    counter(
         "overrides_adopted",
         "overrides",
         "Overrides, removals and reports from other peers that this peer adopted as the owner.",
     ),
-    _count(
+    counter(
         "repeats_forgotten",
         "decisions",
         "Decisions that changed nothing, and that this peer has forgotten for later ones.",
     ),
-    _count(
+    counter(
         "taken_over",
         "instances",
         "Instances that this peer took over from another owner: leased or permanent ones.",
-        "instances_taken_over",
+        name="instances_taken_over",
     ),
-    _count(
+    counter(
         "heartbeats_passed_on",
         "heartbeats",
         "Heartbeats that this peer forwarded to the instance's owner.",
     ),
-    _gauge(
+    gauge(
         "contested",
         "instances",
         "Instances of this peer that another peer has registered as well.",
-        "instances_contested",
+        name="instances_contested",
     ),
-    _gauge(
+    gauge(
         "losses_accepted",
         "members",
         "Lost members whose loss an operator has accepted, at any peer.",
-        "members_given_up",
+        name="members_given_up",
     ),
-    _gauge(
+    gauge(
         "peers_in_maintenance",
         "members",
         "Members that an operator has taken out of service with all their instances.",
-        "members_in_maintenance",
+        name="members_in_maintenance",
     ),
-    _count(
+    counter(
         "given_up",
         "instances",
         "Times that another peer registered or took over an instance of this peer, which then"
         " stayed in reserve.",
-        "instances_given_up",
+        name="instances_given_up",
     ),
-    _count(
+    counter(
         "unpublished",
         "records",
         "Changes by this peer that did not fit into its part.",
-        "records_unpublished",
+        name="records_unpublished",
     ),
-    _count(
-        "refused_records",
-        "records",
-        "Damaged records of other peers.",
-        "records_refused",
+    counter(
+        "refused_records", "records", "Damaged records of other peers.", name="records_refused"
     ),
-    _count(
+    counter(
         "unknown_records",
         "records",
         "Records of families and forms that only later versions can read; they are replicated.",
-        "records_unknown",
+        name="records_unknown",
     ),
-    _gauge(
+    gauge(
         "refused_owners",
         "records",
         "Records that lookups ignore, because too many owners have registered the same instance.",
-        "records_beyond_owners",
+        name="records_beyond_owners",
     ),
-    _count(
+    counter(
         "refused_writers",
         "interventions",
         "Interventions that wait until later ones are withdrawn, because too many peers wrote one"
         " on the same instance.",
-        "interventions_beyond_writers",
+        name="interventions_beyond_writers",
     ),
-    _gauge(
+    gauge(
         "unread_records",
         "records",
         "Records that arrived in large numbers, and that lookups do not show yet.",
-        "records_unread",
+        name="records_unread",
     ),
-    _gauge(
+    gauge(
         "peers_preserved",
         "members",
         "Lost members whose instances self-preservation keeps in lookups.",
-        "members_preserved",
+        name="members_preserved",
     ),
-    _gauge("instances_preserved", "instances", "Instances that self-preservation keeps."),
-    _gauge("subscriptions", "subscriptions", "Watches, and requests that wait for a change."),
+    gauge("instances_preserved", "instances", "Instances that self-preservation keeps."),
+    gauge("subscriptions", "subscriptions", "Watches, and requests that wait for a change."),
 )
 
 DELAY = Statistic(

@@ -4,64 +4,31 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
-from gossamer.peers.model.api import Kind, Metric, Statistic
+from gossamer.peers.model.api import Metric, Statistic, counter, gauge
 
 SERVER: tuple[Statistic, ...] = (
-    Statistic(
-        "calls",
-        "gossamer_grpc_calls_total",
-        Kind.COUNTER,
-        "calls",
-        "Calls with one answer that have arrived.",
-    ),
-    Statistic(
+    counter("calls", "calls", "Calls with one answer that have arrived.", name="grpc_calls"),
+    counter(
         "calls_failed",
-        "gossamer_grpc_calls_failed_total",
-        Kind.COUNTER,
         "calls",
         "Calls and streams that ended because of an error in this peer; its log has the reason.",
+        name="grpc_calls_failed",
     ),
-    Statistic(
-        "calls_refused",
-        "gossamer_grpc_calls_refused_total",
-        Kind.COUNTER,
-        "calls",
-        "Calls beyond the limit.",
-    ),
-    Statistic(
+    counter("calls_refused", "calls", "Calls beyond the limit.", name="grpc_calls_refused"),
+    counter(
         "connections_refused",
-        "gossamer_grpc_connections_refused_total",
-        Kind.COUNTER,
         "connections",
         "Connections with TLS beyond the limit.",
+        name="grpc_connections_refused",
     ),
-    Statistic(
-        "streams",
-        "gossamer_grpc_streams_total",
-        Kind.COUNTER,
-        "streams",
-        "Streams that clients have begun.",
-    ),
-    Statistic(
-        "streams_open",
-        "gossamer_grpc_streams_open",
-        Kind.GAUGE,
-        "streams",
-        "Streams that are open now.",
-    ),
-    Statistic(
-        "streams_refused",
-        "gossamer_grpc_streams_refused_total",
-        Kind.COUNTER,
-        "streams",
-        "Streams beyond the limit.",
-    ),
-    Statistic(
+    counter("streams", "streams", "Streams that clients have begun.", name="grpc_streams"),
+    gauge("streams_open", "streams", "Streams that are open now.", name="grpc_streams_open"),
+    counter("streams_refused", "streams", "Streams beyond the limit.", name="grpc_streams_refused"),
+    counter(
         "streams_dropped",
-        "gossamer_grpc_streams_dropped_total",
-        Kind.COUNTER,
         "streams",
         "Streams that were broken off, since the client was silent, or did not read them.",
+        name="grpc_streams_dropped",
     ),
 )
 

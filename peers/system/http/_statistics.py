@@ -4,53 +4,39 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 
-from gossamer.gossip import Histogram, Kind, Metric, Statistic, family
+from gossamer.gossip import Histogram, Kind, Metric, Statistic, counter, family, gauge
 
 from ._router import RouteName
 
 SERVER: tuple[Statistic, ...] = (
-    Statistic(
-        "connections",
-        "gossamer_http_connections_total",
-        Kind.COUNTER,
-        "connections",
-        "Connections that were accepted.",
+    counter(
+        "connections", "connections", "Connections that were accepted.", name="http_connections"
     ),
-    Statistic(
+    gauge(
         "connections_open",
-        "gossamer_http_connections_open",
-        Kind.GAUGE,
         "connections",
         "Connections that are open now.",
+        name="http_connections_open",
     ),
-    Statistic(
+    counter(
         "connections_refused",
-        "gossamer_http_connections_refused_total",
-        Kind.COUNTER,
         "connections",
         "Connections beyond the limit, which were closed with status 503 or without an answer.",
+        name="http_connections_refused",
     ),
-    Statistic(
+    counter(
         "connections_shed",
-        "gossamer_http_connections_shed_total",
-        Kind.COUNTER,
         "connections",
         "Connections that were not in use, and were closed to make room for other clients.",
+        name="http_connections_shed",
     ),
-    Statistic(
+    counter(
         "accept_errors",
-        "gossamer_http_accept_errors_total",
-        Kind.COUNTER,
         "errors",
         "Connections that had to wait, because the process had no descriptor left for them.",
+        name="http_accept_errors",
     ),
-    Statistic(
-        "requests",
-        "gossamer_http_requests_total",
-        Kind.COUNTER,
-        "requests",
-        "Requests whose head was read.",
-    ),
+    counter("requests", "requests", "Requests whose head was read.", name="http_requests"),
     *family(
         "gossamer_http_answers_total",
         Kind.COUNTER,
@@ -59,50 +45,44 @@ SERVER: tuple[Statistic, ...] = (
         "class",
         {f"answers_{each}": each for each in ("2xx", "4xx", "5xx")},
     ),
-    Statistic(
+    counter(
         "streams",
-        "gossamer_http_streams_total",
-        Kind.COUNTER,
         "streams",
         "Answers without an end, such as watches, that were begun.",
+        name="http_streams",
     ),
-    Statistic(
+    counter(
         "streams_dropped",
-        "gossamer_http_streams_dropped_total",
-        Kind.COUNTER,
         "streams",
         "Answers without an end that were broken off, since the client did not read them.",
+        name="http_streams_dropped",
     ),
-    Statistic(
+    gauge(
         "waiting",
-        "gossamer_http_waiting",
-        Kind.GAUGE,
         "answers",
         "Long polls and event streams that wait for a change now.",
+        name="http_waiting",
     ),
-    Statistic(
+    counter(
         "waits_refused",
-        "gossamer_http_waits_refused_total",
-        Kind.COUNTER,
         "answers",
         "Long polls, event streams and joins beyond their limits, which were answered 503.",
+        name="http_waits_refused",
     ),
-    Statistic(
+    counter(
         "timeouts",
-        "gossamer_http_timeouts_total",
-        Kind.COUNTER,
         "connections",
         "Connections that were closed since the client was too slow.",
+        name="http_timeouts",
     ),
 )
 
 
-_ROUTES = Statistic(
+_ROUTES = counter(
     "answers",
-    "gossamer_http_route_answers_total",
-    Kind.COUNTER,
     "answers",
     "Answers by API, route, method and status; a series begins with its first answer.",
+    name="http_route_answers",
     in_info=False,
 )
 

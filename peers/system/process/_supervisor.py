@@ -20,24 +20,20 @@ from typing import Protocol, TypeVar
 
 import trio
 
-from gossamer.gossip import Kind, Metric, Statistic, describe_error
+from gossamer.gossip import Metric, counter, describe_error, gauge
 from gossamer.peers.model import FailingComponent
 
 _log = logging.getLogger("gossamer")
 
-FAILING = Statistic(
+FAILING = gauge(
     "components_failing",
-    "gossamer_components_failing",
-    Kind.GAUGE,
     "components",
     "Components of this peer that failed within the last minute, do not run, or are in trouble.",
 )
 
 # One for each component, with its name as the label.
-FAILURES = Statistic(
+FAILURES = counter(
     "component_failures",
-    "gossamer_component_failures_total",
-    Kind.COUNTER,
     "failures",
     "Errors of a component of this peer, after which it went on or started again.",
     in_info=False,

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NoReturn
 
 from gossamer.peers.model import ALL_NAMESPACES, Instance, NotFound, one_name, split_name
-from gossamer.peers.model.api import BoundedMap, Kind, Metric, Reading, Statistic
+from gossamer.peers.model.api import BoundedMap, Metric, Reading, counter
 from gossamer.peers.system.http import HttpError, current_caller, encode_json, shorten
 
 from ._mapping import SentService, check_id, check_of, is_from_client, service_id
@@ -26,10 +26,8 @@ _log = logging.getLogger("gossamer.http")
 OWN_MOST = 20_000
 """As many instances as a peer may own."""
 
-_CONFLICTS = Statistic(
+_CONFLICTS = counter(
     "consul_id_conflicts",
-    "gossamer_consul_id_conflicts_total",
-    Kind.COUNTER,
     "entries",
     "Services and checks that were refused, or left out of a list, since another one has their id.",
 )

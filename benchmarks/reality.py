@@ -17,7 +17,7 @@ The figures are:
 - heal: the time from the end of a cut of 20 s until all peers list one another as alive.
 
 Every figure is the median over all trials.
-As root, a second table follows: the calls of programs during a cut, from `reality_calls.py`.
+As root, a second table follows: the calls of programs during a partition, from `reality_calls.py`.
 Run no other programs on the machine at the same time.
 """
 
@@ -62,7 +62,7 @@ ROWS = {
     "half": ("a registration is at half of the other peers after", 1e3, "ms"),
     "all": ("a registration is at all other peers after", 1e3, "ms"),
     "crash": ("no peer lists the instance of a killed process after", 1.0, "s"),
-    "cut": ("no peer lists one behind a cut as alive after", 1.0, "s"),
+    "cut": ("no peer lists one behind a partition as alive after", 1.0, "s"),
     "heal": ("all peers list one another as alive again after", 1.0, "s"),
 }
 
@@ -238,7 +238,7 @@ def main() -> None:
 
     clean_up_at_sigterm()
     if why := unavailable():
-        log(f"there will be no cut, and no calls: {why}")
+        log(f"there will be no partition, and no calls: {why}")
     costs = measure_costs(lambda progress: log(f"costs: {progress.note}"))
     found = {peers: (Figures(list), Figures(list)) for peers in given.peers}
     with ProcessPoolExecutor(CORES) as pool:

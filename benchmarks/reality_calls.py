@@ -1,4 +1,4 @@
-"""Compare calls during a cut between two zones with the prediction of the simulator.
+"""Compare calls during a partition between two zones with the prediction of the simulator.
 
     python benchmarks/reality_calls.py      # under four minutes, as root
 
@@ -209,7 +209,7 @@ def compare(trials: int = TRIALS) -> str:
     scenario = load_scenario(SCENARIO, {})
     real = []
     for trial in range(trials):
-        log(f"trial {trial + 1} of {trials}: calls during a cut between two zones")
+        log(f"trial {trial + 1} of {trials}: calls during a partition between two zones")
         real.append(measure(scenario))
     log(f"the same, simulated with {SEEDS} seeds")
     cores = str(max(1, CORES // len(scenario.zones)))

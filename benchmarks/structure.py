@@ -122,11 +122,11 @@ def read(root: Path) -> Iterator[tuple[str, Any]]:
             for node in ast.walk(ast.parse(text)):
                 if isinstance(node, ast.ClassDef):
                     names[node.name].add(path)
-        rooms = len(list((root / folder).rglob("__init__.py")))
+        packages = len(list((root / folder).rglob("__init__.py")))
         yield f"{folder}: files", len(sizes)
         yield f"{folder}: median lines of a file", median(sizes)
         yield f"{folder}: mean lines of a file", round(mean(sizes))
-        yield f"{folder}: rooms", rooms
+        yield f"{folder}: packages", packages
     yield "class names with several meanings", sum(len(where) > 1 for where in names.values())
     pages = [*root.glob("*.md"), *(root / "docs").rglob("*.md"), *(root / "examples").rglob("*.md")]
     yield "kB of documentation", round(sum(page.stat().st_size for page in pages) / 1000)

@@ -36,7 +36,7 @@ def info(every: bool, counters: bool, peer: PeerAt, as_json: bool) -> None:
     """Show how a peer is doing, and what is wrong if something is.
 
     It also names members that are dead or suspect, and services that have nothing UP.
-    Two peers with the same 'root' have the same members and records.
+    Two peers with the same digest ('root') have the same members and records.
     """
     show_info(PeerClient(peer), as_json=as_json, every=every, counters=counters)
 

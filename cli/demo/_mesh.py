@@ -95,7 +95,7 @@ class DemoMesh:
         self.places = [DemoPeer(name, host_address(n)[0]) for n, name in enumerate(NAMES)]
         self.lookups = LookupCounts()
         self.quiet_until = 0.0
-        self.is_cut = False
+        self.is_partitioned = False
         self.beside: Callable[..., Awaitable[None]] | None = None
         """A task to run beside each running peer; it is called with the peer's place."""
 
@@ -143,21 +143,21 @@ class DemoMesh:
         place.state = "left"
         place.peer.request_leave()
 
-    def cut(self) -> tuple[list[DemoPeer], list[DemoPeer]]:
-        """Cut the network between the two halves of the peers, and return both halves."""
+    def partition(self) -> tuple[list[DemoPeer], list[DemoPeer]]:
+        """Partition the network between the two halves of the peers, and return both halves."""
         half = len(self.places) // 2
         sides = self.places[:half], self.places[half:]
         for number, side in enumerate(sides):
             for place in side:
                 place.side = number
         self.network.cut(*([place.ip for place in side] for side in sides))
-        self.is_cut = True
+        self.is_partitioned = True
         return sides
 
     def heal(self) -> None:
-        """Repair the network."""
+        """Heal the partition."""
         self.network.heal()
-        self.is_cut = False
+        self.is_partitioned = False
         for place in self.places:
             place.side = 0
 
@@ -248,11 +248,11 @@ def all_see(places: list[DemoPeer], others: list[DemoPeer]) -> bool:
     return all(alive_at(place) == names for place in places)
 
 
-def root_of(place: DemoPeer) -> str:
+def digest_of(place: DemoPeer) -> str:
     """Return the hash of all records of a peer, in hexadecimal; empty if it is down."""
     return place.peer.info().root if place.peer and place.state == "running" else ""
 
 
 def all_equal(places: list[DemoPeer]) -> bool:
     """Return whether all of these peers have the same records."""
-    return len({root_of(place) for place in places}) == 1
+    return len({digest_of(place) for place in places}) == 1

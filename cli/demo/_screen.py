@@ -142,8 +142,8 @@ class DemoScreen:
         )
 
     def _between(self, width: int) -> RenderableType:
-        if self._mesh.is_cut:
-            return Text(" ×  cut  × ".join(["╌" * (width // 2 - 5)] * 2)[:width], "bold red")
+        if self._mesh.is_partitioned:
+            return Text(" × partition × ".join(["╌" * (width // 2 - 7)] * 2)[:width], "bold red")
         return Text("│".center(width // 4) * 4, "bright_black", no_wrap=True)
 
     def _lookups(self) -> RenderableType:
@@ -179,10 +179,10 @@ class DemoScreen:
         )
 
 
-def digest_colour(root: str) -> str:
+def digest_colour(digest: str) -> str:
     """Return the colour of a digest; two different ones nearly always have different colours."""
     # The first half of a digest is a hash of the members, the second half one of the registry.
-    number = int(root[: len(root) // 2], 16) ^ int(root[len(root) // 2 :], 16)
+    number = int(digest[: len(digest) // 2], 16) ^ int(digest[len(digest) // 2 :], 16)
     hue = number % _HUES / _HUES
     lightness = 0.58 + number // _HUES % 3 * 0.1
     red, green, blue = (round(255 * part) for part in hls_to_rgb(hue, lightness, 0.85))

@@ -30,7 +30,7 @@ class StoryMeasures:
 
     milliseconds: dict[str, float] = field(default_factory=dict)
     registrations: list[float] = field(default_factory=list)
-    cut_registrations: list[float] = field(default_factory=list)
+    partition_registrations: list[float] = field(default_factory=list)
     """Registrations during the partition, which need to reach only one side."""
     missed: list[str] = field(default_factory=list)
 
@@ -55,8 +55,8 @@ class Story:
             (0.10, "Start", "Eight peers start together, and join through one.", self._start),
             (0.16, "Register", "Register at one peer, and look up at all.", self._register),
             (0.26, "Crash", "A machine loses its power, without a goodbye.", self._crash),
-            (0.20, "Cut", "The network splits in two; both sides go on.", self._cut),
-            (0.16, "Heal", "The network is whole again; the mesh repairs itself.", self._heal),
+            (0.20, "Partition", "The network splits in two; both sides go on.", self._partition),
+            (0.16, "Heal", "The network is whole again; the peers sync again.", self._heal),
             (0.12, "Leave", "A peer leaves gracefully.", self._leave),
         ]
 
@@ -131,7 +131,9 @@ class Story:
             self._log(f"{name}: NOT {where} within {PATIENCE:g} s")
             return
         measures = self.measures
-        times = measures.cut_registrations if self.mesh.is_cut else measures.registrations
+        times = (
+            measures.partition_registrations if self.mesh.is_partitioned else measures.registrations
+        )
         times.append(round(took * 1000, 1))
         self._log(f"{name} registered: {where} after {show_time(took)}")
 
@@ -152,22 +154,22 @@ class Story:
         self._log(f"all peers see dover as alive {back}")
         await self._register_one("orders", victim, mesh.running, "at all 8 peers")
 
-    async def _cut(self) -> None:
+    async def _partition(self) -> None:
         mesh = self.mesh
-        north, south = mesh.cut()
-        self._log("the network is cut in two; both sides still answer lookups")
+        north, south = mesh.partition()
+        self._log("the network is partitioned; both sides still answer lookups")
         began = perf_counter()
         # Register once before any peer has noticed the partition, and once after all have.
         await self._register_one("payments", mesh.place("aarhus"), north, "on its side")
         said = await self._measure(
             "cut", lambda: all_see(north, north) and all_see(south, south), began
         )
-        self._log(f"both sides noticed the cut {said}, and still list all instances")
+        self._log(f"both sides noticed the partition {said}, and still list all instances")
         await self._register_one("search", mesh.place("hull"), south, "on its side")
         beyond = any(finds(place, "search", "search-hull") for place in north) or any(
             finds(place, "payments", "payments-aarhus") for place in south
         )
-        assert not beyond, "a registration passed the cut, so the network is not cut"
+        assert not beyond, "a registration passed the partition"
         self._log("neither side lists the new instance of the other side")
 
     async def _heal(self) -> None:
@@ -183,7 +185,7 @@ class Story:
             ),
             began,
         )
-        self._log(f"all peers list the instances registered during the cut {said}")
+        self._log(f"all peers list the instances registered during the partition {said}")
         said = await self._measure(
             "heal_members", lambda: all_see(mesh.running, mesh.running), began
         )

@@ -25,7 +25,7 @@ from gossamer.peers.system.http import (
     json_response,
 )
 
-from ._mesh import DemoMesh, DemoPeer, root_of
+from ._mesh import DemoMesh, DemoPeer, digest_of
 from ._story import SERVICES
 
 HOST = "127.0.0.1"
@@ -73,7 +73,7 @@ class DemoMount:
         change = Contract(answer=AcceptedJson, statuses=(202,))
         return [
             Route("GET", "/demo/network", self._network, contract),
-            Route("POST", "/demo/cut", self._cut, contract),
+            Route("POST", "/demo/cut", self._partition, contract),
             Route("POST", "/demo/heal", self._heal, contract),
             Route("POST", "/demo/crash/{name}", self._crash, change),
             Route("POST", "/demo/start/{name}", self._start, change),
@@ -84,16 +84,16 @@ class DemoMount:
         return json_response({"error": str(error), "field": error.field}, error.status)
 
     def _network(self, _: Request) -> Response:
-        """List the peers with their roots."""
+        """List the peers with their digests."""
         return json_response(self._show.network())
 
-    def _cut(self, _: Request) -> Response:
-        """Cut the network in two."""
-        self._show.mesh.cut()
+    def _partition(self, _: Request) -> Response:
+        """Partition the network."""
+        self._show.mesh.partition()
         return json_response(self._show.network())
 
     def _heal(self, _: Request) -> Response:
-        """Repair the network."""
+        """Heal the partition."""
         self._show.mesh.heal()
         return json_response(self._show.network())
 
@@ -130,15 +130,15 @@ class WebShow:
         return _url(self._urls[self.mesh.places[0].name])
 
     def network(self) -> NetworkJson:
-        """Return the peers with their roots."""
+        """Return the peers with their digests."""
         return {
-            "cut": self.mesh.is_cut,
+            "cut": self.mesh.is_partitioned,
             "peers": [
                 {
                     "name": place.name,
                     "state": place.state,
                     "side": place.side,
-                    "root": root_of(place),
+                    "root": digest_of(place),
                     "url": _url(self._urls[place.name]),
                 }
                 for place in self.mesh.places

@@ -36,7 +36,7 @@ USUAL = 20.0
     help="How long the demo runs.  [default: 20; with --web until Ctrl-C]",
 )
 @click.option("--web", is_flag=True, help="Open the mesh in your browser, and break it yourself.")
-@click.option("--save-svg", metavar="PATH", hidden=True, help="Save a picture of the cut.")
+@click.option("--save-svg", metavar="PATH", hidden=True, help="Save a picture of the partition.")
 @json_option
 def demo(seconds: float | None, web: bool, save_svg: str | None, as_json: bool) -> None:
     """Watch eight real peers at work, in one process and on a network in memory.
@@ -45,7 +45,7 @@ def demo(seconds: float | None, web: bool, save_svg: str | None, as_json: bool) 
     and one peer leaves. Meanwhile, clients look up the services all the time.
     Every time that you see is measured as it happens.
 
-    With --web, each peer serves its dashboard, with buttons to cut the network and crash peers.
+    With --web, each peer serves its dashboard, with buttons for partitions and crashes.
 
     The exit code is 1 if a lookup found nothing, or the peers did not agree in the end.
     """
@@ -128,7 +128,7 @@ def _print_line(at: float, line: str) -> None:
 
 
 def _save(screen: DemoScreen, path: str | None, phase: str) -> None:
-    if path is not None and phase == "Cut":
+    if path is not None and phase == "Partition":
         try:
             screen.save(path)
         except OSError as error:
@@ -156,7 +156,7 @@ def _summary(mesh: DemoMesh, story: Story) -> tuple[dict[str, object], list[str]
             **measures.milliseconds,
             "registration_median": median(measures.registrations or [0.0]),
             "registration_slowest": max(measures.registrations, default=0.0),
-            "registration_in_cut": measures.cut_registrations,
+            "registration_in_cut": measures.partition_registrations,
         },
         "missed": missed,
         "packets": {"sent": packets["sent"], "lost": packets["dropped"]},

@@ -70,7 +70,7 @@ def over_time(report: SimulationReport, width: int, *, coloured: bool) -> list[T
     datagrams = per_peer_per_second(series.datagrams, report)
     total = [one + other for one, other in zip(series.bytes, series.stream_bytes, strict=True)]
     for label, values, style, peak in (
-        ("different roots", series.roots, "green", f"{max(series.roots):,}"),
+        ("different digests", series.roots, "green", f"{max(series.roots):,}"),
         ("wrong answers", series.wrong, "yellow", f"{max(series.wrong):,}"),
         ("datagrams/peer", datagrams, "cyan", f"{digits(_rough(max(datagrams)))}/s"),
         (

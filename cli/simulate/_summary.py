@@ -402,11 +402,11 @@ def _with_unit(value: float, measure: str) -> str:
 def _alarms(found: FalseAccusations) -> list[tuple[str, str]]:
     if not found.suspicions and not found.deaths:
         return [("false alarms", "none: no peer suspected a live member that it could reach")]
-    by_cut = found.suspicions_by_cut, found.deaths_by_cut
-    own = found.suspicions - by_cut[0], found.deaths - by_cut[1]
+    by_partition = found.suspicions_by_cut, found.deaths_by_cut
+    own = found.suspicions - by_partition[0], found.deaths - by_partition[1]
     return [
         ("false alarms", f"{_some_alarms(*counts)}{where}")
-        for counts, where in ((own, ""), (by_cut, " that began in a cut"))
+        for counts, where in ((own, ""), (by_partition, " that began in a partition"))
         if any(counts)
     ]
 
@@ -429,8 +429,8 @@ def _lookups(found: LookupTotals) -> list[tuple[str, str]]:
         ("missing", found.missing, "missed a living instance that the caller could reach"),
         ("dead", found.dead_verified, "had an ended instance as verified"),
         ("marked", found.dead_marked, "had an ended instance, marked as unverified"),
-        ("behind-cut", found.dead_behind_cut, "had an instance that ended behind a cut"),
-        ("not wrong", found.missing_behind_cut, "missed only instances behind a cut"),
+        ("behind-cut", found.dead_behind_cut, "had an instance that ended behind a partition"),
+        ("not wrong", found.missing_behind_cut, "missed only instances behind a partition"),
     )
     return pairs + [(name, f"{count:,} {what}") for name, count, what in kinds if count]
 

@@ -268,8 +268,8 @@ def run(
 
 # A longer run does not help if a partition lasts until its end.
 def _hint(report: SimulationReport) -> str:
-    cuts = [each for each in report.timeline if each.what.startswith(("cut ", "lost all"))]
-    last = max((each.at for each in cuts if each.until is None), default=None)
+    partitions = [each for each in report.timeline if each.what.startswith(("cut ", "lost all"))]
+    last = max((each.at for each in partitions if each.until is None), default=None)
     if last is None:
         return f"give it more time with --set duration={report.duration * 2:g}."
     name = next((name for name in ("cut_for", "lost_for") if name in report.parameters), None)
@@ -277,7 +277,7 @@ def _hint(report: SimulationReport) -> str:
         sooner = f"--set {name}={(report.duration - last) / 2:.3g}"
     else:
         sooner = f"a 'for' of less than {report.duration - last:g} s at its event"
-    return f"a cut lasted until then; let it end sooner, with {sooner}."
+    return f"a partition lasted until then; let it end sooner, with {sooner}."
 
 
 def _report(

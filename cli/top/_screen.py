@@ -22,7 +22,7 @@ from gossamer.peers.system.inputs import Json
 LEFT, DEAD = "○", "✕"
 _HELP = (
     ("A", "This peer, and all members with the same records."),
-    ("B, C …", "Members with other records: a change is on its way, or the network is cut."),
+    ("B, C …", "Members with other records: a change is on its way, or there is a partition."),
     (DEAD, "A dead member, which does not answer."),
     (LEFT, "A member that has left gracefully."),
     ("unverified", "The peer of the instance does not answer, so the instance may be gone."),
@@ -98,7 +98,7 @@ def folded(text: str, width: int, most: int | None = None) -> list[str]:
 # Coloured texts also set their background, to be readable on dark and on light terminals.
 # Members with the same digest have the same colour and letter.
 
-_ROOTS = (
+_DIGEST_STYLES = (
     "black on cyan", "black on magenta", "black on yellow", "black on green", "bold white on blue",
     "bold white on red",
 )  # fmt: skip
@@ -345,7 +345,7 @@ def _letters(members: Iterable[Json], own: str) -> dict[str, tuple[str, str]]:
             found[str(member["name"])] = (DEAD, "bold red") if is_dead else (LEFT, "dim")
             continue
         place = places.setdefault(str(member["root"] or own), len(places))
-        style = _ROOTS[place % len(_ROOTS)]
+        style = _DIGEST_STYLES[place % len(_DIGEST_STYLES)]
         found[str(member["name"])] = chr(ord("A") + place % 26), style
     return found
 

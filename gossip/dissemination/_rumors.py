@@ -249,6 +249,6 @@ RUMORS = (
     counter(
         "rumors_dropped",
         "rumors",
-        "Updates that were dropped from a full queue; repair delivers them.",
+        "Updates that were dropped from a full queue; anti-entropy delivers them.",
     ),
 )

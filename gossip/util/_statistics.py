@@ -6,9 +6,9 @@ kind, a unit, labels and a sentence.
 tables.
 
 Declare one with `counter` or `gauge`, and several values of one label with `family`.
-To count, call `counters.add(key)`, or return the value under its key where the room calls
+To count, call `counters.add(key)`, or return the value under its key where the package calls
 `measured`.
-Only a new room has to add its `metrics()` to `Peer.metrics`.
+Only a new package has to add its `metrics()` to `Peer.metrics`.
 """
 
 from bisect import bisect_left
@@ -261,7 +261,7 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     *family(
         "gossamer_exchanges_total", Kind.COUNTER, "exchanges",
-        "Exchanges of state that this peer began, by purpose.",
+        "Syncs that this peer began, by purpose; repair means anti-entropy.",
         "purpose",
         {
             "exchanges_join": "join",
@@ -272,16 +272,16 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     *family(
         "gossamer_root_comparisons_total", Kind.COUNTER, "comparisons",
-        "Comparisons of this peer's root, a fingerprint of its state, with another peer's.",
+        "Comparisons of the digest of this peer's state with another peer's.",
         "result", {"roots_equal": "equal", "roots_different": "different"},
     ),
     counter(
         "exchanges_failed", "exchanges",
-        "Exchanges of state that failed before both sides were up to date.",
+        "Syncs that failed before both sides were up to date.",
     ),
     counter(
         "exchanges_cut", "exchanges",
-        "Exchanges of state that a limit cut short; a later exchange continues them.",
+        "Syncs that a limit cut short; a later sync continues them.",
     ),
     counter(
         "gaps", "gaps",

@@ -74,7 +74,7 @@ class PeerInfo(dict[str, Any]):
     addresses: Mapping[str, tuple[str, ...]] = field(hash=False)
     """The addresses at which it listens, by the name of the front, such as `http`."""
     root: str
-    """Peers with the same root have the same members and instances."""
+    """The digest: peers with the same one have the same members and instances."""
     members: Mapping[MemberStatus, int] = field(hash=False)
     """How many members have each status, this peer included."""
     instances: int
@@ -265,7 +265,7 @@ class SampleJson(TypedDict):
 
     at: Moment
     alive: int
-    agreeing: Annotated[int, "How many of the living members had the same root as the peer."]
+    agreeing: Annotated[int, "How many of the living members had the same digest as the peer."]
     changes: Annotated[int, "How many registrations and changes arrived from other peers."]
     delay_p50: Annotated[float | None, "The median delay of their arrival."]
     delay_p99: float | None
@@ -281,7 +281,7 @@ class Sample:
     alive: int
     """How many members were alive, the peer included."""
     agreeing: int
-    """How many of them had the same root as the peer, itself included."""
+    """How many of them had the same digest as the peer, itself included."""
     changes: int
     """How many registrations and changes arrived from other peers."""
     delay_p50: float | None

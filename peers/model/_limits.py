@@ -73,10 +73,11 @@ class RegistryConfig:
 
     instances: int = 10_000
     """How many instances you can register at this peer. The mesh accepts at most 20,000 records
-    and 32 MiB from one peer, interventions included, so large instances fill a peer earlier."""
+    and 32 MiB from one peer, remote operations included, so large instances fill a peer earlier."""
 
     overrides: int = 4_096
-    """How many interventions for other peers' instances are kept; then the oldest is dropped."""
+    """How many remote operations (overrides, removals and reports for other peers' instances) are
+    kept; then the oldest is dropped."""
 
     owners_per_instance: int = 32
     """How many other owners of one instance compete to be shown: the ones with the highest stamps,
@@ -87,7 +88,7 @@ class RegistryConfig:
     reports: the latest ones. Earlier ones take effect when those are withdrawn."""
 
     override_kept_for: float = 48 * 3600.0
-    """How long an intervention is kept for an owner that is gone: as long as replication remembers
+    """How long a remote operation is kept for an owner that is gone: as long as the tombstone of
     the owner."""
 
     kv_value_bytes: int = KV_VALUE_BYTES

@@ -77,8 +77,8 @@ class MemberInfo:
     rtt: float | None = None
     """How many seconds its last direct answer to a probe took."""
     root: str | None = None
-    """The root that it reported last; for a living member that agreed at that time, this peer's
-    present root. Members with the same root have the same records."""
+    """The digest that it reported last; for a living member that agreed at that time, this peer's
+    present digest. Members with the same digest have the same records."""
     version: str | None = None
     """Its version of Gossamer; None if it is unknown."""
 

@@ -193,7 +193,7 @@ def publish_updates(task: tuple[int, int, int, dict[str, Any]]) -> list[UpdateSp
         copies = 0
         began = mesh.now
         origin.publish("news", value)
-        # After this only repair could send it, which is not part of the measurement.
+        # After this only anti-entropy could send it, which is not part of the measurement.
         while mesh.now - began < 5.0 and any(
             peer.gossip.statistics()["rumors_registry"] for peer in peers
         ):
@@ -209,7 +209,7 @@ _ROUNDS_ONLY: dict[int, dict[str, Any]] = {
     128: {"tree_arity": 2, "registry_multiplier": 3},
     1000: {"tree_arity": 3, "registry_multiplier": 3},
 }
-# Only rounds: no immediate sends, no updates on probes, no repair.
+# Only rounds: no immediate sends, no updates on probes, no anti-entropy.
 _STILL: dict[str, Any] = {
     "eager": False, "probe_interval": 1000.0, "settle": 10**8, "retransmit_multiplier": 1,
 }  # fmt: skip
@@ -227,7 +227,7 @@ def _queue(options: Options, result: ExperimentResult) -> None:
          "random phases: 50 % / 99 % / all", "ours, rounds alone: 50 % / 99 % / all",
          "missed a member: n·e^-L", "model", "ours"],
         about="In rounds of 0.2 s. The two models have neither packets nor probes; ours is the "
-        "protocol's own code without immediate sends, probes and repair. L is "
+        "protocol's own code without immediate sends, probes and anti-entropy. L is "
         "4⌈log10(n+1)⌉.",
         why=(
             "Random phases are twice as fast as steps, in which members wait for each other; the "
@@ -278,7 +278,7 @@ def _own(options: Options, result: ExperimentResult) -> None:
         why=(
             "The tree reaches all members after log₃ n hops, its depth, while rounds wait 0.2 s "
             "between hops: two orders of magnitude. It needs no more copies: immediate sends "
-            "count against a limit, which is lower than memberlist's, since repair by roots finds "
+            "count against a limit, which is lower than memberlist's, since anti-entropy finds "
             "members that were missed."
         ),
     )  # fmt: skip

@@ -482,7 +482,7 @@ def experiment(options: Options) -> ExperimentResult:
             "were "
             "held, it would continue to accuse one member every second. "
             "A missed nack counts as in memberlist: if relays were asked, only their silence "
-            "counts. Whole states are compared if roots differ for 90 s, not at every such "
+            "counts. Whole states are compared if digests differ for 90 s, not at every such "
             "interval; members that were declared dead get an update about that when they send. "
             f"{GOSSAMER} is this project's own lan profile, with alpha 4 and all its additions, "
             "including the guard for suspended processes."

@@ -49,7 +49,7 @@ SWIM_2002: dict[str, Any] = {
 """Das, Gupta, Motivala 2002, section 5: a period of 2 s, one relay, updates on pings and acks.
 
 The settings switch off Gossamer's additions: immediate sends along trees, probes over streams,
-witnesses that probe immediately, isolation, the guard for suspended processes, repair by digests.
+witnesses that probe immediately, isolation, the guard for suspended processes, anti-entropy.
 """
 
 # Trials

@@ -44,7 +44,7 @@ class LookupTally:
         "_answers",
         "_dead",
         "_made",
-        "_missing_behind_cut",
+        "_missing_behind_partition",
         "_unreachable",
         "_unreachable_verified",
         "_verified",
@@ -56,7 +56,7 @@ class LookupTally:
         self._made = 0
         self._wrong = 0
         self._dead = 0
-        self._missing_behind_cut = 0
+        self._missing_behind_partition = 0
         self._unreachable = 0
         self._unreachable_verified = 0
         self._answers = [0] * len(WrongKind)
@@ -77,7 +77,7 @@ class LookupTally:
         whether it was verified.
         """
         self._made += 1
-        self._missing_behind_cut += misses_behind_partition and not wrong
+        self._missing_behind_partition += misses_behind_partition and not wrong
         self._unreachable += bool(unreachable)
         self._unreachable_verified += any(unreachable)
         if wrong:
@@ -109,7 +109,7 @@ class LookupTally:
             made=self._made,
             wrong=self._wrong,
             missing=missing,
-            missing_behind_cut=self._missing_behind_cut,
+            missing_behind_cut=self._missing_behind_partition,
             unreachable=self._unreachable,
             unreachable_verified=self._unreachable_verified,
             dead=self._dead,

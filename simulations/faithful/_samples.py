@@ -231,12 +231,12 @@ class Sampler:
         series.suspect.append(views.totals[SUSPECT])
         series.dead.append(views.totals[DEAD])
         series.left.append(views.totals[LEFT])
-        roots = {
+        digests = {
             peer.gossip.root
             for peer, is_present in zip(world.peers, world.present, strict=False)
             if is_present
         }
-        series.roots.append(len(roots))
+        series.roots.append(len(digests))
         answers = self._measures.answers
         series.wrong.append(answers.wrong_pairs)
         series.wrong_missing.append(answers.wrong[WrongKind.MISSING])

@@ -214,7 +214,7 @@ class Timeline:
                 if side_of.setdefault(host, number) != number:
                     name = self._world.hosts[f"p{peer}"]
                     raise ScenarioError(
-                        f"both sides have peers of {name}, but a cut cannot divide a host"
+                        f"both sides have peers of {name}, but a partition cannot divide a host"
                     )
 
     # Processes

@@ -326,7 +326,7 @@ def remark(
     )
     parts = [reason, compared, left_out]
     if any(isinstance(event.action, CutAction) for event in scenario.events):
-        parts.append("the sides of a cut declare each other dead at the same moment")
+        parts.append("the sides of a partition declare each other dead at the same moment")
     if any(
         isinstance(event.action, CrashAction) and not event.action.host for event in scenario.events
     ):

@@ -220,7 +220,7 @@ class Mesh:
     # The network
 
     def cut(self, *groups: Iterable[SimulatedPeer]) -> Guard:
-        """Cut the network between groups of peers, both ways."""
+        """Partition the network between groups of peers, both ways."""
         return self.fabric.cut(*(_hosts(group) for group in groups))
 
     def cut_one_way(

@@ -1,10 +1,10 @@
 """The network between simulated hosts.
 
 Each packet passes a chain of rules; the first verdict wins, and a latency rule ends
-the chain. The newest rule decides first, so a new cut always takes effect.
+the chain. The newest rule decides first, so a new partition always takes effect.
 
 Rules with `on_arrival` decide again when the packet arrives, so packets that are in
-flight when a cut begins are lost.
+flight when a partition begins are lost.
 
 The fabric is independent of peers and protocol. Mesh runs it on a virtual clock, and
 MemoryNetwork on trio's clock, so the same faults work in both.
@@ -168,7 +168,7 @@ class Fabric:
         rule.removed(self)
 
     def cut(self, *groups: Iterable[str]) -> Guard:
-        """Cut the network between groups of hosts, both ways; other hosts keep all their links."""
+        """Partition the network between groups of hosts; other hosts keep all their links."""
         guard = self.add(Cut(*groups))
         self._cuts.append(guard)
         return guard
@@ -190,9 +190,9 @@ class Fabric:
         return guard
 
     def heal(self) -> None:
-        """Remove every cut made by `cut` and `cut_one_way`."""
-        cuts, self._cuts = self._cuts, []
-        for guard in cuts:
+        """Remove every partition made by `cut` and `cut_one_way`."""
+        partitions, self._cuts = self._cuts, []
+        for guard in partitions:
             guard.remove()
 
     # packets

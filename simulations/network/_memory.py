@@ -99,11 +99,11 @@ class MemoryNetwork:
         return found
 
     def cut(self, *groups: Iterable[str]) -> Guard:
-        """Cut the network between groups of hosts, named by IP."""
+        """Partition the network between groups of hosts, named by IP."""
         return self.fabric.cut(*groups)
 
     def heal(self) -> None:
-        """Remove every cut."""
+        """Remove every partition."""
         self.fabric.heal()
 
     def statistics(self) -> Mapping[str, int]:
@@ -254,7 +254,7 @@ class MemoryEndpoint:
         return closed
 
     async def connect(self, to: Address) -> MemoryStream:
-        """Open a stream; across a cut, this waits.
+        """Open a stream; across a partition, this waits.
 
         Raises ConnectionRefusedError if no process listens at `to`.
         """

@@ -20,7 +20,7 @@ _READ = 65_536
 class MemoryStream(trio.abc.HalfCloseableStream):
     """One end of a stream over a simulated network; behaves like `trio.SocketStream`.
 
-    Across a cut its methods wait, so use a timeout.
+    Across a partition its methods wait, so use a timeout.
     """
 
     end: StreamEnd

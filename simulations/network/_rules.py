@@ -56,8 +56,8 @@ class ScopedRule(Rule):
 
 # Rules that stop packets, or hold them for a time.
 #
-# All of these rules also check packets at arrival, so a cut drops packets in flight.
-# A stream across a cut (see _stream.py) retries until its owner gives up.
+# All of these rules also check packets at arrival, so a partition drops packets in flight.
+# A stream across a partition (see _stream.py) retries until its owner gives up.
 
 # A held link keeps this many packets; later ones are lost, as in a full queue.
 HOLD_LIMIT: Final = 10_000
@@ -71,12 +71,12 @@ class Cut(Rule):
 
     def __init__(self, *groups: Iterable[str]) -> None:
         if len(groups) < 2:
-            raise ValueError("a cut needs at least two groups of hosts")
+            raise ValueError("a partition needs at least two groups of hosts")
         self._side: dict[str, int] = {}
         for index, group in enumerate(groups):
             for host in sorted(hosts_of(group) or ()):
                 if host in self._side:
-                    raise ValueError(f"{host} is on two sides of the cut: name it once")
+                    raise ValueError(f"{host} is on two sides of the partition: name it once")
                 self._side[host] = index
 
     def judge(self, packet: Packet, fabric: Carrier) -> Verdict:
@@ -90,7 +90,7 @@ class Cut(Rule):
 class OneWayCut(Rule):
     """No packet passes from `sources` to `targets`; the other direction stays open.
 
-    With `kind` the cut is for one transport, and with `above` for packets of more bytes.
+    With `kind` the partition is for one transport, and with `above` for packets of more bytes.
     """
 
     __slots__ = ("_above", "_kind", "_sources", "_targets")
@@ -110,13 +110,13 @@ class OneWayCut(Rule):
         self._above = above
 
     def judge(self, packet: Packet, fabric: Carrier) -> Verdict:
-        cut = (
+        is_lost = (
             packet.source[0] in self._sources
             and packet.destination[0] in self._targets
             and self._kind in (None, packet.kind)
             and packet.size > self._above
         )
-        return DROP if cut else None
+        return DROP if is_lost else None
 
 
 class Silence(ScopedRule):

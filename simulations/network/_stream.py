@@ -2,10 +2,10 @@
 
 Each piece of data is one packet; the receiving end puts the pieces in order and delivers
 each once. A lost piece is sent again after a delay that doubles, while both ends exist. So
-a stream across a cut is silent, and continues if the cut heals in time. The ends get no
+a stream across a partition is silent, and continues if the partition heals in time. The ends get no
 error; the owner of an end gives up at its own deadline.
 
-A stream opens with a SYN.  If no process listens, the answer is a refusal; across a cut
+A stream opens with a SYN.  If no process listens, the answer is a refusal; across a partition
 there is no answer. When a process dies, its kernel resets its streams.
 """
 

@@ -52,7 +52,7 @@ def draw_calls(report: SimulationReport) -> Figure | None:
         report,
         reach_findings(report)[0],
         [panel],
-        # A call that began in a cut can reach an instance after its end.
+        # A call that began in a partition can reach an instance after its end.
         below="Start of the calls, in seconds since the scenario began",
         left=left + 2 * EDGE,
         right=right + 2 * EDGE,
@@ -65,7 +65,7 @@ def draw_overview(report: SimulationReport) -> Figure | None:
     if not series.seconds:
         return None
     panels = [
-        count_panel(report, series.roots, "Different roots among running peers", CURVE, GREEN),
+        count_panel(report, series.roots, "Different digests among running peers", CURVE, GREEN),
         wrong_panel(report, "Wrong answers (peer, instance)", CURVE),
     ]
     said = outcome(report)

@@ -48,7 +48,7 @@ class Convergence:
     """Changes of the registry, from the owner's action until other peers have them.
 
     A peer counts as reachable if it runs from the change until it has it (or until the end), and
-    if no cut separates it from the owner in that time.
+    if no partition separates it from the owner in that time.
     """
 
     changes: int
@@ -108,13 +108,13 @@ class FalseAccusations:
     """Deaths at observers that were healthy themselves (FP- of the Lifeguard paper, if the member
     was healthy too)."""
     suspicions_by_cut: int
-    """Suspicions from an observer that a cut separated from the member, if they spread later."""
+    """Suspicions that began across a partition, and spread after it."""
     deaths_by_cut: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HealingTimes:
-    """The time from the end of a cut until all running peers had equal roots again."""
+    """The time from the end of a partition until all running peers had equal digests again."""
 
     heals: int
     equal_roots: Spread
@@ -128,7 +128,7 @@ class Starts:
     listed: Spread = Spread()
     """Time until all reachable peers listed such a peer as alive."""
     agreed: Spread = Spread()
-    """Time until all running peers had equal roots, if no other start or cut came before that."""
+    """Time until all running peers had equal digests, unless a start or partition came first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,7 +140,7 @@ class LookupTotals:
     missing: int
     """Lookups that missed a running instance that the caller could reach."""
     missing_behind_cut: int
-    """Lookups that missed only instances behind a cut; they do not count as wrong."""
+    """Lookups that missed only instances behind a partition; they do not count as wrong."""
     dead: int
     """Lookups that returned an instance that was dead or deregistered."""
     rate: float | None
@@ -148,7 +148,7 @@ class LookupTotals:
     wrong_for: Spread
     """The periods in which one peer's answer for one instance was wrong."""
     unreachable: int = 0
-    """Lookups that returned a running instance behind a cut; they do not count as wrong."""
+    """Lookups that returned a running instance behind a partition; they do not count as wrong."""
     unreachable_verified: int = 0
     """`unreachable` lookups that returned such an instance as verified."""
     dead_verified: int = 0
@@ -156,7 +156,7 @@ class LookupTotals:
     dead_marked: int = 0
     """Lookups that returned such an instance with `verified: false`."""
     dead_behind_cut: int = 0
-    """Lookups that returned an instance that had ended behind a cut."""
+    """Lookups that returned an instance that had ended behind a partition."""
     dead_verified_for: Spread = Spread()
     """The periods in which one peer returned one ended instance as verified."""
 
@@ -235,7 +235,7 @@ class EventTotals:
     lookups: LookupTotals
     """A wrong answer belongs to the latest event before it became wrong."""
     false_suspicions: int
-    """As in `false_accusations`, without accusations that a cut caused."""
+    """As in `false_accusations`, without accusations that a partition caused."""
     false_deaths: int
     datagrams: int
     """Sent by all peers."""
@@ -339,7 +339,7 @@ class Series:
     dead: list[int] = field(default_factory=list)
     left: list[int] = field(default_factory=list)
     roots: list[int] = field(default_factory=list)
-    """The number of different roots among the running peers."""
+    """The number of different digests among the running peers."""
     wrong: list[int] = field(default_factory=list)
     """(Peer, instance) pairs with a wrong answer at the sample."""
     wrong_missing: list[int] = field(default_factory=list)
@@ -405,7 +405,7 @@ class SimulationReport:
     timeline: list[Happening]
     series: Series
     converged: bool
-    """Whether all running peers had equal roots at the end."""
+    """Whether all running peers had equal digests at the end."""
     digest: str
     """Fingerprint of every delivery and event: the same seed gives the same digest."""
     work: Work

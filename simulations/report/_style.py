@@ -48,7 +48,7 @@ WRONG = {
     "wrong_dead_verified": (RED, None, "dead, verified"),
     "wrong_dead_marked": ("#e3958b", "....", "dead, marked"),
     "wrong_missing": (AMBER, None, "missing"),
-    "wrong_dead_behind_cut": ("#cdb4db", STRIPES, "dead behind the cut"),
+    "wrong_dead_behind_cut": ("#cdb4db", STRIPES, "dead behind the partition"),
 }
 
 WIDTH = 10.0  # inches

@@ -151,8 +151,8 @@ def outcome(report: SimulationReport, *, healing: bool = True) -> str:
 
 def _agreement(report: SimulationReport, *, healing: bool) -> str:
     if not report.converged:
-        roots = report.series.roots
-        seen = f", with {many(roots[-1], 'root')}" if roots and roots[-1] > 1 else ""
+        digests = report.series.roots
+        seen = f", with {many(digests[-1], 'digest')}" if digests and digests[-1] > 1 else ""
         return f"The running peers did not agree at the end{seen}"
     if healing and report.healing.equal_roots.max is not None:
         said = duration(report.healing.equal_roots.max)

@@ -127,7 +127,7 @@ class CutAction:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HealAction:
-    """Ends every cut, hold, block and disturbance that an event began."""
+    """Ends every partition, hold, block and disturbance that an event began."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

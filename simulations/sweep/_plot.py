@@ -61,7 +61,7 @@ _TITLES: Final[Mapping[str, str]] = {
     "crashes_unseen": "Crashes not known to all at the end",
     "false_deaths": "False deaths in a run",
     "wrong_lookups": "Lookups that were wrong",
-    "healing": "Equal roots after a cut",
+    "healing": "Equal digests after a partition",
     "datagrams": "Datagrams per peer",
     "bytes": "Bytes per peer",
 }

@@ -137,7 +137,7 @@ MEASURES: Final = (
         ("convergence", "complete"),
         short_of=("convergence", "changes"),
     ),
-    # Means over the crashes of a run; for healing, over its cuts.
+    # Means over the crashes of a run; for healing, over its partitions.
     Measure("detection_first", "crash", "first", "s", ("detection", "first", "mean")),
     Measure("detection_all", "crash", "all", "s", ("detection", "everybody", "mean")),
     Measure(
@@ -148,7 +148,7 @@ MEASURES: Final = (
         ("detection", "detected"),
         short_of=("detection", "crashes"),
     ),
-    # Without those that a cut caused, as in `[[expect]]`.
+    # Without those that a partition caused, as in `[[expect]]`.
     Measure(
         "false_deaths",
         "false",

@@ -251,7 +251,7 @@ def test_a_cut_is_seen_as_two_roots_on_both_sides(browser: Browser, page: Page, 
         ".root-mark"
     )
     expect(groups).to_have_count(1)
-    network.get_by_role("button", name="Cut the network in two").click()
+    network.get_by_role("button", name="Partition the network").click()
     expect(groups).to_have_count(2)
     expect(page.locator("main")).to_contain_text("4 do not answer any more")
     across = str(network.get_by_role("link", name="hull").get_attribute("href"))

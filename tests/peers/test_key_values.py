@@ -65,7 +65,7 @@ async def test_a_peer_without_keys_warns_before_its_room_is_full(
         for number in range(9):
             peer.register("orders", port=80, id=f"orders-{number}")
             await trio.sleep(2)
-    assert "instances use 80% of their room" in caplog.text
+    assert "instances use 80% of their quota" in caplog.text
 
 
 @pytest.mark.sockets

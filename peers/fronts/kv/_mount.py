@@ -59,7 +59,7 @@ from gossamer.peers.system.http import (
 from ._answers import EncodedList, ListCache, ListQuery, encode_event
 
 WHY = (
-    "a mesh that goes on when it is cut would give a lock to both sides; use a lease of"
+    "in a partition the mesh would give a lock to both sides; use a lease of"
     " Kubernetes, etcd, Consul or a database"
 )
 ASKS_FOR_LOCK = frozenset({"acquire", "release", "cas", "session"})

@@ -62,5 +62,5 @@ class CheckedInstances:
         Peers on the other side of the partition may still reach it.
         """
         shown = self._registry.find(service, id)
-        is_cut = any(each.code in ("loss", "isolated") for each in self._registry.reasons)
-        return not (is_cut and shown is not None and shown.permanent)
+        is_cut_off = any(each.code in ("loss", "isolated") for each in self._registry.reasons)
+        return not (is_cut_off and shown is not None and shown.permanent)

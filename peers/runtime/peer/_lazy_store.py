@@ -17,7 +17,7 @@ from gossamer.peers.state.records import KEY_VALUES, family_of
 if TYPE_CHECKING:
     from gossamer.peers.state.kv import KeyValueStore
 
-# The store warns before this peer's room is full. Without keys, instances and interventions may use
+# The store warns before this peer's quota is full. Without keys, instances and remote ops may use
 # at least three quarters of the part's records and two thirds of its size, and it warns at 80 %.
 _HARDLY = 1 / 2
 

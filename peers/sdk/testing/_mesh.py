@@ -124,7 +124,7 @@ class MemoryMesh:
         self._places[self._number(peer)].brake.release()
 
     def cut(self, *groups: Iterable[int]) -> None:
-        """Cut the network between groups of peers; a single group is cut off from all others.
+        """Partition the network between groups of peers; a single group loses all others.
 
         Peers in no group still reach all groups. Partitions add up until you call `heal`.
         """
@@ -132,7 +132,7 @@ class MemoryMesh:
         if len(sides) == 1:
             sides.append(set(range(len(self.peers))) - sides[0])
         if len(sides) < 2 or not all(sides):
-            raise BadInput("groups", "a cut needs peers on both sides: give groups such as [0, 1]")
+            raise BadInput("groups", "a partition needs two sides: give groups such as [0, 1]")
         if len(set().union(*sides)) < sum(map(len, sides)):
             raise BadInput("groups", "a peer is in two groups: name each peer once")
         self.network.cut(*([self._places[each].ip for each in side] for side in sides))
@@ -152,7 +152,7 @@ class MemoryMesh:
         while not self._agree():
             if trio.current_time() > ends_at:
                 raise WaitTimeout(
-                    f"the peers have not agreed after {_AGREED_WITHIN:g} s: heal the cuts, and"
+                    f"the peers have not agreed after {_AGREED_WITHIN:g} s: heal the network, and"
                     " resume the paused peers"
                 )
             await trio.sleep(_POLL_INTERVAL)

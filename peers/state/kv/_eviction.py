@@ -17,7 +17,14 @@ from typing import Protocol
 
 from gossamer.gossip import Capability, Capacity, OwnerState, Reason, Status
 from gossamer.peers.model import RegistryConfig
-from gossamer.peers.state.records import KINDS, Replication, family_of, quota_limit, used_quota
+from gossamer.peers.state.records import (
+    KINDS,
+    Replication,
+    describe_kind,
+    family_of,
+    quota_limit,
+    used_quota,
+)
 
 from ._chunks import chunk_key
 from ._keyspace import Keyspace
@@ -277,7 +284,7 @@ class Eviction:
         )
 
 
-# A warning is logged when a kind of record uses this share of its room.
+# A warning is logged when a kind of record uses this share of its quota.
 NEARLY_FULL = 0.8
 # The warning is repeated only after the share has fallen below this one.
 _RELAXED = 0.7
@@ -300,7 +307,7 @@ def spread(core: Core) -> int:
 
 
 class QuotaWarnings:
-    """Warns when a kind of record nearly fills its room."""
+    """Warns when a kind of record nearly fills its quota."""
 
     def __init__(
         self, core: Core, keyspace: Keyspace, config: RegistryConfig, warn: Callable[[str], object]
@@ -315,32 +322,32 @@ class QuotaWarnings:
         self._seen = (-1, 0)
 
     def shares(self) -> Mapping[str, float]:
-        """Return the used share of each kind's room; 1 means full."""
+        """Return the used share of each kind's quota; 1 means full."""
         part = self._core.parts[self._core.name]
         found: dict[str, float] = {}
         for kind, used in used_quota(part).items():
-            room = quota_limit(part, kind)
-            found[kind] = max(used.records / room.records, used.size / room.size)
-        keyspace, config, room = self._keyspace, self._config, quota_limit(part, "values")
+            quota = quota_limit(part, kind)
+            found[kind] = max(used.records / quota.records, used.size / quota.size)
+        keyspace, config, quota = self._keyspace, self._config, quota_limit(part, "values")
         peers = spread(self._core)
         found["instances"] = max(
             found["instances"], used_quota(part)["instances"].records / config.instances
         )
         found["values"] = max(
             found["values"],
-            keyspace.living_records / (room.records * peers),
-            keyspace.living_size / min(room.size * peers, config.kv_bytes),
+            keyspace.living_records / (quota.records * peers),
+            keyspace.living_size / min(quota.size * peers, config.kv_bytes),
         )
         return found
 
     @property
     def nearly_full(self) -> tuple[str, ...]:
-        """A sentence for each kind that uses 80 % of its room or more."""
+        """A sentence for each kind that uses 80 % of its quota or more."""
         shares = self.shares()
         return tuple(_sentence(kind, shares[kind]) for kind in KINDS if shares[kind] >= NEARLY_FULL)
 
     def check(self, now: float) -> None:
-        """Log a warning, once, for each kind that nearly fills its room."""
+        """Log a warning, once, for each kind that nearly fills its quota."""
         if now < self._looks_at:
             return
         self._looks_at = now + _LOOK_EVERY
@@ -357,4 +364,4 @@ class QuotaWarnings:
 
 
 def _sentence(kind: str, share: float) -> str:
-    return f"{kind} use {share:.0%} of their room: {_REMEDIES[kind]}"
+    return f"{describe_kind(kind)} use {share:.0%} of their quota: {_REMEDIES[kind]}"

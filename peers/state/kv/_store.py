@@ -91,7 +91,7 @@ KV = (
         "gossamer_room_taken_ratio",
         Kind.GAUGE,
         "ratio",
-        "Share of its room that each kind of this peer's own records uses.",
+        "Share of its quota that each kind of this peer's own records uses.",
         "kind",
         {f"room_{kind.replace(' ', '_')}": kind for kind in KINDS},
     ),

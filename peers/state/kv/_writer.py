@@ -72,10 +72,10 @@ class Writer:
         with raising_unavailable():
             check_growth(part, "values", growth)
         # If a peer leaves, the others have to take over its records.
-        room, peers = quota_limit(part, "values"), spread(self._mesh)
+        quota, peers = quota_limit(part, "values"), spread(self._mesh)
         for limit, wanted, allowed in (
-            ("records", keyspace.living_records + growth.records, room.records * peers),
-            ("bytes", keyspace.living_size + growth.size, room.size * peers),
+            ("records", keyspace.living_records + growth.records, quota.records * peers),
+            ("bytes", keyspace.living_size + growth.size, quota.size * peers),
         ):
             if wanted > allowed:
                 raise Unavailable(

@@ -49,6 +49,7 @@ from ._noop_decisions import (
 from ._quota import (
     KINDS as KINDS,
     check_growth as check_growth,
+    describe_kind as describe_kind,
     quota_limit as quota_limit,
     raising_unavailable as raising_unavailable,
     reserved_quota as reserved_quota,

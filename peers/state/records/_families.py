@@ -11,7 +11,7 @@ peers/runtime/encryption); a record key is the prefix alone, or the prefix, a li
 Freeze the first items of the value, and keep further ones as a tail, with `split_tail`.
 List the family in `families` in peers/runtime/peer/_build.py.
 Publish its records while the peer runs, not while it is built: a record of a family that a test
-does not expect changes the peer's roots.
+does not expect changes the peer's digest.
 """
 
 from typing import Protocol

@@ -12,24 +12,24 @@ from ._extensions import TailTooLarge
 from ._families import CHUNKS, INSTANCES, NAMESPACED, PACKED, VALUES
 
 # Peers of all versions accept 20,000 records and 32 MiB of one owner.
-# Each kind of record has reserved room, and all kinds share the rest:
+# Each kind of record has a reserved quota, and all kinds share the rest:
 #
 #     kind             records    MiB
 #     instances          2,000      4
-#     interventions        500      1    overrides, removals, and all other records
+#     interventions        500      1    remote operations, and all other records
 #     values             2,000      4    the present values of keys
 #     earlier values       250      1
 #     deletions            250      2
 #     shared            15,000     20
 #
-# The first three are live data. When the shared room is full, the peer refuses more of them.
-# The other two are history. They may use all shared room, and are evicted when live data needs it:
+# The first three are live data. When the shared quota is full, the peer refuses more of them.
+# The other two are history. They may use all of it, and are evicted when live data needs it:
 # earlier values first, then deletions, and of each kind the oldest first.
 # Records that a peer of an earlier version wrote beyond these limits stay.
 
 
 class _QuotaShare(NamedTuple):
-    """The reserved room of a kind: 1/`records` and 1/`size` of the part's limits."""
+    """The reserved quota of a kind: 1/`records` and 1/`size` of the part's limits."""
 
     records: int
     size: int
@@ -47,7 +47,7 @@ _LIVING = KINDS[:3]
 
 
 def reserved_quota(part: OwnerState) -> Mapping[str, Capacity]:
-    """Return the reserved room of each kind."""
+    """Return the reserved quota of each kind."""
     return _share(part.limit)
 
 
@@ -60,7 +60,7 @@ def _share(whole: Capacity) -> Mapping[str, Capacity]:
 
 
 def used_quota(part: OwnerState) -> Mapping[str, Capacity]:
-    """Return the room that each kind uses in this peer's part."""
+    """Return the capacity that each kind uses in this peer's part."""
     instances = _sum(part.taken(INSTANCES), part.taken(NAMESPACED[INSTANCES]))
     earlier, deletions = part.earlier, part.deletions
     keys = _sum(part.taken(VALUES), part.taken(CHUNKS))
@@ -76,7 +76,7 @@ def used_quota(part: OwnerState) -> Mapping[str, Capacity]:
 
 
 def quota_limit(part: OwnerState, kind: str) -> Capacity:
-    """Return the most room that a kind can use at present.
+    """Return the most capacity that a kind can use at present.
 
     Live data can evict history, and deletions can evict earlier values.
     """
@@ -98,14 +98,20 @@ def _quota_limit(part: OwnerState, kind: str, used: Mapping[str, Capacity]) -> C
     return _largest(own[kind], _minus(part.limit, *others))
 
 
+def describe_kind(kind: str) -> str:
+    """Return the name of a kind for sentences; its key is a label of metrics, and must stay."""
+    return "remote operations" if kind == "interventions" else kind
+
+
 def check_growth(part: OwnerState, kind: str, growth: Capacity) -> None:
-    """Raise `RecordTooLarge` if a kind of live data would grow beyond its room."""
+    """Raise `RecordTooLarge` if a kind of live data would grow beyond its quota."""
     used, own = used_quota(part), reserved_quota(part)[kind]
     grown = _sum(used[kind], growth)
     if grown.records <= own.records and grown.size <= own.size:
         return  # the usual case
     allowed = _quota_limit(part, kind, used)
     remedy = "delete keys, or use another peer" if kind == "values" else "use another peer"
+    kind = describe_kind(kind)
     if growth.records > 0 and grown.records > allowed.records:
         raise RecordTooLarge(
             f"it has room for {allowed.records} records of {kind}: {remedy}", "records"
@@ -129,9 +135,9 @@ def _sum(one: Capacity, other: Capacity) -> Capacity:
     return Capacity(one.records + other.records, one.size + other.size)
 
 
-def _minus(whole: Capacity, *rooms: Capacity) -> Capacity:
-    for room in rooms:
-        whole = Capacity(whole.records - room.records, whole.size - room.size)
+def _minus(whole: Capacity, *shares: Capacity) -> Capacity:
+    for share in shares:
+        whole = Capacity(whole.records - share.records, whole.size - share.size)
     return whole
 
 

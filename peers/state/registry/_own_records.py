@@ -147,7 +147,7 @@ class OwnRecords:
                 field="instances",
             )
         part = self._mesh.parts[self._mesh.name]
-        # Instances may always use their reserved room.
+        # Instances may always use their reserved quota.
         if len(self) >= reserved_quota(part)["instances"].records and subject not in self:
             with raising_unavailable():
                 check_growth(part, "instances", Capacity(1, 0))

@@ -364,7 +364,7 @@ class RemoteOpRecords:
         try:
             remote_op = None if value is None else decode_remote_op(value)
             if remote_op is not None and (remote_op.kind is RemoteOpKind.REPORT) != self._reports:
-                raise RecordRefused("an intervention is in the wrong family")
+                raise RecordRefused("a remote operation is in the wrong family")
         except (RecordRefused, RecordUnknown):
             if was_there:
                 self._touch(subject, now)

@@ -132,7 +132,7 @@ def decode_remote_op(data: bytes) -> RemoteOp:
     except BadInput as error:
         raise RecordRefused(str(error)) from None
     if (remote_op.kind is RemoteOpKind.STATUS) != (remote_op.override is not None):
-        raise RecordRefused("an intervention has an override that does not match its kind")
+        raise RecordRefused("a remote operation has an override that does not match its kind")
     return remote_op
 
 
@@ -159,8 +159,8 @@ def _read_removal(tail: bytes) -> tuple[int | None, Place | None]:
 
 def _kind(value: object) -> RemoteOpKind:
     if type(value) is not str:
-        raise RecordRefused("the kind of an intervention is not text")
+        raise RecordRefused("the kind of a remote operation is not text")
     try:
         return RemoteOpKind(value)
     except ValueError:
-        raise RecordUnknown(f"an intervention of the kind {value}") from None
+        raise RecordUnknown(f"a remote operation of the kind {value}") from None

@@ -1,7 +1,7 @@
 """The queue of remote ops: this peer keeps its changes for other owners until they adopt them.
 
 This is like Dynamo's hinted handoff, but all peers see a remote op, and apply it at once.
-Metrics and the manual call it an intervention.
+Metrics call it an intervention.
 
 A remote op is done when two conditions hold.
 First, its owner has had a chance to adopt it: this peer has the part of an owner that is alive or
@@ -49,7 +49,7 @@ from ._remote_op_format import (
 )
 from ._tombstones import InstanceTombstones
 
-# In seconds. A lost change waits less than this for its repair.
+# In seconds. A lost change waits less than this for anti-entropy.
 _SETTLE = 10.0
 # In seconds after a writer has gone. Each peer waits for a different time between these two, so
 # that usually only one of them copies its remote ops.

@@ -109,8 +109,8 @@ REGISTRY: tuple[Statistic, ...] = (
     counter(
         "refused_writers",
         "interventions",
-        "Interventions that wait until later ones are withdrawn, because too many peers wrote one"
-        " on the same instance.",
+        "Remote operations that wait until later ones are withdrawn, because too many peers wrote"
+        " one on the same instance.",
         name="interventions_beyond_writers",
     ),
     gauge(
@@ -137,7 +137,7 @@ DELAY = Statistic(
     "Time from a registration at another peer until lookups show it here, by the mesh's clock.",
     in_info=False,
 )
-# The range covers an idle mesh, a second round of gossip, repair, and the end of a partition.
+# The range covers an idle mesh, a second round of gossip, anti-entropy, and the end of a partition.
 DELAY_BOUNDS = (
     0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0,
 )  # fmt: skip

@@ -59,7 +59,7 @@ def test_a_terminal_gets_a_live_view() -> None:
         assert text in last
     lines = last[: last.index("lookups were answered")].splitlines()
     assert max(map(len, lines)) <= 80
-    assert "cut" in frames[0]
+    assert "× partition ×" in frames[0]
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ def test_a_network_is_cut_between_hosts() -> None:
     report = run(Event(at=1, action=through), Event(at=2, action=between), hosts=2)
 
     assert [each.what for each in report.timeline] == [
-        "cut: both sides have peers of h0, but a cut cannot divide a host",
+        "cut: both sides have peers of h0, but a partition cannot divide a host",
         "cut h0 (4 peers) from the rest (4 peers)",
     ]
 

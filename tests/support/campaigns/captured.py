@@ -81,7 +81,7 @@ def record(port: int = 80, stamp: int = 1, padding: int = 0) -> bytes:
 
 
 def intervention(kind: RemoteOpKind = RemoteOpKind.STATUS) -> bytes:
-    """Return an intervention: a peer's decision on another peer's instance."""
+    """Return a remote operation: a peer's decision on another peer's instance."""
     override = Override("DOWN", "sick", "ops", None) if kind is RemoteOpKind.STATUS else None
     return encode_remote_op(RemoteOp(9, kind, "p1", 5, override, 1_767_225_600_000))
 

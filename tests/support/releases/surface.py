@@ -37,7 +37,7 @@ class _Default:
 
 
 # Programs import these names; only the attributes of classes in the second one are listed.
-_ROOMS = ("gossamer.peers", "gossamer.simulations")
+_PACKAGES = ("gossamer.peers", "gossamer.simulations")
 
 
 # Shells, the modules above and pytest use these modules; programs do not.
@@ -68,7 +68,7 @@ def names() -> Iterator[str]:
                     for line in dict.fromkeys(_of_class(path, value))
                     if not line.startswith(f"{path}(")
                 )
-            elif name in _ROOMS:
+            elif name in _PACKAGES:
                 yield path
             elif inspect.isclass(value):
                 yield from _of_class(path, value)

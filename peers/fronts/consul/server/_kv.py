@@ -26,7 +26,7 @@ from ._catalog import check_joined, show_index
 from ._requests import Steps, read_flag, read_query, read_wait
 
 WHY_NO_LOCKS = (
-    "A mesh that goes on when it is cut would give a lock to both sides: use a lease of Kubernetes,"
+    "In a partition, the mesh would give a lock to both sides: use a lease of Kubernetes,"
     " etcd or a database"
 )
 _LOCKS = ("cas", "acquire", "release")

@@ -2,7 +2,7 @@
 
 import { html, useEffect, useState } from "./vendor/htm-preact.js";
 import { ask, send } from "./asking.js";
-import { RootMark } from "./members.js";
+import { DigestMark } from "./members.js";
 
 export function Demo() {
   const [network, setNetwork] = useState(null);
@@ -14,25 +14,25 @@ export function Demo() {
   }, []);
   if (!network) return null;
   const act = (path) => () => send("POST", `demo/${path}`).then(look, () => {});
-  const roots = [...new Set(network.peers.map((peer) => peer.root).filter(Boolean))];
+  const digests = [...new Set(network.peers.map((peer) => peer.root).filter(Boolean))];
   return html`<aside class="demo" aria-label="Demonstration">
     <div class="card">
       <header>
         <h2>Eight peers in one process</h2>
         ${network.cut
           ? html`<button class="main" onClick=${act("heal")}>Heal the network</button>`
-          : html`<button class="main" onClick=${act("cut")}>Cut the network in two</button>`}
+          : html`<button class="main" onClick=${act("cut")}>Partition the network</button>`}
       </header>
       <p class="quiet small">
-        Peers with the same letter have the same records. Open the page of a peer on the other side of a cut, and compare.
+        Peers with the same letter have the same records. Open the page of a peer on the other side of a partition, and compare.
       </p>
       <ul class="tiles">
         ${network.peers.map((peer) => {
-          const place = roots.indexOf(peer.root);
+          const place = digests.indexOf(peer.root);
           const runs = peer.state === "running";
           return html`<li class=${`tile ${runs ? `root-${place % 6}` : "gone"}`} key=${peer.name}>
             ${runs
-              ? html`<${RootMark} place=${place} /> <a href=${peer.url}>${peer.name}</a>${" "}
+              ? html`<${DigestMark} place=${place} /> <a href=${peer.url}>${peer.name}</a>${" "}
                   <button class="small" onClick=${act(`crash/${peer.name}`)} aria-label=${`Crash ${peer.name}`}>Crash</button>`
               : html`${peer.name} (${peer.state})${" "}
                   ${peer.state === "crashed" &&

@@ -2,13 +2,13 @@
 
 import { html, useState } from "./vendor/htm-preact.js";
 import { pathOf, send } from "./asking.js";
-import { GONE, groupByRoot } from "./mesh.js";
+import { GONE, groupByDigest } from "./mesh.js";
 import { Age, confirm, Status, Table, useClock, useMesh } from "./parts.js";
 
 const SIGNS = { dead: "✕", left: "○" };
 
 /** The colour and the letter of members with the same records; members that died or left have a sign. */
-export function RootMark({ place, root }) {
+export function DigestMark({ place, root }) {
   if (GONE.includes(root)) return html`<span class="root-mark">${SIGNS[root]}</span>`;
   return html`<span class=${`root-mark root-${place % 6}`}>◆ ${String.fromCharCode(65 + (place % 26))}</span>`;
 }
@@ -18,12 +18,12 @@ export function Members() {
   const now = useClock(5000);
   const [wanted, setWanted] = useState("");
   const places = new Map();
-  groupByRoot(members, info.root).forEach(([, group], place) => {
+  groupByDigest(members, info.root).forEach(([, group], place) => {
     for (const member of group) places.set(member.name, place);
   });
   const rows = members.filter((member) => !wanted || member.status === wanted);
   const columns = [
-    { name: "Root", cell: (row) => html`<${RootMark} root=${row.status} place=${places.get(row.name)} />` },
+    { name: "Digest", cell: (row) => html`<${DigestMark} root=${row.status} place=${places.get(row.name)} />` },
     { name: "Name", cell: (row) => html`<strong>${row.name}</strong>${row.name === info.name && " (this peer)"}` },
     { name: "Status", cell: (row) => html`<${Status} value=${row.status} />` },
     { name: "For", cell: (row) => html`<${Age} at=${row.since} now=${now} />` },

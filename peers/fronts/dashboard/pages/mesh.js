@@ -148,13 +148,13 @@ const LONERS = 2;
 export const GONE = ["dead", "left"];
 
 /**
- * Group the members by their root, so that each group has the same records: the group of this peer first.
+ * Group the members by their digest (`root`), so that each group has the same records: the group of this peer first.
  *
- * Roots of dead members, and of members that left, are out of date, so each of the two is a group by itself.
- * In a large mesh with many changes, the last known roots of some members all differ: they are one group
+ * Digests of dead members, and of members that left, are out of date, so each of the two is a group by itself.
+ * In a large mesh with many changes, the last known digests of some members all differ: they are one group
  * too.
  */
-export function groupByRoot(members, own) {
+export function groupByDigest(members, own) {
   const groups = new Map();
   for (const member of members) {
     const lives = member.status === "alive" || member.status === "suspect";

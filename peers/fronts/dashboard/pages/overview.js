@@ -5,8 +5,8 @@ import { send } from "./asking.js";
 import { confirm, CountUp, duration, Reasons, StatusBar, useMesh } from "./parts.js";
 import { Timeline } from "./events.js";
 import { Convergence } from "./convergence.js";
-import { RootMark } from "./members.js";
-import { GONE, groupByRoot } from "./mesh.js";
+import { DigestMark } from "./members.js";
+import { GONE, groupByDigest } from "./mesh.js";
 
 export function Overview() {
   const { info, members, services, events } = useMesh();
@@ -59,7 +59,7 @@ export function Overview() {
     </div>
     <p class="quiet small">
       Gossamer ${info.version} · cluster ${info.cluster} · ${info.address}${info.zone && ` · zone ${info.zone}`} ·
-      runs for ${duration(info.uptime)} · root <code>${info.root.slice(0, 8)}</code>
+      runs for ${duration(info.uptime)} · digest <code>${info.root.slice(0, 8)}</code>
     </p>
   `;
 }
@@ -96,11 +96,11 @@ function sentence(info, services) {
 
 /** The members as tiles; members with the same records have one colour and one letter. */
 function Groups({ members, own }) {
-  const groups = groupByRoot(members, own);
+  const groups = groupByDigest(members, own);
   return groups.map(
     ([root, group], place) => html`<div key=${root}>
       <p class="small">
-        <${RootMark} root=${root} place=${place} /> ${explain(root, own, group.length)}
+        <${DigestMark} root=${root} place=${place} /> ${explain(root, own, group.length)}
       </p>
       <ul class="tiles">
         ${group.map(

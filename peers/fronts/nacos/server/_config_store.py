@@ -18,7 +18,7 @@ from gossamer.peers.model.api import BoundedMap, KeyValueAccess
 from ._change_callbacks import Subscribers
 
 WHY_NO_CAS = (
-    "casMd5 is not possible here, since a mesh that goes on when it is cut would let both sides"
+    "casMd5 is not possible here, since in a partition the mesh would let both sides"
     " write: publish without it; a value that loses is kept as a conflict"
 )
 # Texts whose digests are kept: clients ask for thousands at a time.

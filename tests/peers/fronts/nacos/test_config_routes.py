@@ -102,7 +102,7 @@ async def test_compare_and_set_is_refused_with_the_reason(
     client: Client, autojump_clock: MockClock
 ) -> None:
     reply = await client.ask("POST", "v1/cs/configs", **ONE, content="x", casMd5="0")
-    assert (reply.status, b"cut" in reply.body) == (400, True)
+    assert (reply.status, b"partition" in reply.body) == (400, True)
 
 
 async def test_configurations_are_found_by_a_pattern(

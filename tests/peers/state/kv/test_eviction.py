@@ -208,7 +208,7 @@ def test_a_kind_that_takes_most_of_its_room_is_named_with_a_remedy() -> None:
         kv.put(f"k{number}", "1", now=mesh.now)
     mesh.run(2.0)
     [said] = kv.nearly_full
-    assert said.startswith("values use 82% of their room: delete keys")
+    assert said.startswith("values use 82% of their quota: delete keys")
     kv.put("further", "1", now=mesh.now)
     mesh.run(2.0)
     assert mesh["a"].warned == [said]

@@ -22,7 +22,7 @@ from threading import Condition, Thread
 from typing import TextIO
 
 # The size of the buffer, in bytes.
-ROOM = 1_000_000
+BUFFER_LIMIT = 1_000_000
 # Seconds that a command waits at its end until the last lines are written.
 _FAREWELL = 1.0
 _NAMES = ("stdin", "stdout", "stderr")
@@ -155,7 +155,7 @@ class NonBlockingStream(io.TextIOBase):
             return len(text)
         with self._changed:
             # After a gap, drop all lines until the one that reports the gap is written.
-            if self._dropped or self._size + len(data) > ROOM:
+            if self._dropped or self._size + len(data) > BUFFER_LIMIT:
                 self._dropped += 1
             else:
                 self._waiting.append(data)

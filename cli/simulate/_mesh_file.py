@@ -36,7 +36,7 @@ _ALIKE_MS: Final = 2.0
 _SPREAD: Final = (1.2, 4.0)
 _NO_ZONE: Final = "no-zone"
 # In bytes: the longest name that replaces one, with room to make it unique.
-_CUT: Final = 50
+_LONGEST_NAME: Final = 50
 # In seconds: a round trip inside a zone.
 _GUESS: Final = 0.001
 # Lookups per second in the whole mesh; more would make a run slow. But each zone makes at least
@@ -322,8 +322,8 @@ def _named(names: Iterable[str], prefix: str, fits: Callable[[str], bool]) -> di
     for name in names:
         if name not in found:
             new = name.replace("/", ".")
-            if not fits(new) or len(new.encode()) > _CUT:
-                new = f"{prefix}{new}".encode()[:_CUT].decode("utf-8", "ignore").strip()
+            if not fits(new) or len(new.encode()) > _LONGEST_NAME:
+                new = f"{prefix}{new}".encode()[:_LONGEST_NAME].decode("utf-8", "ignore").strip()
             new = new if name else _NO_ZONE
             # Hundreds of long names can have the same beginning.
             tries = chain((new, f"{new}-"), (f"{new}-{count}" for count in range(2, 10**6)))

@@ -42,7 +42,7 @@ from ._rumors import (
     Rumor,
     RumorClass,
     RumorQueue,
-    share_room,
+    share_space,
 )
 
 # The tree reaches all members in a few hops, without any coordination.
@@ -141,7 +141,7 @@ class Broadcaster(Component):
         self.narrow: frozenset[Address] = frozenset()
         """Addresses of members that large datagrams do not reach; they get smaller ones."""
         # The epoch, and the space for updates in a datagram without messages.
-        self._room_for: tuple[int, int] = (-1, 0)
+        self._space_for: tuple[int, int] = (-1, 0)
         self._round_waits = False
 
     @property
@@ -191,7 +191,7 @@ class Broadcaster(Component):
         """
         if self._table.living < 2:
             return  # no other member; exchanges will bring the state later
-        if len(payload) > _SURELY_FITS and update_cost(payload) > self._room([]):
+        if len(payload) > _SURELY_FITS and update_cost(payload) > self._free_space([]):
             # It fitted only into the datagrams of a peer with a shorter name, so this peer can
             # never send it.
             self._counters.add("rumors_too_large")
@@ -298,19 +298,19 @@ class Broadcaster(Component):
         If `first` is too large, the rest of it goes ahead in separate datagrams.
         """
         updates: list[bytes] = []
-        room = self._room(messages) - self._excess(address)
+        space = self._free_space(messages) - self._excess(address)
         for update in first:
             cost = update_cost(update)
-            if cost <= room:
+            if cost <= space:
                 updates.append(update)
-                room -= cost
+                space -= cost
             else:
                 self._outbox.send(address, to_epoch, [], [update])
         # Add rumors only if the address belongs to a member. Otherwise a ping with a forged source
         # address would make this peer send many times its size to a third party. Without an epoch,
         # the receiver would ignore them anyway.
         if to_epoch and self._table.lives_at(address):
-            updates += self._piggyback(room)
+            updates += self._piggyback(space)
         self._outbox.send(address, to_epoch, messages, updates)
 
     def send_alone(
@@ -319,7 +319,7 @@ class Broadcaster(Component):
         """Send a message without updates; `large` pads it to the largest datagram."""
         if large:
             message.padding = bytes(_LEAST_PADDING)
-            message.padding = bytes(_LEAST_PADDING + self._room([message]))
+            message.padding = bytes(_LEAST_PADDING + self._free_space([message]))
         self._outbox.send(address, to_epoch, [message], [])
 
     def _excess(self, *addresses: Address) -> int:
@@ -352,41 +352,41 @@ class Broadcaster(Component):
             for lane in self._lanes:
                 lane.adapt(self._config, living)
 
-    def _room(self, messages: list[Message]) -> int:
+    def _free_space(self, messages: list[Message]) -> int:
         """Return how many bytes of updates fit beside these messages."""
         me = self._me
-        if self._room_for[0] != me.epoch:
+        if self._space_for[0] != me.epoch:
             body = len(encode_body(me.name, me.epoch, [], [])) + 2
-            self._room_for = me.epoch, self._config.packet_limit - self._seal.overhead - body
-        room = self._room_for[1]
-        return room - messages_size(messages) + 1 if messages else room
+            self._space_for = me.epoch, self._config.packet_limit - self._seal.overhead - body
+        space = self._space_for[1]
+        return space - messages_size(messages) + 1 if messages else space
 
-    def _piggyback(self, room: int, *, accusations: bool = True) -> list[bytes]:
-        """Take rumors for `room` bytes; accusations only get the space that the classes leave."""
+    def _piggyback(self, space: int, *, accusations: bool = True) -> list[bytes]:
+        """Take rumors for `space` bytes; accusations only get the space that the classes leave."""
         self._adapt()
         storm = self.has_storm
-        taken = share_room(self._lanes, room, _OVERHEAD, storm=storm)
+        taken = share_space(self._lanes, space, _OVERHEAD, storm=storm)
         if accusations and self.accusations:
-            room -= sum(map(len, taken)) + _OVERHEAD * len(taken)
+            space -= sum(map(len, taken)) + _OVERHEAD * len(taken)
             lane = self._membership
             limit = lane.limit_in_storm if storm else lane.limit
-            taken += self.accusations.fill_datagram(room, limit, _OVERHEAD)
+            taken += self.accusations.fill_datagram(space, limit, _OVERHEAD)
         return taken
 
     def _send_all(self, names: list[str], payloads: list[bytes]) -> None:
         """Send the same updates to several members, in as few datagrams as possible."""
         members = [self._table.rows[name] for name in names]
-        room = full = self._room([]) - self._excess(*(member.address for member in members))
+        space = full = self._free_space([]) - self._excess(*(member.address for member in members))
         batches: list[list[bytes]] = [[]]
         for payload in payloads:
             cost = update_cost(payload)
-            if cost > room and batches[-1]:
+            if cost > space and batches[-1]:
                 if len(batches) == _FLUSH_DATAGRAMS:
                     break
                 batches.append([])
-                room = full
+                space = full
             batches[-1].append(payload)
-            room -= cost
+            space -= cost
         for batch in batches:
             self._outbox.send_to_all(members, batch)
 
@@ -410,8 +410,8 @@ class Broadcaster(Component):
         newest = min(waiting, key=lambda rumor: rumor.sends)
         for number, name in enumerate(self._partners(newest)):
             member = self._table.rows[name]
-            room = self._room([]) - self._excess(member.address)
-            updates = self._piggyback(room, accusations=number == 0)
+            space = self._free_space([]) - self._excess(member.address)
+            updates = self._piggyback(space, accusations=number == 0)
             if updates:
                 self._outbox.send(member.address, member.epoch, [], updates)
         if self._waiting:

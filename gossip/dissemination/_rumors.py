@@ -92,8 +92,8 @@ class RumorQueue:
         self._slots.clear()
         self._levels = [{}]
 
-    def fill_datagram(self, room: int, limit: int, overhead: int) -> list[bytes]:
-        """Return payloads that fit into `room` bytes, and count them as sent.
+    def fill_datagram(self, space: int, limit: int, overhead: int) -> list[bytes]:
+        """Return payloads that fit into `space` bytes, and count them as sent.
 
         Each one costs its length plus `overhead`; a rumor is dropped after `limit` sends.
         """
@@ -104,8 +104,8 @@ class RumorQueue:
                 continue
             for rumor in reversed(level.values()):
                 size = len(rumor.payload) + overhead
-                if size <= room:
-                    room -= size
+                if size <= space:
+                    space -= size
                     chosen.append(rumor)
                     misfits = 0
                 else:
@@ -217,8 +217,8 @@ class Lane:
         self.limit_in_storm = self.kind.sends(config, living, True)
 
 
-def share_room(lanes: tuple[Lane, ...], room: int, overhead: int, *, storm: bool) -> list[bytes]:
-    """Take rumors for `room` bytes, at least its share from each class; count them as sent.
+def share_space(lanes: tuple[Lane, ...], space: int, overhead: int, *, storm: bool) -> list[bytes]:
+    """Take rumors for `space` bytes, at least its share from each class; count them as sent.
 
     Each one costs its length plus `overhead`.
     """
@@ -230,8 +230,8 @@ def share_room(lanes: tuple[Lane, ...], room: int, overhead: int, *, storm: bool
     for lane in waiting:
         share = lane.kind.share
         limit = lane.limit_in_storm if storm else lane.limit
-        payloads = lane.queue.fill_datagram(room * share // shares, limit, overhead)
-        room -= sum(map(len, payloads)) + overhead * len(payloads)
+        payloads = lane.queue.fill_datagram(space * share // shares, limit, overhead)
+        space -= sum(map(len, payloads)) + overhead * len(payloads)
         shares -= share
         taken += payloads
     return taken

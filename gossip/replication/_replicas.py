@@ -24,7 +24,7 @@ _HEADS_LIMIT = 256
 _REAP_INTERVAL = 10.0
 _TOMBSTONE_LIMIT = 20_000
 # In seconds: how long to ignore a part after there was no room for it.
-_ROOM_PATIENCE = 30.0
+_IGNORED_WHEN_FULL = 30.0
 _DECLINED_LIMIT = 1024
 
 
@@ -161,7 +161,7 @@ class Replicas(Component):
             return False
         current = store.get(owner)
         size = sum(operation_size(*item) for item in records.items())
-        if not self._has_room(owner, size - (0 if current is None else current.size)):
+        if not self._has_capacity(owner, size - (0 if current is None else current.size)):
             self._decline(owner, (epoch, version), now)
             return False
         part = store.open(owner, epoch)
@@ -291,7 +291,7 @@ class Replicas(Component):
             if delta.since:
                 return None
             size = OwnerState(delta.owner, delta.epoch).grown(delta.operations)[1]
-            if not self._has_room(delta.owner, size - (0 if part is None else part.size)):
+            if not self._has_capacity(delta.owner, size - (0 if part is None else part.size)):
                 return self._decline(delta.owner, delta.head, now)
             records: dict[str, bytes] = {}
             part = store.open(delta.owner, delta.epoch)
@@ -303,7 +303,7 @@ class Replicas(Component):
             self._counters.add("refused_part_size")
             self._signals.part_known(delta.owner, delta.head, delta.owner, now)
             return Outcome.UNCHANGED
-        if not self._has_room(delta.owner, part.grown(delta.operations)[1] - part.size):
+        if not self._has_capacity(delta.owner, part.grown(delta.operations)[1] - part.size):
             return self._decline(delta.owner, delta.head, now)
         fresh = store.merge(part, delta.since, delta.operations)
         if fresh is None:
@@ -313,7 +313,7 @@ class Replicas(Component):
         self._changed(delta.owner, _latest(fresh), now)
         return Outcome.CHANGED
 
-    def _has_room(self, owner: str, growth: int) -> bool:
+    def _has_capacity(self, owner: str, growth: int) -> bool:
         """Whether the limit for all replicas allows a part to grow by this many bytes.
 
         Existing records are never dropped for new ones.
@@ -393,7 +393,7 @@ class Replicas(Component):
             if now - since >= config.part_for:
                 self._drop(part, now)
         for owner, (_, declined) in list(self._declined.items()):
-            if now - declined < _ROOM_PATIENCE:
+            if now - declined < _IGNORED_WHEN_FULL:
                 break
             del self._declined[owner]
         for owner, (_, dropped) in list(self._tombstones.items()):

@@ -39,7 +39,7 @@ class Capability(IntFlag):
     TAILS = 1
     """The peer accepts longer forms and reads the items that it knows, preserves the tails of
     members and records, and passes on updates of unknown kinds."""
-    GRAVES = 2
+    PACKED_TOMBSTONES = 2
     """The peer reads records that contain the deletions of many keys."""
     PARTS = 4
     """The peer can be moved to a mesh of its own by an order."""
@@ -57,7 +57,7 @@ class MemberFlags(IntFlag):
     """The member reports that it is too busy to answer in time."""
 
 
-OWN_CAPABILITIES = Capability.TAILS | Capability.GRAVES | Capability.PARTS
+OWN_CAPABILITIES = Capability.TAILS | Capability.PACKED_TOMBSTONES | Capability.PARTS
 # Unknown bits of other peers are cleared, because Python caches every combination of flags.
 _KNOWN = int(OWN_CAPABILITIES)
 _KNOWN_MARKS = int(MemberFlags.VOUCHED | MemberFlags.UNREACHED | MemberFlags.OVERLOADED)

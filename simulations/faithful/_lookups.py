@@ -34,7 +34,7 @@ class WrongKind(IntEnum):
     MISSING = 0
     DEAD_VERIFIED = 1
     DEAD_MARKED = 2
-    DEAD_BEHIND_CUT = 3
+    DEAD_BEHIND_PARTITION = 3
 
 
 class LookupTally:
@@ -345,7 +345,7 @@ class AnswerChecks:
 
     def _ended(self, peer: int, shown: Instance) -> WrongKind:
         if not self._reach.direct(peer, self._number[shown.owner]):
-            return WrongKind.DEAD_BEHIND_CUT
+            return WrongKind.DEAD_BEHIND_PARTITION
         return WrongKind.DEAD_VERIFIED if shown.verified else WrongKind.DEAD_MARKED
 
     def _serves(self, peer: int, owner: int, subject: Subject) -> bool:

@@ -242,7 +242,7 @@ class Sampler:
         series.wrong_missing.append(answers.wrong[WrongKind.MISSING])
         series.wrong_dead_verified.append(answers.wrong[WrongKind.DEAD_VERIFIED])
         series.wrong_dead_marked.append(answers.wrong[WrongKind.DEAD_MARKED])
-        series.wrong_dead_behind_cut.append(answers.wrong[WrongKind.DEAD_BEHIND_CUT])
+        series.wrong_dead_behind_cut.append(answers.wrong[WrongKind.DEAD_BEHIND_PARTITION])
         while len(self._bands) < len(world.peers):
             self._bands.append([])
         for peer, band in enumerate(self._bands):

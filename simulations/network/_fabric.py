@@ -68,9 +68,9 @@ class Fabric:
     __slots__ = (
         "_arrival_rules",
         "_arrive",
-        "_cuts",
         "_dark",
         "_latency",
+        "_partitions",
         "_rules",
         "bytes_delivered",
         "bytes_sent",
@@ -102,7 +102,7 @@ class Fabric:
         self._latency = latency or UniformLatency(LATENCY_LOW, LATENCY_HIGH)
         self._rules: list[Rule] = []
         self._arrival_rules: list[Rule] = []
-        self._cuts: list[Guard] = []
+        self._partitions: list[Guard] = []
         self._dark: dict[str, Guard] = {}
         self._arrive = self._arrived
         self.sent = 0
@@ -170,7 +170,7 @@ class Fabric:
     def cut(self, *groups: Iterable[str]) -> Guard:
         """Partition the network between groups of hosts; other hosts keep all their links."""
         guard = self.add(Cut(*groups))
-        self._cuts.append(guard)
+        self._partitions.append(guard)
         return guard
 
     def cut_one_way(
@@ -186,12 +186,12 @@ class Fabric:
         `kind` and `above` limit this to one transport, and to packets of more bytes.
         """
         guard = self.add(OneWayCut(sources, targets, kind=kind, above=above))
-        self._cuts.append(guard)
+        self._partitions.append(guard)
         return guard
 
     def heal(self) -> None:
         """Remove every partition made by `cut` and `cut_one_way`."""
-        partitions, self._cuts = self._cuts, []
+        partitions, self._partitions = self._partitions, []
         for guard in partitions:
             guard.remove()
 

@@ -199,7 +199,7 @@ def check_groups(
     _check_rests(rests)
     # Beside other items in its group, `rest` may be empty.
     alone = any(set(groups[place]) == {"rest"} for place in rests)
-    _check_room(peers, _count_named(named, peers), drawn, alone)
+    _check_capacity(peers, _count_named(named, peers), drawn, alone)
 
 
 # The number of named peers that exist from the beginning.
@@ -227,7 +227,7 @@ def _check_rests(rests: list[int]) -> None:
         )
 
 
-def _check_room(peers: int, taken: int, drawn: int, rest: bool) -> None:
+def _check_capacity(peers: int, taken: int, drawn: int, rest: bool) -> None:
     if taken + drawn > peers:
         left = f"{peers - taken} of {peers:,}" if taken else f"{peers:,}"
         raise ScenarioError(

@@ -25,7 +25,7 @@ from ._table import ScenarioError, Table, ValueSource, shown, suggestion
 DEFAULT_PEERS: Final = 64
 DEFAULT_DURATION: Final = 60.0
 # Peers of one host; their ports lie below the ephemeral ports of streams.
-HOST_ROOM: Final = 20_000
+PEERS_PER_HOST: Final = 20_000
 DEFAULT_CORES: Final = 2
 CORES_LIMIT: Final = 1024
 NAME_LIMIT: Final = 100
@@ -176,8 +176,8 @@ def _hosts(top: Table, peers: int, zones: tuple[Zone, ...]) -> int:
             "hosts",
             f"{len(zones)} zones cannot share {hosts}: give at least {len(zones)}, or no [[zone]]",
         )
-    if peers > hosts * HOST_ROOM:
-        raise top.error("hosts", f"one host has room for {HOST_ROOM:,} peers", ("peers",))
+    if peers > hosts * PEERS_PER_HOST:
+        raise top.error("hosts", f"one host has room for {PEERS_PER_HOST:,} peers", ("peers",))
     blocks = host_blocks(peers, hosts)
     for number, zone in enumerate(zones):
         if zone.name in blocks:

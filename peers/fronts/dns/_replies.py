@@ -84,7 +84,7 @@ class DnsReply:
     def to_wire(self, query: DnsQuery, most: int) -> bytes:
         """Return the answer to a client that accepts at most `most` bytes."""
         if self.size + len(query.question) > most:
-            return self._cut(query, most)
+            return self._truncated(query, most)
         answers, additional = self._parts
         self._turn = turn = (self._turn + 1) % len(self._turns)
         first, address = self._turns[turn]
@@ -104,10 +104,10 @@ class DnsReply:
 
     # A client that never uses TCP must get the same records each time: HAProxy removes servers that
     # it does not find again.
-    def _cut(self, query: DnsQuery, most: int) -> bytes:
-        room = most - HEAD - len(query.question) - len(self._authority) - len(OPT)
-        answers = _fitting(self._answers, room)
-        additional = _fitting(self._additional, room - sum(map(len, answers)))
+    def _truncated(self, query: DnsQuery, most: int) -> bytes:
+        space = most - HEAD - len(query.question) - len(self._authority) - len(OPT)
+        answers = _fitting(self._answers, space)
+        additional = _fitting(self._additional, space - sum(map(len, answers)))
         lacks = len(answers) < len(self._answers)
         # By TCP, the flag would make clients repeat the same query.
         flags = _TRUNCATED if lacks and self._truncate and most < MOST_BY_TCP else 0
@@ -144,10 +144,10 @@ def _offsets(records: Sequence[bytes]) -> list[int]:
     return list(accumulate(map(len, records[:-1]), initial=0)) if records else []
 
 
-def _fitting(records: Sequence[bytes], room: int) -> Sequence[bytes]:
+def _fitting(records: Sequence[bytes], space: int) -> Sequence[bytes]:
     """Return the first records that fit together."""
     for number, size in enumerate(accumulate(map(len, records))):
-        if size > room:
+        if size > space:
             return records[:number]
     return records
 

@@ -71,7 +71,7 @@ class SeedAddresses:
         """The seeds without a known address."""
         return [seed.text for seed, found in self._found.items() if not found.addresses]
 
-    def check_room(self, seeds: Sequence[Seed]) -> None:
+    def check_capacity(self, seeds: Sequence[Seed]) -> None:
         """Raise `BadInput` if these would be too many."""
         if len(self._found.keys() | set(seeds)) > SEED_LIMIT:
             raise BadInput(

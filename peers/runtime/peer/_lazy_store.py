@@ -64,7 +64,7 @@ class LazyStore:
 
     def handle_all(self, events: Sequence[Event], now: float) -> None:
         """As `KeyValueStore.handle_all`."""
-        if self._store is None and (self._fills_room() or any(map(_returns_keys, events))):
+        if self._store is None and (self._fills_quota() or any(map(_returns_keys, events))):
             self.start()
         if self._store is not None:
             self._store.handle_all(events, now)
@@ -74,7 +74,7 @@ class LazyStore:
         if self._store is not None:
             self._store.restore_from_disk(now)
 
-    def _fills_room(self) -> bool:
+    def _fills_quota(self) -> bool:
         part = self._gossip.parts[self._gossip.name]
         records = len(part.records)
         share = max(records / part.limit.records, part.size / part.limit.size)

@@ -278,7 +278,7 @@ class Peer(Lookups, Actions):
         if isinstance(seeds, str):
             raise BadInput("join", f'join takes a list of HOST:PORT, as in ["{seeds}"]')
         parsed = [parse_seed(seed).make_absolute() for seed in seeds]
-        self._seeds.check_room(parsed)
+        self._seeds.check_capacity(parsed)
         self._life.check_process()
         found = await self._seeds.look_up(parsed)
         for seed, resolved in found.items():

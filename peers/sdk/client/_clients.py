@@ -218,7 +218,9 @@ def _events(since: str | None, last: int | None, filters: EventFields) -> WatchS
 def _keys(prefix: str) -> WatchSource[KeyValue]:
     changes = KeyChanges()
     path = key_questions.path_of_key(prefix)
-    return WatchSource(path, {}, changes.read, begin=changes.begin, rest=changes.rest)
+    return WatchSource(
+        path, {}, changes.read, before_request=changes.expect_all_values, rest=changes.rest
+    )
 
 
 class Client(_Methods):

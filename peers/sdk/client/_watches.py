@@ -31,7 +31,7 @@ class WatchSource(NamedTuple, Generic[Found]):
     """Reads an event from its document and id; returns None for events that are not wanted."""
     goes_on: bool = False
     """Whether no event may be missed: then a new request names the last event."""
-    begin: Callable[[], object] = tuple
+    before_request: Callable[[], object] = tuple
     """Called before each request."""
     rest: Callable[[], Iterable[Found]] = tuple
     """Returns the results of an event that has an id and no data."""
@@ -57,7 +57,7 @@ class _ResumedStream(Generic[Found]):
 
     def _request(self, server: Server) -> dict[str, Any]:
         self._server = server
-        self._stream.begin()
+        self._stream.before_request()
         last, self._events = self._events.id, EventStreamParser()
         request = {**request_of(self._question, server), "timeout": self._timeout}
         if self._stream.goes_on and last:
@@ -267,7 +267,7 @@ class KeyChanges:
         # Keys that the present peer has not sent yet; a dict serves as an ordered set.
         self._awaited: dict[str, None] = {}
 
-    def begin(self) -> None:
+    def expect_all_values(self) -> None:
         """Begin anew with a peer, which sends all present values."""
         self._awaited = dict.fromkeys(self._returned)
 

@@ -278,7 +278,7 @@ class Eviction:
     @property
     def _can_pack(self) -> bool:
         return all(
-            Capability.GRAVES in member.capabilities
+            Capability.PACKED_TOMBSTONES in member.capabilities
             for member in self._mesh.members.values()
             if member.status is not Status.LEFT
         )

@@ -252,7 +252,7 @@ class KeyValueStore:
         wanted = self._spelled(
             draft(key, value, self._config.kv_value_bytes, content_type, ttl, instance)
         )
-        self._writer.check_room([wanted])
+        self._writer.check_capacity([wanted])
         self._check_stamp(wanted.key, stamp)
         return self._writer.write([wanted], by, now)[0]
 
@@ -287,7 +287,7 @@ class KeyValueStore:
             spelled if meant[spelled.key] == 1 else each
             for each, spelled in zip(given, map(self._spelled, given), strict=True)
         ]
-        self._writer.check_room(drafts)
+        self._writer.check_capacity(drafts)
         return self._writer.write(drafts, by, now)
 
     def delete(

@@ -54,7 +54,7 @@ class Writer:
         self.first_stamp = inf
         """The stamp of the first write in this life; writes from the disk have lower ones."""
 
-    def check_room(self, drafts: Iterable[Draft]) -> None:
+    def check_capacity(self, drafts: Iterable[Draft]) -> None:
         """Raise `TooLarge` or `Unavailable` if there is no room for values.
 
         Earlier values and deletions do not count, since they are evicted.

@@ -138,7 +138,7 @@ class OwnRecords:
         entry = self._view.entry(subject)
         return None if entry is None else entry.records.get(self._mesh.name)
 
-    def check_room(self, subject: InstanceKey) -> None:
+    def check_capacity(self, subject: InstanceKey) -> None:
         """Raise `Unavailable` if this peer has no room for a further instance."""
         if subject not in self and len(self) >= self._limit:
             raise Unavailable(

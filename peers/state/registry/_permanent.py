@@ -272,7 +272,7 @@ class PermanentInstances:
             record = reported(record, entry.report(theirs.place, theirs) or theirs.report)
         record = held_from(adopted(record, owner, self._me), self._mesh.clock.time(now))
         try:
-            self._own.check_room(subject)
+            self._own.check_capacity(subject)
             self._own.publish(subject, record, now)
         except (Unavailable, RecordTooLarge):
             self._own.unpublished += 1

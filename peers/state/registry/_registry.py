@@ -242,7 +242,7 @@ class Registry:
             if before is not None:
                 record = self._actions.complete(subject, record, wanted, before)
             if before is None or not self._actions.repeat(subject, record, before, now):
-                self._own.check_room(subject)
+                self._own.check_capacity(subject)
                 self._actions.register(subject, record, now)
         self._inside.home.take_in(subject, wanted, stays=record.permanent)
         self._commit(now)
@@ -303,7 +303,7 @@ class Registry:
             subject, shown.owner, shown.ttl, now
         ):
             return
-        self._own.check_room(subject)
+        self._own.check_capacity(subject)
         with raising_unavailable():
             self._actions.take_over(subject, shown.owner, now)
         self._commit(now)

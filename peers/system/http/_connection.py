@@ -279,7 +279,7 @@ class Connection:
             unpack(request, self._refusals)
             answer = handler(request)
             if not isinstance(answer, Response):
-                self._others.check_room(waits=isinstance(answer, Streamed) or answer.abandoned)
+                self._others.check_capacity(waits=isinstance(answer, Streamed) or answer.abandoned)
             return answer
         except HttpError as error:
             return self._refusals.answer(error)

@@ -152,7 +152,7 @@ class FairScheduler:
         if sum(map(len, parts)) <= PIECE_BYTES:
             await stream.send_all(b"".join(parts))
             return
-        for number, piece in enumerate(_cut(parts)):
+        for number, piece in enumerate(_pieces(parts)):
             if number:
                 # Wait for a slow client before the turn, so as not to delay the others.
                 await stream.wait_send_all_might_not_block()
@@ -160,7 +160,7 @@ class FairScheduler:
             await stream.send_all(piece)
 
 
-def _cut(parts: Sequence[bytes]) -> Iterator[bytes | memoryview]:
+def _pieces(parts: Sequence[bytes]) -> Iterator[bytes | memoryview]:
     short = b""
     for part in parts:
         if len(part) < _SHORT:
@@ -248,7 +248,7 @@ class OpenConnections:
         chosen.shed()
         return True
 
-    def check_room(self, *, waits: bool) -> None:
+    def check_capacity(self, *, waits: bool) -> None:
         """Raise 503 if no further long poll or event stream may wait, or no action may begin."""
         waiting = self._counters["waiting"]
         if waits:

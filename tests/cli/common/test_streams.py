@@ -14,7 +14,7 @@ import pytest
 from real.command_line import LIMIT
 from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
 
-from gossamer.cli.common.streams import ROOM, NonBlockingStream
+from gossamer.cli.common.streams import BUFFER_LIMIT, NonBlockingStream
 
 pytestmark = pytest.mark.processes
 
@@ -125,14 +125,14 @@ def test_lines_that_nothing_reads_are_counted(stack: ExitStack) -> None:
     reader = stack.enter_context(os.fdopen(read, encoding="utf-8"))
     log = NonBlockingStream(write)
     line = "x" * 999 + "\n"
-    written = 2 * ROOM // len(line)
+    written = 2 * BUFFER_LIMIT // len(line)
     for _ in range(written):
         log.write(line)
 
     kept = 0
     while (read_back := reader.readline()) == line:
         kept += 1
-    assert kept >= ROOM // len(line)
+    assert kept >= BUFFER_LIMIT // len(line)
     assert read_back.startswith(f"{written - kept} lines are missing here")
     log.write("later\n")
     assert reader.readline() == "later\n"

@@ -16,10 +16,10 @@ def rumor(key: str, size: int = _SIZE) -> Rumor:
     return Rumor(key, key.encode().ljust(size, b"."), "origin", "teller")
 
 
-def take(queue: RumorQueue, room: int = 10 * _COST, limit: int = 9) -> list[str]:
-    """Return the keys of the rumors that the queue puts into `room` bytes."""
+def take(queue: RumorQueue, space: int = 10 * _COST, limit: int = 9) -> list[str]:
+    """Return the keys of the rumors that the queue puts into `space` bytes."""
     return [
-        payload.rstrip(b".").decode() for payload in queue.fill_datagram(room, limit, _OVERHEAD)
+        payload.rstrip(b".").decode() for payload in queue.fill_datagram(space, limit, _OVERHEAD)
     ]
 
 

@@ -90,12 +90,12 @@ def test_an_eleventh_item_of_another_type_means_no_capabilities(value: object) -
 def test_capabilities_are_read_by_the_bits_that_are_known() -> None:
     """Only known capability bits become flags; without a tail no flag is set."""
     assert encode([7]) == OWN_TAIL
-    assert OWN_CAPABILITIES == Capability.TAILS | Capability.GRAVES | Capability.PARTS
+    assert OWN_CAPABILITIES == Capability.TAILS | Capability.PACKED_TOMBSTONES | Capability.PARTS
     for tail, expected in (
         (b"", Capability(0)),
         (encode([0]), Capability(0)),
         (encode([1]), Capability.TAILS),
-        (encode([2]), Capability.GRAVES),
+        (encode([2]), Capability.PACKED_TOMBSTONES),
         (encode([(1 << 64) - 1, "further"]), OWN_CAPABILITIES),
         (encode([1 << 40]), Capability(0)),
     ):

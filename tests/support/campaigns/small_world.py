@@ -420,7 +420,7 @@ class SmallWorld(ModelledWorld):
         is_sure = all(
             row is not None and row.epoch == peer.gossip.epoch and row.status.living for row in rows
         )
-        may_lose = (not is_sure or self.mesh.fabric._cuts) and self.excuses(LATER_PROCESS)
+        may_lose = (not is_sure or self.mesh.fabric._partitions) and self.excuses(LATER_PROCESS)
         self._named = peer if is_known and not may_lose else None
         self._is_copied = copied
         twin = self.namesake(who)
@@ -461,7 +461,7 @@ class SmallWorld(ModelledWorld):
         self.done["spoilt datagrams"] += 1
 
     def heal(self) -> None:
-        if self.mesh.fabric._cuts:
+        if self.mesh.fabric._partitions:
             super().heal()
 
     def settle(self) -> float:
@@ -574,7 +574,7 @@ class SmallWorld(ModelledWorld):
         # A peer whose name is contested may be reached too.
         are_enough = named_twice or 2 * len(heard) >= len(known)
         assert are_enough, f"{REPORTED}: {peer.name} hears {len(heard)} of {len(known)}"
-        if named_twice and self.mesh.fabric._cuts:
+        if named_twice and self.mesh.fabric._partitions:
             return  # the new host is on both sides, and passes news on
         near = {peer.name, *(each.name for each in heard), *named_twice}
         wrong = [each.id for each in found if each.verified and each.owner not in near]
@@ -592,7 +592,7 @@ class SmallWorld(ModelledWorld):
         """Return whether packets pass from one peer to another."""
         packet = Packet(source.address, target.address, Transport.UDP, b"")
         fabric = self.mesh.fabric
-        return all(guard.rule.judge(packet, fabric) is None for guard in fabric._cuts)
+        return all(guard.rule.judge(packet, fabric) is None for guard in fabric._partitions)
 
     def _read_log(self, peer: SimulatedPeer, change: OwnChange) -> None:
         # Another process had the name for a while, and the mesh's later copy wins over the disk.
@@ -621,7 +621,7 @@ class SmallWorld(ModelledWorld):
         if peer.gossip.aside and self.excuses(TWO_PROCESSES):
             return False  # nobody answers the loser of a name, so it has to believe what others say
         has_returned = self._returned_at.get((peer.gossip, death.member.name), 0) > self._faulty_at
-        return now >= self._faulty_at + WAIT or (has_returned and not self.mesh.fabric._cuts)
+        return now >= self._faulty_at + WAIT or (has_returned and not self.mesh.fabric._partitions)
 
 
 class Kind(NamedTuple):

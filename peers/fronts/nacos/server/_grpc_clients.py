@@ -141,7 +141,7 @@ class Client:
         if self.is_over:
             raise Unregistered
 
-    def check_room(self, keys: AbstractSet[Hashable]) -> None:
+    def check_capacity(self, keys: AbstractSet[Hashable]) -> None:
         """Raise `BadInput` if the client cannot follow all of these too."""
         if len(self._followed) + sum(each not in self._followed for each in keys) > _FOLLOWED_MOST:
             raise BadInput(
@@ -154,7 +154,7 @@ class Client:
     ) -> None:
         """Send changes from now on; `subscribe` returns the function that ends that."""
         self.check_open()
-        self.check_room({key})
+        self.check_capacity({key})
         self.leave(key)
         one.end = subscribe()
         self._followed[key] = one

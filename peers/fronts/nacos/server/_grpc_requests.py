@@ -240,7 +240,7 @@ class Requests:
             else:
                 client.leave(key)
             await pacer.step()
-        client.check_room({key for key, *_ in wanted})
+        client.check_capacity({key for key, *_ in wanted})
         changed = []
         for key, place, right, each in wanted:
             one = _Setting(client, right, self._settings, place)

@@ -8,7 +8,7 @@ A caller calls the service by name, without retries, and after each such call th
    one call that it has accepted. A connection may be refused if direct calls are refused too, but
    not at the start and the stop: then the server must not be listed.
 
-With `GOSSAMER_INTEROP=1`, `pytest -s` prints all rows of the table in docs/guides/embed/python.md.
+With `GOSSAMER_INTEROP=1`, `pytest -s` prints the figures for docs/guides/embed/python.md.
 """
 
 import http.client
@@ -401,6 +401,6 @@ def test_a_server_is_one_instance_all_its_life(
                 if broken := faults(event.__name__, counts, len(ended)):
                     found[event.__name__] = broken
                 cells.append(cell(event.__name__, counts, caller.first))
-    print(f"\n| {server.title} | {' | '.join(cells)} |")  # noqa: T201 - the manual's table
+    print(f"\n| {server.title} | {' | '.join(cells)} |")  # noqa: T201 - for the manual
     assert not found, f"see {log}"
     assert len(caller.ids) == 1

@@ -130,10 +130,10 @@ class DemoScreen:
             lines.append(f"██ {info.root[:4]}…{info.root[-4:]}", digest_colour(info.root))
         else:
             lines.append(f"{sign} {state}\n\n\n", colour)
-        life = f" (life {place.restarts + 1})" if place.restarts else ""
+        run = f" (run {place.restarts + 1})" if place.restarts else ""
         return Panel(
             lines,
-            title=f"{place.name}{life}",
+            title=f"{place.name}{run}",
             title_align="left",
             subtitle=instances,
             subtitle_align="right",

@@ -26,7 +26,7 @@ MEMBERS = (
         "gossamer_tombstones",
         Kind.GAUGE,
         "tombstones",
-        "Forgotten members and dropped parts that old updates must not bring back.",
+        "Tombstones of members and owner states, which old updates must not bring back.",
         "kind",
         {"member_tombstones": "member"},
     ),

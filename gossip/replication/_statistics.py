@@ -6,9 +6,9 @@ REPLICAS = (
     gauge(
         "parts",
         "parts",
-        "Parts that this peer stores, including its own, of owners that have published something.",
+        "Stored owner states, including this peer's, of owners that have published something.",
     ),
-    gauge("records", "records", "Records in the parts that this peer stores."),
+    gauge("records", "records", "Records in the owner states that this peer stores."),
     gauge(
         "record_bytes",
         "bytes",
@@ -18,7 +18,7 @@ REPLICAS = (
         "gossamer_tombstones",
         Kind.GAUGE,
         "tombstones",
-        "Forgotten members and dropped parts that old updates must not bring back.",
+        "Tombstones of members and owner states, which old updates must not bring back.",
         "kind",
         {"part_tombstones": "part"},
     ),

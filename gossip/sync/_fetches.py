@@ -303,7 +303,7 @@ def _explain(peer: str, reason: str, *, met: bool) -> str:
         case "refused" | "unreachable":
             return f"no stream to {peer} opens"
         case _:
-            return f"an exchange with {peer} failed ({reason})"
+            return f"a sync with {peer} failed ({reason})"
 
 
 def _time_of_day(moment: int) -> str:

@@ -210,7 +210,7 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     *family(
         "gossamer_frames_total", Kind.COUNTER, "frames",
-        "Frames that exchanges of state sent or received over streams.",
+        "Frames that syncs sent or received over streams.",
         "direction", {"frames_sent": "sent", "frames_received": "received"},
     ),
     *family(
@@ -285,7 +285,7 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     counter(
         "gaps", "gaps",
-        "Changes of a part that did not follow this peer's version, so that it fetched the rest.",
+        "Deltas that did not follow this peer's version, so that it fetched the rest.",
     ),
     counter(
         "receipts_given_up", "receipts",
@@ -297,7 +297,7 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     counter(
         "rumors_too_large", "rumors",
-        "Updates that are too large for a datagram, and travel only in exchanges.",
+        "Updates that are too large for a datagram, and travel only in syncs.",
     ),
     counter(
         "name_conflicts", "conflicts",
@@ -305,7 +305,7 @@ PROTOCOL: tuple[Statistic, ...] = (
     ),
     counter(
         "own_part_ahead", "parts",
-        "Times that other peers had a later version of this peer's own part than the peer itself.",
+        "Times that other peers had a later version of this peer's state than the peer itself.",
     ),
     counter(
         "raises_withheld", "raises",

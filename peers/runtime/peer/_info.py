@@ -114,7 +114,7 @@ DRIVER: tuple[Statistic, ...] = (
         "gossamer_streams_total",
         Kind.COUNTER,
         "streams",
-        "Streams for exchanges and probes: opened by this peer, accepted from others, refused"
+        "Streams for syncs and probes: opened by this peer, accepted from others, refused"
         " since too many were open, or failed to open; and accepted ones that said nothing valid.",
         "outcome",
         {

@@ -116,7 +116,7 @@ ALL = EventFilter()
 _ID = re.compile(r"([0-9a-f]{1,16})-([0-9]{1,18})", re.ASCII)
 _WHY = {
     "too-old": "some events after this place are gone, because the peer keeps only the latest ones",
-    "other-life": "this place is in the history of another peer, or of an earlier life of this one",
+    "other-life": "this place is in the history of another peer, or of an earlier run of this one",
 }
 
 

@@ -88,7 +88,7 @@ REGISTRY: tuple[Statistic, ...] = (
     counter(
         "unpublished",
         "records",
-        "Changes by this peer that did not fit into its part.",
+        "Changes by this peer that did not fit into its owner state.",
         name="records_unpublished",
     ),
     counter(

@@ -165,7 +165,7 @@ def _own_sentence(peer: str, event: Event) -> tuple[int, str | None, str] | None
             sentence = f"this peer refuted a suspicion with incarnation {incarnation}"
             return logging.INFO, None, sentence
         case EpochRaised(epoch):
-            sentence = f"this peer took epoch {epoch}: the mesh knew a later life of this peer"
+            sentence = f"this peer took epoch {epoch}: the mesh knew a later run of this peer"
             return logging.INFO, None, sentence
         case EpochLowered(epoch):
             sentence = (

@@ -55,7 +55,7 @@ def test_a_terminal_gets_a_live_view() -> None:
     frames = shown.split("\x1b[?1049l")
     assert len(frames) == 2, "the alternate screen is not left once"
     last = re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", frames[1])
-    for text in ("aarhus", "dover (life 2)", "left", "7 peers", "unanswered", "after"):
+    for text in ("aarhus", "dover (run 2)", "left", "7 peers", "unanswered", "after"):
         assert text in last
     lines = last[: last.index("lookups were answered")].splitlines()
     assert max(map(len, lines)) <= 80

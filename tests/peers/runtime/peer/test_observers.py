@@ -23,7 +23,7 @@ def test_events_are_logged_in_order(log: pytest.LogCaptureFixture) -> None:
     event_log(gossip("a")).handle_all([Joined(5), EpochRaised(7)], 0.0)
     assert [record.getMessage() for record in log.records] == [
         "joined the mesh (5 members)",
-        "this peer took epoch 7: the mesh knew a later life of this peer",
+        "this peer took epoch 7: the mesh knew a later run of this peer",
     ]
     assert {record.__dict__["peer"] for record in log.records} == {"a"}
 

@@ -40,27 +40,29 @@ def all_imports(path: Path) -> set[str]:
     return found
 
 
-def test_names_that_are_imported_on_use_are_those_that_checkers_see() -> None:
-    """Type checkers and the interpreter have separate lists of these names, which must agree."""
-    for path in (ROOT / "peers" / "__init__.py", ROOT / "src" / "gossamer" / "__init__.py"):
-        tree = parsed(path)
-        (both,) = (node for node in tree.body if isinstance(node, ast.If))
-        seen = {
-            alias.name: node.module
-            for node in both.body
-            if isinstance(node, ast.ImportFrom) and node.module
-            for alias in node.names
-        }
-        lists = [
-            ast.literal_eval(node.value)
-            for node in both.orelse
-            if isinstance(node, ast.Assign) and not isinstance(node.value, ast.DictComp)
-        ]
-        (found,) = lists
-        if isinstance(found, dict):
-            assert {name: home for home, names in found.items() for name in names.split()} == seen
-        else:
-            assert set(found) == set(seen)
+@pytest.mark.parametrize("package", ["src/gossamer", "gossip", "peers", "peers/sdk/client"])
+def test_names_that_are_imported_on_use_are_those_that_checkers_see(package: str) -> None:
+    """Type checkers and the interpreter have separate lists of these names, which must agree.
+
+    With one list in a stub, a start would have to find and parse that file, also in the bundles
+    that users make. mypy would no longer check `__init__.py`, and `gossip/` opens no files.
+    """
+    (both,) = (n for n in parsed(ROOT / package / "__init__.py").body if isinstance(n, ast.If))
+    seen = {
+        alias.name: node.module
+        for node in both.body
+        if isinstance(node, ast.ImportFrom) and node.module
+        for alias in node.names
+    }
+    (found,) = (
+        ast.literal_eval(node.value)
+        for node in both.orelse
+        if isinstance(node, ast.Assign) and isinstance(node.value, ast.Dict | ast.Tuple)
+    )
+    if isinstance(found, dict):
+        assert {name: home for home, names in found.items() for name in names.split()} == seen
+    else:
+        assert set(found) == set(seen)
 
 
 @pytest.mark.parametrize("folder", FOLDERS)
@@ -162,12 +164,16 @@ def test_a_peer_imports_only_what_it_uses(front: str) -> None:
 
 
 @pytest.mark.processes
-def test_http_loads_no_second_event_loop() -> None:
-    """The mounts of HTTP share packages with fronts that run grpcio, which needs asyncio."""
-    fronts = "native", "kv", "eureka", "prometheus", "dashboard", "xds"
-    code = "import sys, gossamer.peers.system.http\n"
+def test_http_imports_only_what_it_uses() -> None:
+    """The mounts of HTTP share packages with fronts that run grpcio, which needs asyncio.
+
+    Health checks wait until an instance has one.
+    """
+    spared = {"asyncio", "email", "gossamer.peers.runtime.health", "gossamer.peers.system.grpc"}
+    fronts = "native", "kv", "eureka.server", "prometheus", "dashboard", "xds"
+    code = "import sys, gossamer.peers.runtime.access\n"
     code += "".join(f"import gossamer.peers.fronts.{front}\n" for front in fronts)
-    code += "print(*sorted({'asyncio', 'gossamer.peers.system.grpc'} & set(sys.modules)))"
+    code += f"print(*sorted({spared} & set(sys.modules)))"
     done = subprocess.run(
         [sys.executable, "-c", code], capture_output=True, text=True, cwd=ROOT, check=True
     )

@@ -1,10 +1,11 @@
 """Limits, the parameter `wait`, and errors, for all routes of the native interface."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import wraps
 from typing import Annotated
 
+from gossamer.gossip import late_dataclass
 from gossamer.peers.model import (
     BadInput,
     Changed,
@@ -20,7 +21,7 @@ from gossamer.peers.model import (
 from gossamer.peers.system.http import Answer, HttpError, NamespaceNames, Parameter, Request, Route
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@late_dataclass(frozen=True, slots=True, kw_only=True)
 class NativeLimits:
     """The limits of the native interface; times in seconds."""
 

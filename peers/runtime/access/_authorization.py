@@ -42,7 +42,6 @@ from gossamer.peers.model.api import (
     Runs,
     Scope,
 )
-from gossamer.peers.runtime.health import read_checks, stays_at
 from gossamer.peers.system.http import (
     EVERYTHING,
     Caller,
@@ -320,8 +319,10 @@ class _Filtered(Generic[Item]):
 
 def _check_reach(caller: Caller, wanted: Registration) -> None:
     """Raise 403 for a check that has the peer send requests to other hosts, or run a command."""
-    if wanted.is_change or caller.scopes.allow("operate"):
+    if wanted.checks is None or wanted.is_change or caller.scopes.allow("operate"):
         return
+    from gossamer.peers.runtime.health import read_checks, stays_at
+
     for plan in read_checks(wanted.checks):
         if not stays_at(plan, wanted.address, wanted.ip):
             raise caller.refuse(

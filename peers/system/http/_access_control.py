@@ -9,11 +9,10 @@ import ssl
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from contextvars import ContextVar
-from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from gossamer.gossip import frozen
+from gossamer.gossip import frozen, late_dataclass
 from gossamer.peers.model import ALL_NAMESPACES, TRAFFIC_KEYS, means_rules, one_name
 
 from ._messages import Headers, HttpError
@@ -36,7 +35,7 @@ _CHALLENGE: Headers = (
 _READ_ANY = "read", f"{ALL_NAMESPACES}/"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@late_dataclass(frozen=True, slots=True, kw_only=True)
 class RemoteEnd:
     """The other end of a connection."""
 

@@ -3,13 +3,14 @@
 from collections import Counter, OrderedDict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from itertools import islice
 from math import isfinite
 from typing import TYPE_CHECKING, Self
 
 import trio
 
+from gossamer.gossip import late_dataclass
 from gossamer.peers.system.process import RAISE, descriptor_limit, spare_descriptors, warn
 
 from ._messages import HttpError
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 _FEWEST = 4
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@late_dataclass(frozen=True, slots=True, kw_only=True)
 class HttpLimits:
     """The limits of one HTTP server; sizes in bytes, times in seconds."""
 

@@ -6,8 +6,9 @@ refusal has the form of the first mount.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
+
+from gossamer.gossip import late_dataclass
 
 from ._messages import HttpError, Response
 from ._router import Route, RouteMatch, Router, split_pattern
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from gossamer.peers.model.api import Catalog
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@late_dataclass(frozen=True, slots=True, kw_only=True)
 class Remedies:
     """The advice in the server's own refusals, in the words of one API.
 

@@ -13,9 +13,9 @@ that the request has anyway.
 
 import re
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 from urllib.parse import unquote_plus, unquote_to_bytes
 
+from gossamer.gossip import late_dataclass
 from gossamer.peers.model import ALL_NAMESPACES, BadInput, check_namespace, one_namespace
 
 from ._messages import Answer, Handler, HttpError, Request
@@ -28,7 +28,7 @@ _HEADER = b"x-consul-namespace"
 _MAY_NAME = re.compile(r"(?:^|&)(?:ns=|namespace|tenant=|[a-z]*%)", re.IGNORECASE)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@late_dataclass(frozen=True, slots=True, kw_only=True)
 class NamespaceNames:
     """The places in which the requests of a route may name their namespace."""
 

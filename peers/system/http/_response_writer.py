@@ -3,7 +3,6 @@
 import logging
 import time
 from collections.abc import Sequence
-from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
 
@@ -107,7 +106,9 @@ def _head(status: int, headers: Headers, second: int) -> h11.Response:
 
 @lru_cache(maxsize=1)
 def _date(second: int) -> bytes:
-    return formatdate(second, usegmt=True).encode()
+    # `email.utils.formatdate` takes 3 ms to import, and the names of `strftime` follow the locale.
+    weekday, month, day, clock, year = time.asctime(time.gmtime(second)).split()
+    return f"{weekday}, {day:0>2} {month} {year} {clock} GMT".encode()
 
 
 # Refusals by the server itself

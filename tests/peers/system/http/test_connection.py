@@ -1,11 +1,14 @@
 """One connection: the rules of HTTP/1.1, and errors in handlers."""
 
 import logging
+from email.utils import formatdate
 
 import pytest
 import trio
 from virtual.http_wire import Wire
 from virtual.small_site import Application
+
+from gossamer.peers.system.http._response_writer import _date
 
 # Rules of HTTP
 
@@ -17,6 +20,12 @@ async def test_one_connection_serves_one_request_after_the_other(wire: Wire) -> 
         assert (reply.status, reply.body) == (200, f"('{word}', '')".encode())
         assert reply.headers["content-length"] == str(len(reply.body))
         assert reply.headers["date"].endswith(" GMT")
+
+
+def test_the_date_of_an_answer_has_the_form_of_http() -> None:
+    """The days of a leap year have all names, and numbers of one and two digits."""
+    for second in range(1_704_067_200, 1_735_689_600, 86_400 - 61):
+        assert _date(second).decode() == formatdate(second, usegmt=True)
 
 
 async def test_pipelined_requests_are_answered_in_order(wire: Wire) -> None:

@@ -12,7 +12,7 @@ from gossamer.cli.common.completion import suggest_every_member, suggest_keys, s
 from gossamer.cli.common.failures import UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import moment, note, print_json
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 KINDS = ("instance", "member", "key", "peer")
 _COMES = {"registered", "found", "joined", "returned", "written", "recovered"}
@@ -81,7 +81,7 @@ def events(
     if since is not None and last is not None:
         raise click.UsageError("Give either --last or --since, not both.")
     client = PeerClient(peer)
-    query = {
+    query: Json = {
         "service": service and client.full_name(service),
         "member": member,
         "key": prefix,
@@ -92,13 +92,13 @@ def events(
     if peer.namespace and service is None and _takes_namespace(client):
         query["namespace"] = peer.namespace
     if follow:
-        for event in client.events(path_of("events"), query):
+        for event in client.events(routes.events(**query)):
             if as_json:
                 print_json(event, indent=None)
             else:
                 _show(event)
             sys.stdout.flush()
-    found = client.get(path_of("events"), query)
+    found = client.ask(routes.events(**query))
     if as_json:
         print_json(found)
         return
@@ -111,7 +111,7 @@ def events(
 def _takes_namespace(client: PeerClient) -> bool:
     """Whether the peer can leave out other namespaces; 0.1.0 shows all, and refuses to."""
     try:
-        client.get(path_of("events"), {"namespace": "*", "last": 0})
+        client.ask(routes.events(namespace="*", last=0))
     except UserError:
         return False
     return True

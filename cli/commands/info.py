@@ -12,7 +12,7 @@ from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import find_problems
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import brief, moment, number, print_json, show_pairs, terminal
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 from .lookup import clock
 
@@ -45,7 +45,7 @@ def show_info(
     client: PeerClient, *, as_json: bool, every: bool = False, counters: bool = False
 ) -> None:
     """Print the sentence, the problems in red, and the details; or else the document."""
-    found = with_release(client.get(path_of("info")))
+    found = with_release(client.ask(routes.INFO))
     if as_json:
         print_json(found)
         return

@@ -32,7 +32,7 @@ from gossamer.cli.common.options import (
     service_argument,
 )
 from gossamer.cli.common.output import note, print_json, say
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -187,9 +187,8 @@ def heartbeat(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
 
     You can send the heartbeat to any peer.
     """
-    path = path_of("services", service, "instances", id, "heartbeat")
     with explaining(service, PeerClient(peer)) as client:
-        answer = client.ask("PUT", path)
+        answer = client.ask(routes.heartbeat(service, id))
     _done(answer, as_json, service, id, "is renewed")
 
 
@@ -229,9 +228,8 @@ def deregister(
     You can call any peer. If two peers have an instance with this id, and you call one of them, it
     removes its own.
     """
-    path = path_of("services", service, "instances", id)
     with explaining(service, PeerClient(peer)) as client:
-        answer = client.ask("DELETE", path, query={"owner": owner, "drain": drain}, stamp=stamp)
+        answer = client.ask(routes.deregister(service, id, owner=owner, drain=drain), stamp=stamp)
     at = f" at {answer.get('owner')}" if owner is not None else ""
     what = "is deregistered" if drain is None else "is out of service, and will be removed"
     _done(answer, as_json, service, id, f"{what}{at}")
@@ -274,14 +272,12 @@ def report(
     """
     body = _given(status=status.upper() if check is None else status.lower(), output=output)
     if check is not None:
-        path = path_of("services", service, "instances", id, "checks", check)
         with explaining(service, PeerClient(peer)) as client:
-            answer = client.ask("PUT", path, body)
+            answer = client.ask(routes.report_check(service, id, check), body)
         _done(answer, as_json, service, id, f"is {status.lower()} by its check {check}")
         return
-    path = path_of("services", service, "instances", id, "report")
     with explaining(service, PeerClient(peer)) as client:
-        answer = client.ask("PUT", path, body)
+        answer = client.ask(routes.report(service, id), body)
     _done(answer, as_json, service, id, f"reports {status.upper()}")
 
 
@@ -339,15 +335,14 @@ def status(
     if clear and (reason is not None or expires is not None):
         raise click.UsageError("--clear takes neither --reason nor --expires; leave them out.")
     status = status and status.upper()
-    path = path_of("services", service, "instances", id, "status")
     if clear:
         with explaining(service, PeerClient(peer)) as client:
-            answer = client.ask("DELETE", path)
+            answer = client.ask(routes.clear_status(service, id))
         _done(answer, as_json, service, id, "has its own status again")
         return
     body = _given(status=status, reason=reason, expires=expires)
     with explaining(service, PeerClient(peer)) as client:
-        answer = client.ask("PUT", path, body)
+        answer = client.ask(routes.set_status(service, id), body)
     _done(answer, as_json, service, id, f"is {status}")
 
 
@@ -369,7 +364,7 @@ def drain(service: str, id: str, reason: str | None, peer: PeerAt, as_json: bool
     """
     body = _given(status="OUT_OF_SERVICE", reason=reason)
     with explaining(service, PeerClient(peer)) as client:
-        answer = client.ask("PUT", path_of("services", service, "instances", id, "status"), body)
+        answer = client.ask(routes.set_status(service, id), body)
     _done(answer, as_json, service, id, "is OUT_OF_SERVICE")
 
 
@@ -384,8 +379,7 @@ def accept_loss(service: str | None, peer: PeerAt, as_json: bool) -> None:
     the network may have failed, and not the peers. This command ends that for SERVICE, or for all
     services. Without SERVICE, answers are also not degraded any more because of these peers.
     """
-    path = path_of("services", service, "accept-loss") if service else path_of("accept-loss")
-    answer = PeerClient(peer).ask("POST", path)
+    answer = PeerClient(peer).ask(routes.accept_loss(service or None))
     if as_json:
         print_json(answer)
         return
@@ -405,10 +399,8 @@ def _register(
     securing: Mapping[str, object],
     stamp: str | None = None,
 ) -> Json:
-    if id is None:
-        return client.ask("POST", path_of("services", service, "instances"), body, query=securing)
-    path = path_of("services", service, "instances", id)
-    return client.ask("PUT", path, body, query=securing, stamp=stamp)
+    line = routes.register(service, id, securing)
+    return client.ask(line, body, stamp=None if id is None else stamp)
 
 
 def _done(answer: Json, as_json: bool, service: str, id: str, what: str) -> None:

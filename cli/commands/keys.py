@@ -12,7 +12,7 @@ from gossamer.cli.common.completion import suggest_files, suggest_key_ids
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import json_option, peer_options
 from gossamer.cli.common.output import Column, Row, note, print_json, say, show
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 _force = click.option("--force", is_flag=True, help="Do it even if some members are not ready.")
 
@@ -90,7 +90,7 @@ def keys() -> None:
 @peer_options
 def list_keys(peer: PeerAt, as_json: bool) -> None:
     """List the keys of the peer, and how many members accept and use each of them."""
-    _answer(PeerClient(peer).get(path_of("keys")), as_json)
+    _answer(PeerClient(peer).ask(routes.ENCRYPTION_KEYS), as_json)
 
 
 @keys.command(short_help="Make one peer accept a further key.")
@@ -106,7 +106,7 @@ def add(file: str, peer: PeerAt, as_json: bool) -> None:
         body: Json = {"plain": True}
     else:
         body = {"file": str(Path(file).absolute())}
-    _answer(PeerClient(peer).ask("POST", path_of("keys", "add"), body), as_json)
+    _answer(PeerClient(peer).ask(routes.ADD_ENCRYPTION_KEY, body), as_json)
 
 
 @keys.command(short_help="Make the whole mesh encrypt with a key.")
@@ -120,7 +120,7 @@ def use(key_id: int | str, force: bool, peer: PeerAt, as_json: bool) -> None:
     mesh without keys.
     """
     body = {"id": key_id, "force": force}
-    _answer(PeerClient(peer).ask("POST", path_of("keys", "use"), body), as_json)
+    _answer(PeerClient(peer).ask(routes.USE_ENCRYPTION_KEY, body), as_json)
 
 
 @keys.command(short_help="Make the whole mesh reject a key.")
@@ -130,7 +130,7 @@ def use(key_id: int | str, force: bool, peer: PeerAt, as_json: bool) -> None:
 def remove(key_id: int | str, force: bool, peer: PeerAt, as_json: bool) -> None:
     """Make the whole mesh reject the key ID, or plain text, once no member uses it."""
     body = {"id": key_id, "force": force}
-    _answer(PeerClient(peer).ask("POST", path_of("keys", "remove"), body), as_json)
+    _answer(PeerClient(peer).ask(routes.REMOVE_ENCRYPTION_KEY, body), as_json)
 
 
 def _answer(found: Json, as_json: bool) -> None:

@@ -30,7 +30,7 @@ from gossamer.cli.common.output import (
     show,
     terminal,
 )
-from gossamer.peers.system.inputs import ENCRYPTED, BadText, Json, parse_json, path_of
+from gossamer.peers.system.inputs import ENCRYPTED, BadText, Json, parse_json, routes
 
 if TYPE_CHECKING:
     from gossamer.peers import ValueKeys
@@ -76,9 +76,9 @@ def get(name: str, keys: str | None, peer: PeerAt, as_json: bool) -> None:
 
     The exit code is 1 if the key has no value.
     """
-    value = _decrypt(name, _reader(peer).read(_path(name)), keys)
+    value = _decrypt(name, _reader(peer).read(routes.kv_value(name)), keys)
     if as_json:
-        found = PeerClient(peer).get(_path(name), {"details": "true"}).get("items", [])
+        found = PeerClient(peer).ask(routes.kv_details(name)).get("items", [])
         shown: Json = next(iter(found), {})
         if shown and _value(shown).startswith(ENCRYPTED):
             shown |= {"value": b64encode(value).decode(), "encoding": "base64"}
@@ -143,10 +143,8 @@ def put(
         with _key_errors():
             data = _open_keys(keys).encrypt(name, data)
     written = PeerClient(peer).ask(
-        "PUT",
-        _path(name),
+        routes.kv_put(name, ttl=ttl, instance=instance, securing=securing),
         data,
-        query={"ttl": ttl, "instance": instance} | securing,
         stamp=stamp,
         is_new=new,
         content_type=content_type,
@@ -166,7 +164,7 @@ def delete(
     name: str, stamp: str | None, securing: dict[str, object], peer: PeerAt, as_json: bool
 ) -> None:
     """Delete KEY. For a day, 'gossamer kv history' still has its last values."""
-    PeerClient(peer).ask("DELETE", _path(name), query=securing, stamp=stamp)
+    PeerClient(peer).ask(routes.kv_delete(name, securing), stamp=stamp)
     if as_json:
         print_json({"key": name})
     else:
@@ -182,7 +180,7 @@ def ls(prefix: str, recurse: bool, peer: PeerAt, as_json: bool) -> None:
 
     A name with a slash at its end stands for all keys below it.
     """
-    found = _reader(peer).get(_path(prefix), {"keys": "true", "recurse": recurse or None})
+    found = _reader(peer).ask(routes.kv_keys(prefix).with_query(recurse=recurse or None))
     if as_json:
         print_json(found)
         return
@@ -198,7 +196,7 @@ def watch(prefix: str, peer: PeerAt, as_json: bool) -> None:
 
     With --json, each line is one document. Press Ctrl-C to stop.
     """
-    for found in _reader(peer).events(_path(prefix)):
+    for found in _reader(peer).events(routes.kv_value(prefix)):
         if as_json:
             print_json(found, indent=None)
         elif found.get("value") is None:
@@ -220,7 +218,7 @@ def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None
     gossamer kv history app/host
     gossamer kv history app/host --restore STAMP
     """
-    found = _reader(peer).get(_path(name), {"history": "true"})
+    found = _reader(peer).ask(routes.kv_history(name))
     writes = found.get("items", [])
     if restore is not None:
         before = next((each for each in writes if each.get("stamp") == restore), None)
@@ -228,7 +226,7 @@ def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None
             raise NegativeAnswer(f"{name} has no value with this stamp; see 'gossamer kv history'.")
         content_type = str(before.get("content_type"))
         written = PeerClient(peer).ask(
-            "PUT", _path(name), _value(before), content_type=content_type
+            routes.kv_put(name), _value(before), content_type=content_type
         )
         if as_json:
             print_json(written)
@@ -252,7 +250,7 @@ def export_command(prefix: str, peer: PeerAt, as_json: bool) -> None:
     gossamer kv export app/ > app.json
     gossamer kv import app.json --http OTHER:8761
     """
-    print_json(_reader(peer).get(_path(prefix), {"recurse": "true"}))
+    print_json(_reader(peer).ask(routes.kv_items(prefix)))
 
 
 @kv.command("import", short_help="Write all keys of an export.")
@@ -280,7 +278,7 @@ def import_command(
             texts = {each["key"]: each["data"][:4096].decode(errors="ignore") for each in same}
             if len(texts) > 1:
                 with suppress(UserError):  # the loop below names the key
-                    client.ask("POST", path_of("kv"), {"values": texts})
+                    client.ask(routes.kv_put_all(), {"values": texts})
         for item in items:
             try:
                 # When the last key is secured, all keys before it are too.
@@ -312,10 +310,10 @@ def _import_key(client: PeerClient, item: Json, securing: dict[str, object]) -> 
     if str(item["key"]).startswith(TRAFFIC_KEYS) and not data.strip().strip(b"\"'"):
         data = str(Traffic()).encode()  # earlier versions accepted an empty value for undone rules
     client.ask(
-        "PUT",
-        _path(str(item["key"])),
+        routes.kv_put(
+            str(item["key"]), ttl=None if left is None else max(left, 1), securing=securing
+        ),
         data,
-        query={"ttl": None if left is None else max(left, 1), **securing},
         content_type=str(item["content_type"]) if item.get("content_type") else None,
     )
 
@@ -348,11 +346,6 @@ def _key_errors() -> Iterator[None]:
         yield
     except GossamerError as error:
         raise UserError(f"{error}.") from None
-
-
-def _path(key: str) -> str:
-    # A slash in a key is also one in the path.
-    return path_of("kv", *key.split("/"))
 
 
 def _read_value(file: BinaryIO) -> bytes:

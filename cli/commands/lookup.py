@@ -22,7 +22,7 @@ from gossamer.cli.common.options import (
     service_argument,
 )
 from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 
 @click.command(cls=Command, short_help="Show the instances of a service.")
@@ -77,11 +77,10 @@ def lookup(
     """
     if one and all:
         raise click.UsageError("--one chooses only instances that are UP; leave out --all.")
-    query: dict[str, object] = {f"meta.{key}": value for key, value in metadata.items()}
-    query |= {"tag": tags, "zone": zone, "near": near, "all": "true" if all else None}
+    line = routes.lookup(service, metadata=metadata, tags=tags, zone=zone, near=near, all=all)
     client = PeerClient(peer)
     try:
-        found = client.get(path_of("services", service), query)
+        found = client.ask(line)
     except NegativeAnswer as answer:
         # The peer may lack records: programs find the reasons in the document.
         is_degraded = answer.document.get("degraded")
@@ -289,7 +288,7 @@ def services(failing_first: bool, peer: PeerAt, as_json: bool) -> None:
 
     --namespace '*' lists those of all namespaces.
     """
-    found = PeerClient(peer).get(path_of("services"))
+    found = PeerClient(peer).ask(routes.services())
     rows = sorted(found.get("services", []), key=lambda each: natural(each["name"]))
     if failing_first:
         rows = found["services"] = sort_failing_first(rows, found.get("unverified", {}))
@@ -317,7 +316,7 @@ def checks(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
     other peer shows the status, since when it holds, and the first 256 bytes of the output.
     """
     with explaining(service, PeerClient(peer)) as client:
-        found = _read_checks(client, path_of("services", service, "instances", id))
+        found = _read_checks(client, service, id)
     if as_json:
         print_json(found)
         return
@@ -336,12 +335,12 @@ def checks(service: str, id: str, peer: PeerAt, as_json: bool) -> None:
         note(f"Its peer {found['owner']} does not answer, so these results may be out of date.")
 
 
-def _read_checks(client: PeerClient, path: str) -> Json:
+def _read_checks(client: PeerClient, service: str, id: str) -> Json:
     """Return the last runs of an instance's checks, or else the results that all peers have."""
     try:
-        return client.get(f"{path}/checks")
+        return client.ask(routes.check_runs(service, id))
     except NegativeAnswer:
-        instance = client.get(path)  # fails too if the instance is unknown
+        instance = client.ask(routes.find(service, id))  # fails too if the instance is unknown
     published = [
         {
             "name": each["name"],

@@ -25,7 +25,7 @@ from gossamer.cli.common.output import (
     show,
     terminal,
 )
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 from .lookup import PLACE, clock, note_doubt, text, why
 
@@ -109,7 +109,7 @@ def members(
     shown: Json | None = None
     me: str | None = None
     while True:
-        found = client.get(path_of("members"))
+        found = client.ask(routes.MEMBERS)
         found["members"] = [with_release(each) for each in found["members"]]
         if statuses:
             found["members"] = [each for each in found["members"] if each["status"] in statuses]
@@ -119,7 +119,7 @@ def members(
             if watch and terminal():
                 click.clear()
             if terminal():
-                me = client.get(path_of("info"))["name"] if me is None else me
+                me = client.ask(routes.INFO)["name"] if me is None else me
             _show([{**each, "is_self": each["name"] == me} for each in found["members"]])
             note_doubt(found)
         if not watch:
@@ -148,7 +148,7 @@ def ready(peer: PeerAt, as_json: bool) -> None:
     until gossamer ready; do sleep 1; done
     """
     try:
-        info = PeerClient(peer).get(path_of("info"))
+        info = PeerClient(peer).ask(routes.INFO)
     except UserError:
         # The peer wants a token, which health checks do not have.
         found = _ask_health(PeerClient(peer))
@@ -173,7 +173,7 @@ def ready(peer: PeerAt, as_json: bool) -> None:
 def _ask_health(client: PeerClient) -> Json:
     """Return the public health document; raise `NegativeAnswer` if the peer is not ready."""
     try:
-        return client.get("/health/ready")
+        return client.ask(routes.READY)
     except (NoPeer, NegativeAnswer) as error:
         raise NegativeAnswer(f"The peer is not ready: {error}") from None
 
@@ -190,7 +190,7 @@ def join(addresses: tuple[str, ...], peer: PeerAt, as_json: bool) -> None:
     Give gossip addresses, not HTTP addresses. The peer tries them until one answers; check the
     result with 'gossamer members'.
     """
-    answer = PeerClient(peer).ask("POST", path_of("join"), {"addresses": list(addresses)})
+    answer = PeerClient(peer).ask(routes.JOIN, {"addresses": list(addresses)})
     if as_json:
         print_json(answer)
         return
@@ -205,7 +205,7 @@ def leave(peer: PeerAt, as_json: bool) -> None:
     'gossamer run' ends then. A program that embeds the peer continues, and its lookups report that
     the peer has stopped.
     """
-    answer = PeerClient(peer).ask("POST", path_of("leave"))
+    answer = PeerClient(peer).ask(routes.LEAVE)
     if as_json:
         print_json(answer or {"leaving": True})
     else:
@@ -239,13 +239,11 @@ def forget(
     if members:
         for name in dict.fromkeys(members):
             try:
-                forgotten += client.ask("DELETE", path_of("members", name))["forgotten"]
+                forgotten += client.ask(routes.forget(name))["forgotten"]
             except (UserError, NegativeAnswer) as error:
                 refused.append(error)
     else:
-        wishes = {"dead": dead, "never_heard": never_heard}
-        query = "&".join(f"{name}=true" for name, wanted in wishes.items() if wanted)
-        forgotten = client.ask("DELETE", f"{path_of('members')}?{query}")["forgotten"]
+        forgotten = client.ask(routes.forget(dead=dead, never_heard=never_heard))["forgotten"]
     if as_json:
         print_json({"forgotten": forgotten})
     elif forgotten or not refused:
@@ -277,7 +275,7 @@ def part(members: tuple[str, ...], peer: PeerAt, as_json: bool) -> None:
 
     The exit code is 1 if a member has not followed; run the same command again to finish.
     """
-    found = PeerClient(peer, timeout=_TIMEOUT).ask("POST", path_of("part"), {"members": [*members]})
+    found = PeerClient(peer, timeout=_TIMEOUT).ask(routes.PART, {"members": [*members]})
     each = found["members"]
     parted = [member for member in each if member["parted"]]
     left = [member for member in each if not member["parted"]]
@@ -315,7 +313,7 @@ def maintenance() -> None:
 @peer_options
 def on(reason: str | None, peer: PeerAt, as_json: bool) -> None:
     """Take all instances of the peer out of service, and those that register later."""
-    answer = PeerClient(peer).ask("PUT", path_of("maintenance"), {"reason": reason})
+    answer = PeerClient(peer).ask(routes.BEGIN_MAINTENANCE, {"reason": reason})
     if as_json:
         print_json(answer)
     else:
@@ -326,7 +324,7 @@ def on(reason: str | None, peer: PeerAt, as_json: bool) -> None:
 @peer_options
 def off(peer: PeerAt, as_json: bool) -> None:
     """Put the peer back into service; instances that you drained one by one stay drained."""
-    answer = PeerClient(peer).ask("DELETE", path_of("maintenance"))
+    answer = PeerClient(peer).ask(routes.END_MAINTENANCE)
     if as_json:
         print_json(answer)
     else:

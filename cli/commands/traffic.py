@@ -21,7 +21,7 @@ from gossamer.cli.common.options import (
     service_argument,
 )
 from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
-from gossamer.peers.system.inputs import path_of
+from gossamer.peers.system.inputs import routes
 
 if TYPE_CHECKING:
     from gossamer.peers.model import Canary
@@ -96,8 +96,8 @@ def canary(service: str, version: str, share: str | None, peer: PeerAt, as_json:
     _write(peer, service, {"canary": value}, as_json=as_json)
 
 
-def _path(name: str) -> str:
-    return path_of("kv", "gossamer", "traffic", *name.split("/"))
+def _key(name: str) -> str:
+    return f"gossamer/traffic/{name}"
 
 
 def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: bool) -> None:
@@ -107,7 +107,7 @@ def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: b
     client, name = PeerClient(peer), full_name(service, named_namespace(peer))
     rules, condition = Traffic(), dict[str, Any]()
     if changes:
-        found = client.get(_path(name), {"details": "true"}).get("items", [])
+        found = client.ask(routes.kv_details(_key(name))).get("items", [])
         before: Row = next(iter(found), {})
         condition = {"stamp": before.get("stamp"), "is_new": not found}
         value = str(before.get("value") or "").encode()
@@ -119,7 +119,7 @@ def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: b
             rules = Traffic.read(value).change(changes)
         except BadInput as error:
             raise UserError(f"{error}.") from None
-    written = client.ask("PUT", _path(name), str(rules).encode(), **condition)
+    written = client.ask(routes.kv_put(_key(name)), str(rules).encode(), **condition)
     if as_json:
         print_json(written)
         return
@@ -135,7 +135,7 @@ def _note_missing(client: PeerClient, service: str, canary: Canary | None) -> No
     from gossamer.peers.model import Instance
 
     try:
-        instances = client.get(path_of("services", service)).get("instances", [])
+        instances = client.ask(routes.lookup(service)).get("instances", [])
     except NegativeAnswer:
         instances = []
     if not instances:
@@ -161,7 +161,7 @@ def _show(peer: PeerAt, service: str | None, *, as_json: bool) -> None:
         split_name,
     )
 
-    found = PeerClient(peer).get(path_of("kv", "gossamer", "traffic", ""), {"recurse": "true"})
+    found = PeerClient(peer).ask(routes.kv_items(_key("")))
     wanted = None if service is None else full_name(service, named_namespace(peer))
     rows = [
         {**each, "service": each["key"].removeprefix(TRAFFIC_KEYS)}

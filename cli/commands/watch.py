@@ -24,7 +24,7 @@ from gossamer.cli.common.completion import suggest_services
 from gossamer.cli.common.failures import NegativeAnswer, UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import STYLES, natural, note, print_json
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 from .lookup import address, remark
 
@@ -97,7 +97,7 @@ def watch(
     """
     client = PeerClient(peer)
     causes = Causes(client, service)
-    documents = client.events("/v1/watch", {"service": service, "all": every or None})
+    documents = client.events(routes.watch(service).with_query(all=every or None))
     lookups = (_select(found, tags, zone) for found in documents)
     if command is not None:
         with CommandForChanges(command) as run:
@@ -176,10 +176,7 @@ class Causes:
 
     def __init__(self, client: PeerClient, service: str | None) -> None:
         self._client = client
-        self._query: dict[str, object] = {
-            "kind": "instance",
-            "service": service and client.full_name(service),
-        }
+        self._events = routes.events(kind="instance", service=service and client.full_name(service))
         self._known: dict[tuple[str, str | None], Json] = {}
         self._since: str | None = None
         self.refresh()
@@ -188,7 +185,7 @@ class Causes:
         """Fetch the events since the last call."""
         place = {"last": 0} if self._since is None else {"since": self._since}
         try:
-            found = self._client.get(path_of("events"), {**self._query, **place})
+            found = self._client.ask(self._events.with_query(**place))
         except (UserError, NegativeAnswer):
             return  # a peer of an earlier version has no history
         self._since = found["since"]

@@ -32,6 +32,7 @@ from gossamer.peers.system.inputs import (
     query_of,
     read_server,
 )
+from gossamer.peers.system.inputs.routes import RequestLine
 
 from .failures import NegativeAnswer, NoPeer, UserError
 from .output import note
@@ -84,16 +85,11 @@ class PeerClient:
             return parsedate_to_datetime(self._date).timestamp() + 0.5  # it has whole seconds
         return time.time()
 
-    def get(self, path: str, query: Mapping[str, object] | None = None) -> Json:
-        return self.ask("GET", path + query_of(query or {}))
-
     def ask(
         self,
-        method: str,
-        path: str,
+        line: RequestLine,
         body: Json | bytes | None = None,
         *,
-        query: Mapping[str, object] | None = None,
         stamp: str | None = None,
         is_new: bool = False,
         content_type: str | None = None,
@@ -103,49 +99,36 @@ class PeerClient:
         With `stamp`, the peer acts only if the instance or value still has this stamp; with
         `is_new`, only if there is none yet. `content_type` describes a body of bytes.
         """
-        path += query_of(query or {})
         headers = {} if stamp is None else {"If-Match": f'"{stamp}"'}
         if is_new:
             headers["If-None-Match"] = "*"
         if content_type is not None:
             headers["Content-Type"] = content_type
-        with self._exchange(method, path, body, self.timeout, headers) as response:
+        with self._exchange(line, body, self.timeout, headers) as response:
             data = response.read(ANSWER_LIMIT)
             if response.status >= 400:
                 self._refused(response.status, data)
             return self._document(data) if data else {}
 
-    def read(self, path: str) -> bytes:
+    def read(self, line: RequestLine) -> bytes:
         """Return the body of an answer as it is."""
-        with self._exchange("GET", path, None, self.timeout, {"Accept": "*/*"}) as response:
+        with self._exchange(line, None, self.timeout, {"Accept": "*/*"}) as response:
             data = response.read(ANSWER_LIMIT)
             if response.status >= 400:
                 self._refused(response.status, data)
             return data
 
-    def events(
-        self,
-        path: str,
-        query: Mapping[str, object] | None = None,
-        *,
-        silence: float = STREAM_TIMEOUT,
-    ) -> Iterator[Json]:
+    def events(self, line: RequestLine, *, silence: float = STREAM_TIMEOUT) -> Iterator[Json]:
         """Yield the documents of an event stream, which ends only with an exception.
 
         `silence` is the timeout between two lines, in seconds.
         """
-        with self._exchange(
-            "GET",
-            path + query_of(query or {}),
-            None,
-            silence,
-            {"Accept": "text/event-stream"},
-        ) as response:
+        with self._exchange(line, None, silence, {"Accept": "text/event-stream"}) as response:
             if response.status >= 400:
                 self._refused(response.status, response.read(ANSWER_LIMIT))
             events = EventStreamParser()
-            while line := response.readline(ANSWER_LIMIT):
-                data = events.feed(line.rstrip(b"\r\n").decode("utf-8", "replace"))
+            while received := response.readline(ANSWER_LIMIT):
+                data = events.feed(received.rstrip(b"\r\n").decode("utf-8", "replace"))
                 if data is not None:
                     yield self._document(data)
         raise NoPeer(
@@ -156,14 +139,14 @@ class PeerClient:
     @contextmanager
     def _exchange(
         self,
-        method: str,
-        path: str,
+        line: RequestLine,
         body: Json | bytes | None,
         timeout: float,
         headers: Mapping[str, str],
     ) -> Iterator[HTTPResponse]:
         from http.client import HTTPException, RemoteDisconnected
 
+        path = line.target
         if self.namespace and path.startswith(_IN_NAMESPACES):
             # A full name wins over the client's own namespace, and peers refuse two.
             named = _FULL_NAME.match(path)
@@ -177,7 +160,7 @@ class PeerClient:
         try:
             connection.connect()
             connection.sock.settimeout(timeout)
-            _send(connection, method, self._server.path + path, body, headers)
+            _send(connection, line.method, self._server.path + path, body, headers)
             self._await(connection, timeout)
             response = connection.getresponse()
             self._date = response.getheader("Date", "")

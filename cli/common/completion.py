@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 from .client import PeerClient, read_peer
 from .command_classes import Command
@@ -74,7 +74,7 @@ def _in_shell(incomplete: str, kind: str) -> list[Any]:
 
 def suggest_services(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the names of services."""
-    found = _ask(ctx, "services").get("services", [])
+    found = _ask(ctx, routes.services()).get("services", [])
     return plain_names([str(each.get("name")).rpartition("/")[2] for each in found], incomplete)
 
 
@@ -83,43 +83,41 @@ def suggest_instances(ctx: click.Context, _param: click.Parameter, incomplete: s
     service = ctx.params.get("service")
     if not service:
         return []
-    found = _ask(ctx, "services", service, all="true").get("instances", [])
+    found = _ask(ctx, routes.lookup(service, all=True)).get("instances", [])
     return plain_names([instance.get("id") for instance in found], incomplete)
 
 
 def suggest_members(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the names of members that are dead or have left."""
-    found = _ask(ctx, "members").get("members", [])
+    found = _ask(ctx, routes.MEMBERS).get("members", [])
     gone = [member.get("name") for member in found if member.get("status") in {"dead", "left"}]
     return plain_names(gone, incomplete)
 
 
 def suggest_every_member(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the names of all members."""
-    found = _ask(ctx, "members").get("members", [])
+    found = _ask(ctx, routes.MEMBERS).get("members", [])
     return plain_names([member.get("name") for member in found], incomplete)
 
 
 def suggest_keys(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return keys of the key-value store, up to the next slash."""
-    found = _ask(ctx, "kv", *incomplete.split("/"), keys="true").get("keys", [])
+    found = _ask(ctx, routes.kv_keys(incomplete)).get("keys", [])
     return [name for name in found if _PLAIN.fullmatch(str(name).replace("/", "_"))]
 
 
 def suggest_key_ids(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the ids of the keys that protect the mesh."""
-    found = [str(key.get("id")) for key in _ask(ctx, "keys").get("keys", [])]
+    found = [str(key.get("id")) for key in _ask(ctx, routes.ENCRYPTION_KEYS).get("keys", [])]
     return plain_names(found or ["plain"], incomplete)
 
 
-def _ask(ctx: click.Context, *path: str, **query: str) -> Json:
+def _ask(ctx: click.Context, line: routes.RequestLine) -> Json:
     # During completion, click resolves neither defaults nor the environment.
     try:
         peer = read_peer(ctx.params.get("http"), ctx.params)
         namespace = ctx.params.get("namespace") or os.environ.get("GOSSAMER_NAMESPACE", "")
-        return PeerClient(peer._replace(namespace=namespace), timeout=PATIENCE).get(
-            path_of(*path), query
-        )
+        return PeerClient(peer._replace(namespace=namespace), timeout=PATIENCE).ask(line)
     except (click.ClickException, ValueError):
         return {}
 

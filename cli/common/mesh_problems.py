@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 from .client import PeerClient
 from .failures import UserError
@@ -28,7 +28,7 @@ def find_problems(client: PeerClient, info: Json) -> Iterator[Problem]:
     """Yield the problems that the peer with this `info` knows, in all readable namespaces."""
     counts = info.get("members", {})
     has_silent = counts.get("dead") or counts.get("suspect")
-    members = client.get(path_of("members"))["members"] if has_silent else []
+    members = client.ask(routes.MEMBERS)["members"] if has_silent else []
     for status in ("dead", "suspect"):
         if names := [each["name"] for each in members if each["status"] == status]:
             clause = _count(names, "member", f"is {status}", f"are {status}")
@@ -48,15 +48,15 @@ def find_problems(client: PeerClient, info: Json) -> Iterator[Problem]:
 
 def _all_services(client: PeerClient) -> list[Json]:
     try:
-        found = client.get(path_of("services"), {"namespace": "*"})
+        found = client.ask(routes.services("*"))
     except UserError:  # builds before 0.1.0 have no namespaces, and refuse the parameter
-        found = client.get(path_of("services"))
+        found = client.ask(routes.services())
     return [*found.get("services", [])]
 
 
 def _ended_with(dead: Collection[str], client: PeerClient) -> set[str]:
     """Return the services whose latest end in the history was at one of these dead members."""
-    events = client.get(path_of("events"), {"kind": "instance"})["events"] if dead else []
+    events = client.ask(routes.events(kind="instance"))["events"] if dead else []
     ends = {each["service"]: each for each in events if each["change"] == "ended"}
     return {
         service

@@ -13,7 +13,7 @@ from datetime import datetime
 
 from click import ClickException
 
-from gossamer.peers.system.inputs import Json, nearest, path_of
+from gossamer.peers.system.inputs import Json, nearest, routes
 
 from .client import PeerClient
 from .failures import NegativeAnswer
@@ -48,7 +48,7 @@ def ended_service(service: str, client: PeerClient) -> NegativeAnswer | None:
     """Return an error that says when and why a service ended; None if the history lacks that."""
     name = client.full_name(service)
     with suppress(ClickException):
-        found = client.get(path_of("events"), {"service": name, "last": _LAST_EVENTS})
+        found = client.ask(routes.events(service=name, last=_LAST_EVENTS))
         for event in reversed(found.get("events", [])):
             if event["change"] == "ended":
                 ago = client.now() - datetime.fromisoformat(event["at"]).timestamp()
@@ -60,7 +60,7 @@ def mistyped_service(service: str, client: PeerClient) -> NegativeAnswer | None:
     """Return an error that suggests a service with a similar name; None if there is none."""
     with suppress(ClickException):
         # Without their namespace, which would make all names look similar.
-        listed = client.get(path_of("services")).get("services", [])
+        listed = client.ask(routes.services()).get("services", [])
         names = [each["name"].rpartition("/")[2] for each in listed]
         if (meant := nearest(service, names)) not in {None, service}:
             name = client.full_name(service)

@@ -8,7 +8,7 @@ from typing import Any, TypeVar, cast
 
 import click
 
-from gossamer.peers.system.inputs import read_duration, read_server
+from gossamer.peers.system.inputs import read_duration, read_server, routes
 
 from .client import ACCESS, DEFAULT_HTTP, PeerAt, read_peer
 from .completion import suggest_files, suggest_instances, suggest_services
@@ -56,7 +56,7 @@ def securing_options(function: Function) -> Function:
     )
     @wraps(function)
     def command(*args: object, durable: bool, replicas: int | None, **options: object) -> object:
-        securing = {"durable": "true" if durable else None, "replicas": replicas}
+        securing = routes.securing(durable or None, replicas)
         return function(*args, securing=securing, **options)
 
     return cast(Function, command)

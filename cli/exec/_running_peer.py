@@ -23,7 +23,7 @@ from gossamer.cli.exec._companion import InstanceAddress, missing
 from gossamer.peers import KnownStatus
 from gossamer.peers.model import CheckState
 from gossamer.peers.runtime.health import CheckTarget, follow, gravest, read_plan
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 from ._companion import CommandSpec
 
@@ -80,7 +80,7 @@ class RunningPeer:
         )
         while True:
             try:
-                answer = await self._ask("GET", path_of("services", service))
+                answer = await self._ask(routes.lookup(service))
             except NegativeAnswer as error:
                 answer = dict(error.document)
             found: list[Json] = answer.get("instances", [])
@@ -99,9 +99,7 @@ class RunningPeer:
         """Register the command as `STARTING`."""
         body = {**self._spec.fields, "status": self._said[0], "ttl": _LEASE}
         name = self._id or body.get("id")
-        named = () if name is None else (name,)
-        path = path_of("services", self._spec.service, "instances", *named)
-        found = await self._ask("PUT" if named else "POST", path, body)
+        found = await self._ask(routes.register(self._spec.service, name), body)
         self._id = found["id"]
         self.target = CheckTarget(found["address"], found["port"])
 
@@ -119,16 +117,16 @@ class RunningPeer:
         self._is_leaving = True
         grace = self._spec.grace
         with suppress(click.ClickException), trio.move_on_after(grace):
-            await self._ask("DELETE", f"{self._path()}?drain={grace:g}")
+            await self._ask(routes.deregister(*self._names(), drain=f"{grace:g}"))
             while True:
-                await self._ask("GET", self._path())
+                await self._ask(routes.find(*self._names()))
                 await trio.sleep(_LOOK)
 
     async def deregister(self) -> None:
         """Remove the instance; if the peer does not answer, the lease expires."""
         if self._id is not None:
             with suppress(click.ClickException):
-                await self._ask("DELETE", self._path())
+                await self._ask(routes.deregister(*self._names()))
 
     # Called by `follow`, which runs the health check
 
@@ -147,7 +145,7 @@ class RunningPeer:
 
     async def _send_status(self) -> None:
         said = self._said
-        await self._ask("PUT", self._path("report"), {"status": said[0], "output": said[1]})
+        await self._ask(routes.report(*self._names()), {"status": said[0], "output": said[1]})
         self._sent = said
 
     async def beat(self) -> None:
@@ -172,7 +170,7 @@ class RunningPeer:
 
     async def _renew(self) -> None:
         try:
-            await self._ask("PUT", self._path("heartbeat"))
+            await self._ask(routes.heartbeat(*self._names()))
         except NegativeAnswer:
             # The instance has ended there: by mistake, or because the peer was away for too long.
             if not self._is_leaving:
@@ -180,10 +178,10 @@ class RunningPeer:
         if self._sent != self._said and not self._is_leaving:
             await self._send_status()
 
-    def _path(self, *rest: str) -> str:
+    def _names(self) -> tuple[str, str]:
         assert self._id is not None
-        return path_of("services", self._spec.service, "instances", self._id, *rest)
+        return self._spec.service, self._id
 
-    async def _ask(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> Json:
-        ask = partial(self._client.ask, method, path, None if body is None else dict(body))
+    async def _ask(self, line: routes.RequestLine, body: Mapping[str, Any] | None = None) -> Json:
+        ask = partial(self._client.ask, line, None if body is None else dict(body))
         return await trio.to_thread.run_sync(ask, abandon_on_cancel=True)

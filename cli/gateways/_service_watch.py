@@ -22,7 +22,7 @@ import trio
 from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.model import Lookup, LookupJson
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 from ._pools import Pools, is_newcomer
 
@@ -126,16 +126,14 @@ class ServiceWatch:
         self._report(f"{error.format_message()} Until then, the known instances stay in use.")
 
     def _read(self, client: PeerClient, service: str | None) -> None:
-        query = {"service": service, "all": "true"}
-        for document in client.events("/v1/watch", query, silence=_SILENCE):
+        for document in client.events(routes.watch(service, all=True), silence=_SILENCE):
             trio.from_thread.run_sync(self._receive, client, document)
 
     def _read_value(self, client: PeerClient, key: str) -> None:
-        path = path_of("kv", *key.split("/"))
         # The stream has no event for a key without a value.
-        for found in client.get(path, {"details": "true"})["items"] or [{"key": key}]:
+        for found in client.ask(routes.kv_details(key))["items"] or [{"key": key}]:
             trio.from_thread.run_sync(self._take_value, found)
-        for document in client.events(path, silence=_SILENCE):
+        for document in client.events(routes.kv_value(key), silence=_SILENCE):
             if document.get("key") == key:
                 trio.from_thread.run_sync(self._take_value, document)
 
@@ -170,7 +168,7 @@ class ServiceWatch:
     async def _ask_again(self) -> None:
         client = self._clients[self._at]
         if not self._is_listed:
-            listed = await self._in_thread(client.get, path_of("services"))
+            listed = await self._in_thread(client.ask, routes.services())
             names = {each["name"] for each in listed["services"]}
             if self._believes(listed) and self.pools.list(names):
                 self._is_listed = True
@@ -191,7 +189,7 @@ class ServiceWatch:
 
 def _check_ready(client: PeerClient) -> None:
     try:
-        client.get("/health/ready")
+        client.ask(routes.READY)
     except NegativeAnswer as error:
         if says_starting(dict(error.document)):
             raise NegativeAnswer(
@@ -201,7 +199,7 @@ def _check_ready(client: PeerClient) -> None:
 
 def _look_up(client: PeerClient, service: str) -> Json:
     try:
-        return client.get(path_of("services", service), {"all": "true"})
+        return client.ask(routes.lookup(service, all=True))
     except NegativeAnswer as error:
         return dict(error.document)
 

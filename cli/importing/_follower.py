@@ -25,7 +25,7 @@ from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.model import IMPORT, GossamerError, KnownStatus, Registration, split_name
 from gossamer.peers.system.http import HttpError
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 from ._entries import ForeignEntry, Key, Listing
 from ._eureka import RegistryUnavailable
@@ -199,7 +199,7 @@ class ImportFollower:
 
     async def _reconcile_copies(self) -> None:
         """Update the copies to the state of the registry, and renew those that are due."""
-        epoch = (await self._ask("GET", path_of("info"))).get("epoch")
+        epoch = (await self._ask(routes.INFO)).get("epoch")
         if epoch == self._epoch:
             self.copies.confirm()
         else:
@@ -263,9 +263,8 @@ class ImportFollower:
 
     async def _read_ends(self) -> list[tuple[Key, str]]:
         """Return the deregistered instances in the peer's history, with their times."""
-        query = {"kind": "instance", "last": _EVENTS}
         try:
-            found = await self._ask("GET", path_of("events"), query=query)
+            found = await self._ask(routes.events(kind="instance", last=_EVENTS))
         except (NegativeAnswer, UserError):
             return []
         return [
@@ -278,7 +277,7 @@ class ImportFollower:
 
     async def _read_fields(self) -> Collection[str]:
         """Return the fields of a registration that the peer accepts; old versions have fewer."""
-        described = await self._ask("GET", path_of("openapi.json"))
+        described = await self._ask(routes.OPENAPI)
         register = described["paths"]["/v1/services/{service}/instances/{id}"]["put"]
         schema = register["requestBody"]["content"]["application/json"]["schema"]
         return frozenset(schema["properties"])
@@ -288,7 +287,7 @@ class ImportFollower:
         if "/" in service:  # not copied: this is the name of a service in another namespace
             return {}
         try:
-            found = await self._ask("GET", path_of("services", service), query={"all": "true"})
+            found = await self._ask(routes.lookup(service, all=True))
         except NegativeAnswer as error:
             found = dict(error.document)
         except UserError:  # the name is not valid here, which the copy of each instance reports
@@ -323,13 +322,13 @@ class ImportFollower:
                 await self._copy(entry, shown)
             elif step == "renew":
                 with suppress(NegativeAnswer, UserError):  # it has ended, or its id has a new owner
-                    await self._ask("PUT", f"{self._path(entry)}/heartbeat")
+                    await self._ask(routes.heartbeat(*self._names(entry)))
 
     async def _copy(self, entry: ForeignEntry, shown: Json | None) -> None:
         began = trio.current_time()
         if shown is not None and self._written.get(entry.key) == (entry, shown["stamp"]):
             with suppress(NegativeAnswer, UserError):  # it has just ended, or has a new owner
-                await self._ask("PUT", f"{self._path(entry)}/heartbeat")
+                await self._ask(routes.heartbeat(*self._names(entry)))
                 self.copies.copied[entry.key] = began
             return
         try:
@@ -337,7 +336,7 @@ class ImportFollower:
             # This changes nothing if the copy is up to date.
             said = _translate(registration)
             body = {name: value for name, value in said.items() if name in self._fields}
-            copy = await self._ask("PUT", self._path(entry), body, **_as_seen(shown))
+            copy = await self._ask(routes.register(*self._names(entry)), body, **_as_seen(shown))
             await self._override(entry, override, copy.get("override"))
         except (HttpError, GossamerError, UserError, NegativeAnswer) as error:
             has_changed = isinstance(error, NegativeAnswer) and error.document.get("field") in _SEEN
@@ -364,12 +363,12 @@ class ImportFollower:
         It stays when the service registers with the mesh: an instance out of service remains so.
         """
         is_ours = present is not None and present["reason"] == _REASON
-        path = f"{self._path(entry)}/status"
+        names = self._names(entry)
         if wanted is not None:
             if present is None or (is_ours and present["status"] != wanted):
-                await self._ask("PUT", path, {"status": wanted, "reason": _REASON})
+                await self._ask(routes.set_status(*names), {"status": wanted, "reason": _REASON})
         elif is_ours:
-            await self._ask("DELETE", path)
+            await self._ask(routes.clear_status(*names))
 
     async def _withdraw(
         self, entry: ForeignEntry, shown: Json | None, turns: trio.CapacityLimiter
@@ -380,12 +379,12 @@ class ImportFollower:
             return
         async with turns:
             with suppress(NegativeAnswer):  # it has ended, or has registered with the mesh itself
-                query = {"owner": shown["owner"]}
-                await self._ask("DELETE", self._path(entry), query=query, stamp=shown["stamp"])
+                line = routes.deregister(*self._names(entry), owner=shown["owner"])
+                await self._ask(line, stamp=shown["stamp"])
                 self._report(ImportEvent("withdrawn", *self._names(entry)))
 
-    async def _ask(self, method: str, path: str, body: Json | None = None, **rest: Any) -> Json:
-        ask = partial(self._client.ask, method, path, body, **rest)
+    async def _ask(self, line: routes.RequestLine, body: Json | None = None, **rest: Any) -> Json:
+        ask = partial(self._client.ask, line, body, **rest)
         return await trio.to_thread.run_sync(ask, abandon_on_cancel=True)
 
     def _service_of(self, entry: ForeignEntry) -> str:
@@ -393,9 +392,6 @@ class ImportFollower:
 
     def _names(self, entry: ForeignEntry) -> tuple[str, str]:
         return self._service_of(entry), entry.key[1]
-
-    def _path(self, entry: ForeignEntry) -> str:
-        return path_of("services", self._service_of(entry), "instances", entry.key[1])
 
 
 def _translate(wanted: Registration) -> Json:

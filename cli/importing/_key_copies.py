@@ -16,7 +16,7 @@ import trio
 from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.model import KeyValue
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 from ._eureka import RegistryUnavailable
 from ._follower import ImportEvent
@@ -85,7 +85,7 @@ class KeyCopies:
 
     async def _list(self) -> dict[str, KeyValue]:
         """Return all keys of the mesh."""
-        found = await self._ask("GET", "", query={"recurse": "true"})
+        found = await self._ask(routes.kv_items(""))
         return {each["key"]: KeyValue.from_json(each) for each in found["items"]}
 
     async def _write(self, key: str, read: ReadKey, present: KeyValue | None) -> None:
@@ -98,7 +98,7 @@ class KeyCopies:
             kind = item.content_type + _MARK
             if present is not None and (present.value, present.content_type) == (item.data, kind):
                 return
-            await self._ask("PUT", key, item.data, content_type=kind, **seen)
+            await self._ask(routes.kv_put(key), item.data, content_type=kind, **seen)
         except (NegativeAnswer, UserError) as error:
             self._refused.add(key)
             self._report(ImportEvent("refused", key=key, said=str(error)))
@@ -109,9 +109,9 @@ class KeyCopies:
     async def _delete(self, key: str, present: KeyValue | None) -> None:
         if present is not None and _MARK in present.content_type:
             with suppress(NegativeAnswer):  # a client of the mesh has just written it
-                await self._ask("DELETE", key, stamp=present.stamp)
+                await self._ask(routes.kv_delete(key), stamp=present.stamp)
                 self._report(ImportEvent("withdrawn", key=key))
 
-    async def _ask(self, method: str, key: str, body: bytes | None = None, **rest: Any) -> Json:
-        ask = partial(self._client.ask, method, path_of("kv", *key.split("/")), body, **rest)
+    async def _ask(self, line: routes.RequestLine, body: bytes | None = None, **rest: Any) -> Json:
+        ask = partial(self._client.ask, line, body, **rest)
         return await trio.to_thread.run_sync(ask, abandon_on_cancel=True)

@@ -16,7 +16,7 @@ from gossamer.cli.common.failures import NegativeAnswer, NoPeer, harmless
 from gossamer.cli.common.options import Seconds, namespace_option, peer_options
 from gossamer.cli.common.output import note, number, print_json, say
 from gossamer.cli.common.streams import never_wait
-from gossamer.peers.system.inputs import Credentials, path_of
+from gossamer.peers.system.inputs import Credentials, routes
 
 if TYPE_CHECKING:
     from ._entries import Key
@@ -174,7 +174,7 @@ def _open_eureka(addresses: Sequence[str], client: PeerClient, keep: float) -> _
     from ._instance_copies import InstanceCopies
 
     servers = read_servers(addresses)
-    mesh = client.get(path_of("info")).get("mesh")
+    mesh = client.ask(routes.INFO).get("mesh")
     return _Source(ForeignRegistry(EurekaServers(servers, mesh), keep), InstanceCopies(), None, 5.0)
 
 
@@ -193,7 +193,7 @@ def _open_consul(
 
     access = Credentials(*(os.environ.get(name) for name in _CONSUL_ACCESS))
     agents = ConsulAgents(addresses, access, datacenter, namespace)
-    peers = [each["name"] for each in client.get(path_of("members"))["members"]]
+    peers = [each["name"] for each in client.ask(routes.MEMBERS)["members"]]
     keys = None if report is None else ConsulKeys(agents, KeyCopies(client, report))
     return _Source(ConsulRegistry(agents, peers), UntimedCopies(), keys, 1.0)
 
@@ -214,7 +214,7 @@ def _open_nacos(
     name, password = (os.environ.get(each, "") for each in ("NACOS_USERNAME", "NACOS_PASSWORD"))
     user = {"username": name, "password": password} if name else None
     servers = NacosServers(addresses, Credentials(), user, namespace)
-    members = client.get(path_of("members"))["members"]
+    members = client.ask(routes.MEMBERS)["members"]
     servers.peers = {f"{each['name']}@{each['address']}" for each in members}
     keys = None if report is None else NacosKeys(servers, KeyCopies(client, report))
     return _Source(NacosRegistry(servers, groups), UntimedCopies(), keys, 2.0)

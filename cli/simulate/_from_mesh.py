@@ -13,7 +13,7 @@ from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.options import several_peers
 from gossamer.cli.common.output import natural, note
-from gossamer.peers.system.inputs import Json, path_of, query_of
+from gossamer.peers.system.inputs import Json, routes
 
 from ._mesh_file import Mesh, Peer, RoundTrip, Service, left_out, mesh_file
 
@@ -49,7 +49,7 @@ def _ask(peers: Sequence[PeerAt]) -> Mesh:
     for each in peers:
         client = PeerClient(each)
         try:
-            answers.append((client, client.get(path_of("info")), client.get(path_of("members"))))
+            answers.append((client, client.ask(routes.INFO), client.ask(routes.MEMBERS)))
         except NoPeer as error:
             failure = error
             if len(peers) > 1:
@@ -91,15 +91,15 @@ def _runs(member: Json) -> bool:
 def _services(client: PeerClient, zones: dict[str, str]) -> tuple[list[Service], list[str]]:
     """Return the services of all namespaces, and the names of those without a usable instance."""
     try:
-        listed = client.get(path_of("services") + query_of({"namespace": "*"}))
+        listed = client.ask(routes.services("*"))
     except UserError:  # a peer that has no namespaces yet
-        listed = client.get(path_of("services"))
+        listed = client.ask(routes.services())
     found, down = [], []
     for name in sorted((each["name"] for each in listed["services"]), key=natural):
         namespace, _, short = name.rpartition("/")
-        path = path_of("services", short) + query_of({"namespace": namespace or None})
+        line = routes.lookup(short, namespace=namespace or None)
         try:
-            instances = [one for one in client.get(path)["instances"] if one["owner"] in zones]
+            instances = [one for one in client.ask(line)["instances"] if one["owner"] in zones]
         except NegativeAnswer:
             instances = []
         if not instances:

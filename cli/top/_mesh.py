@@ -12,7 +12,7 @@ from click import ClickException
 
 from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.output import natural
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 # In seconds.
 PERIOD = 1.0
@@ -88,15 +88,15 @@ class MeshView:
 
     def _ask(self) -> None:
         client, service = self._client, self._service
-        info = client.get(path_of("info"))
-        members = _in_order(client.get(path_of("members"))["members"], "name")
-        listed = client.get(path_of("services"))
+        info = client.ask(routes.INFO)
+        members = _in_order(client.ask(routes.MEMBERS)["members"], "name")
+        listed = client.ask(routes.services())
         services = _in_order(listed["services"], "name")
         instances: Sequence[Json] = ()
         if service is not None:
             try:
                 # The list has full names, and `*` is no namespace of one service.
-                found = client.within("").get(path_of("services", service), {"all": "true"})
+                found = client.within("").ask(routes.lookup(service, all=True))
                 instances = _in_order(found["instances"], "id")
             except ClickException:
                 instances = ()  # its last instance has ended
@@ -128,7 +128,7 @@ class MeshView:
         query: dict[str, Any] = {"last": 50}
         while not self._closed.is_set():
             try:
-                for event in self._client.events(path_of("events"), query):
+                for event in self._client.events(routes.events(**query)):
                     if self._is_within(event.get("service")):
                         self.events.append(event)
                     query = {"since": event["id"]}

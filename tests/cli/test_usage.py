@@ -295,7 +295,7 @@ def test_our_own_fault_shows_no_traceback(monkeypatch: pytest.MonkeyPatch) -> No
     def broken(*_: object) -> None:
         raise RuntimeError("first line\nsecond line")
 
-    monkeypatch.setattr(mesh, "path_of", broken)
+    monkeypatch.setattr(mesh, "PeerClient", broken)
     ended = gossamer("members")
     assert (ended.code, ended.out) == (1, "")
     assert ended.err.count("\n") == 1
@@ -307,7 +307,7 @@ def test_our_own_fault_shows_no_traceback(monkeypatch: pytest.MonkeyPatch) -> No
 def test_a_lack_of_memory_is_no_fault_of_ours(monkeypatch: pytest.MonkeyPatch) -> None:
     """The error says so in plain words, even if the memory ran out inside a task."""
     for error in (MemoryError(), BaseExceptionGroup("tasks", [MemoryError("3 GiB")])):
-        monkeypatch.setattr(mesh, "path_of", Mock(side_effect=error))
+        monkeypatch.setattr(mesh, "PeerClient", Mock(side_effect=error))
         ended = gossamer("members")
         assert ended.code == 1
         assert ended.err.startswith("Error: This command ran out of memory")
@@ -319,7 +319,7 @@ def test_an_interrupt_inside_a_task_is_an_interrupt(monkeypatch: pytest.MonkeyPa
     def interrupted(*_: object) -> None:
         raise BaseExceptionGroup("tasks", [BaseExceptionGroup("inner", [KeyboardInterrupt()])])
 
-    monkeypatch.setattr(mesh, "path_of", interrupted)
+    monkeypatch.setattr(mesh, "PeerClient", interrupted)
     assert (gossamer("members").code, gossamer("members").err) == (130, "")
 
 

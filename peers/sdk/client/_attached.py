@@ -52,7 +52,7 @@ from gossamer.peers.model import (
     one_name,
 )
 from gossamer.peers.model.api import Condition
-from gossamer.peers.system.inputs import Credentials, EventStreamParser, Json, clean_token
+from gossamer.peers.system.inputs import Credentials, EventStreamParser, Json, clean_token, routes
 
 from . import _kv_requests as key_questions, _requests as questions
 from ._attachment import AttachedWatch, Attachment, seconds, stopped
@@ -117,9 +117,7 @@ def _for_members(name: str, remedy: str) -> property:
 def _securing(durable: bool | None, replicas: int | None) -> ApiRequest[tuple[str, ...]]:
     """Return the request that secures all earlier changes; its result names who has them."""
     return ApiRequest(
-        method="POST",
-        path="/v1/batch",
-        query=questions.securing(durable, replicas),
+        routes.batch(routes.securing(durable, replicas)),
         body={"operations": []},
         is_repeatable=False,  # the next peer cannot answer for the changes at this one
         read=lambda reply: tuple(reply.document.get("holders", ())),
@@ -437,7 +435,7 @@ class AttachedMethods:
 
     def convergence(self) -> tuple[Sample, ...]:
         """Ask the peer how well the mesh agreed in the last hour, as `Peer.convergence` says."""
-        found = self._attachment.ask(ApiRequest(path="/v1/convergence", read=lambda r: r.document))
+        found = self._attachment.ask(ApiRequest(routes.CONVERGENCE, read=lambda r: r.document))
         known = {each.name for each in fields_of(Sample)}
         for each in found["samples"]:
             each["at"] = datetime.fromisoformat(each["at"]).timestamp()
@@ -453,8 +451,9 @@ class AttachedMethods:
         """
         wanted = EventFilter.read(**filters)
         headers = {"Accept": "text/event-stream"}
-        query = questions.events_query(since, last, wanted)
-        question = ApiRequest(path="/v1/events", query=query, headers=headers, read=bool)
+        question = ApiRequest(
+            questions.events_line(since, last, wanted), headers=headers, read=bool
+        )
         while self.is_running:
             with closing(self._attachment.connect(_EVENTS_SILENCE)) as connection:
                 events, rest = EventStreamParser(), b""
@@ -542,7 +541,7 @@ class AttachedMethods:
         if given.get("address") is None:
             link = self._attachment.link
             if link.peer is None:
-                self._attachment.ask(ApiRequest(path="/health/live", read=bool))
+                self._attachment.ask(ApiRequest(routes.LIVE, read=bool))
             # Over loopback, the peer's own address is this host's too.
             if not ip_address(link.local_host).is_loopback:
                 given["address"] = link.local_host

@@ -18,6 +18,7 @@ from weakref import WeakSet
 
 from gossamer.gossip import set_module
 from gossamer.peers.model import BadInput, Reason, Unavailable, WaitTimeout
+from gossamer.peers.system.inputs import routes
 
 from ._blocking_http import Connection, ConnectionSettings, why
 from ._failover import AccessDenied, NoAnswer, PeerFailover, Unreachable, read_reply
@@ -198,7 +199,7 @@ class Attachment:
         if question.is_personal and len(self.peers.in_order()) > 1:
             raise BadInput("peers", "this operation is for one peer: attach to its address alone")
         link = self.link
-        if question.query.get("replicas") or question.path in {"/v1/join", "/v1/part"}:
+        if question.line.query.get("replicas") or question.line in (routes.JOIN, routes.PART):
             return self.ask_aside(question)
         return link.finish(link.submit(question, self.access.timeout))
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gossamer import __version__
-from gossamer.peers.system.inputs import Server, query_of
+from gossamer.peers.system.inputs import Server
 
 from ._requests import ApiRequest, Reply
 
@@ -72,11 +72,11 @@ class Connection:
         if isinstance(body, dict):
             headers["Content-Type"] = "application/json"
             body = json.dumps(body, separators=(",", ":")).encode()
-        if question.method != "GET":
+        if question.line.method != "GET":
             headers["Content-Length"] = str(len(body or b""))
-        target = self.server.path + question.path + query_of(question.query)
+        target = self.server.path + question.line.target
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-        head = f"{question.method} {target} HTTP/1.1\r\n{head}\r\n"
+        head = f"{question.line.method} {target} HTTP/1.1\r\n{head}\r\n"
         self.socket.sendall(head.encode("latin-1") + (body or b""))
 
     def read_head(self) -> int:

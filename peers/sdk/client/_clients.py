@@ -23,7 +23,7 @@ from gossamer.peers.model import (
     spelled_out,
 )
 from gossamer.peers.model.api import Changing, KeyValueAccess, Operator, Reading
-from gossamer.peers.system.inputs import Credentials, Json, Server, clean_token
+from gossamer.peers.system.inputs import Credentials, Json, Server, clean_token, routes
 
 from . import _kv_requests as key_questions, _requests as questions
 from ._failover import Failure, PeerFailover, failure_of, reply_of, request_of
@@ -201,7 +201,7 @@ def _lookups(service: str | None) -> WatchSource[Lookup]:
     def read(shown: Json, index: str) -> Lookup:
         return Lookup.from_json(shown, index=int(index or "0"))  # type: ignore[arg-type]
 
-    return WatchSource("/v1/watch", {"service": service}, read)
+    return WatchSource(routes.watch(service), read)
 
 
 def _events(since: str | None, last: int | None, filters: EventFields) -> WatchSource[HistoryEvent]:
@@ -211,15 +211,14 @@ def _events(since: str | None, last: int | None, filters: EventFields) -> WatchS
         event = HistoryEvent.from_json(shown)  # type: ignore[arg-type]
         return event if event.kind == "missed" or wanted.fits(event) else None
 
-    query = questions.events_query(since, last, wanted)
-    return WatchSource("/v1/events", query, read, goes_on=True)
+    return WatchSource(questions.events_line(since, last, wanted), read, goes_on=True)
 
 
 def _keys(prefix: str) -> WatchSource[KeyValue]:
     changes = KeyChanges()
-    path = key_questions.path_of_key(prefix)
+    line = routes.kv_value(key_questions.sendable(prefix))
     return WatchSource(
-        path, {}, changes.read, before_request=changes.expect_all_values, rest=changes.rest
+        line, changes.read, before_request=changes.expect_all_values, rest=changes.rest
     )
 
 

@@ -23,7 +23,7 @@ from gossamer.peers.model import (
     Unavailable,
     is_starting,
 )
-from gossamer.peers.system.inputs import Server, query_of, read_server, split_addresses
+from gossamer.peers.system.inputs import Server, read_server, split_addresses
 
 from ._requests import ApiRequest, Reply, Result
 
@@ -128,7 +128,7 @@ class PeerFailover:
                     )
                 continue
             try:
-                if question.method == "GET" and outcome.status < 500 and _is_early(outcome):
+                if question.line.method == "GET" and outcome.status < 500 and _is_early(outcome):
                     early = early or outcome
                     continue
                 result = read_reply(question, outcome)
@@ -177,8 +177,8 @@ def _read(text: str) -> Server:
 def request_of(question: ApiRequest[Any], server: Server) -> dict[str, Any]:
     """Return the arguments of a request of httpx."""
     return {
-        "method": question.method,
-        "url": server.url + question.path + query_of(question.query),
+        "method": question.line.method,
+        "url": server.url + question.line.target,
         "headers": question.headers,
         "content" if isinstance(question.body, bytes) else "json": question.body,
     }

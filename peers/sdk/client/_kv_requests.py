@@ -17,9 +17,9 @@ from gossamer.peers.model import (
     check_value,
     is_starting,
 )
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
-from ._requests import ApiRequest, Reply, if_match, securing
+from ._requests import ApiRequest, Reply, if_match
 
 
 def get(key: str) -> ApiRequest[KeyValue | None]:
@@ -34,28 +34,26 @@ def get(key: str) -> ApiRequest[KeyValue | None]:
             )
         return found[0] if found else None
 
-    return ApiRequest(path=path_of_key(key), query={"details": "true"}, read=read)
+    return ApiRequest(routes.kv_details(sendable(key)), read=read)
 
 
 def keys(prefix: str = "") -> ApiRequest[KeyTuple[str]]:
-    query = {"keys": "true", "recurse": "true"}
     return ApiRequest(
-        path=path_of_key(prefix),
-        query=query,
+        routes.kv_keys(sendable(prefix), recurse=True),
         read=lambda reply: KeyTuple(reply.document["keys"], _reasons(reply)),
     )
 
 
 def items(prefix: str = "") -> ApiRequest[KeyTuple[KeyValue]]:
-    return ApiRequest(path=path_of_key(prefix), query={"recurse": "true"}, read=_values)
+    return ApiRequest(routes.kv_items(sendable(prefix)), read=_values)
 
 
 def history(key: str) -> ApiRequest[KeyTuple[KeyValue]]:
-    return ApiRequest(path=path_of_key(key), query={"history": "true"}, read=_values)
+    return ApiRequest(routes.kv_history(sendable(key)), read=_values)
 
 
 def conflicts(prefix: str = "") -> ApiRequest[KeyTuple[KeyValue]]:
-    return ApiRequest(path=path_of_key(prefix), query={"conflicts": "true"}, read=_values)
+    return ApiRequest(routes.kv_conflicts(sendable(prefix)), read=_values)
 
 
 def put(
@@ -74,10 +72,9 @@ def put(
     """
     usual = TEXT_TYPE if isinstance(value, str) else DEFAULT_TYPE
     expected = {"If-None-Match": "*"} if stamp == "" else if_match(stamp)
+    securing = routes.securing(durable, replicas)
     return ApiRequest(
-        method="PUT",
-        path=path_of_key(key),
-        query=_ends(ttl, instance) | securing(durable, replicas),
+        routes.kv_put(sendable(key), ttl=ttl, instance=_named(instance), securing=securing),
         headers={"Content-Type": check_content_type(content_type) if content_type else usual}
         | expected,
         body=check_value(value),
@@ -103,10 +100,9 @@ def put_all(
     for key, value in values.items():
         if not isinstance(value, str | None):
             raise BadInput("values", f"the value of {key!r} must be text: write others with put")
+    securing = routes.securing(durable, replicas)
     return ApiRequest(
-        method="POST",
-        path="/v1/kv",
-        query=_ends(ttl, instance) | securing(durable, replicas),
+        routes.kv_put_all(ttl=ttl, instance=_named(instance), securing=securing),
         body={"values": dict(values)},
         read=_values,
     )
@@ -124,9 +120,7 @@ def delete(
     The arguments are as for `put`. Raises `BadInput`, `Changed` or `Unavailable`.
     """
     return ApiRequest(
-        method="DELETE",
-        path=path_of_key(key),
-        query=securing(durable, replicas),
+        routes.kv_delete(sendable(key), routes.securing(durable, replicas)),
         headers=if_match(stamp),
         is_repeatable=stamp is None,
         accepts=(404,),
@@ -134,18 +128,17 @@ def delete(
     )
 
 
-def _ends(ttl: float | None, instance: Instance | str | None) -> dict[str, object]:
-    named = None if instance is None else "/".join(check_instance(instance))
-    return {"ttl": ttl, "instance": named}
+def _named(instance: Instance | str | None) -> str | None:
+    return None if instance is None else "/".join(check_instance(instance))
 
 
-def path_of_key(key: str) -> str:
-    """Return the path of a key, or of all keys that begin with a prefix."""
-    # The slashes of a key stay slashes in the path.
+def sendable(key: str) -> str:
+    """Return a key or a prefix; raises `BadInput` if a path cannot have it."""
     try:
-        return path_of("kv", *key.split("/"))
+        key.encode(errors="surrogateescape")
     except UnicodeEncodeError:
         raise BadInput("key", "key has characters that UTF-8 does not have") from None
+    return key
 
 
 def value_of(shown: Json) -> KeyValue:

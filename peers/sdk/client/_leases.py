@@ -35,7 +35,7 @@ from gossamer.peers.model import (
     Unavailable,
     split_name,
 )
-from gossamer.peers.system.inputs import Json
+from gossamer.peers.system.inputs import Json, routes
 
 from . import _requests as questions
 from ._failover import refusal
@@ -108,8 +108,7 @@ def _heartbeats(leases: list[Lease]) -> ApiRequest[list[GossamerError | None]]:
         for each in leases
     ]
     return ApiRequest(
-        method="POST",
-        path="/v1/batch",
+        routes.batch(),
         body={"operations": operations},
         read=lambda reply: [
             refusal(each["status"], each) if each["status"] >= 400 else None

@@ -23,7 +23,7 @@ from time import monotonic
 from typing import Any, Generic
 
 from gossamer.peers.model import GossamerError, Instance, KeyValue, Reason, Unavailable
-from gossamer.peers.system.inputs import Json, Server
+from gossamer.peers.system.inputs import Json, Server, routes
 
 from ._blocking_http import Connection, ConnectionSettings, why
 from ._failover import MADE, AccessDenied, NoAnswer, PeerFailover, Unreachable, read_reply, refusal
@@ -46,7 +46,7 @@ _NAMES_MOST = 256
 _JOBS_MOST = 64
 _BROKEN = (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError)
 
-CATCH_UP: ApiRequest[None] = ApiRequest(path="", read=lambda _: None)
+CATCH_UP: ApiRequest[None] = ApiRequest(routes.RequestLine("GET", ""), read=lambda _: None)
 """Sends nothing, and is done when the peer has the present topics."""
 
 
@@ -150,7 +150,7 @@ class PeerConnection:
             raise job.error
         if job.is_answered:
             return job.result
-        if job.was_sent and job.question.method != "GET":
+        if job.was_sent and job.question.line.method != "GET":
             raise _lost()
         raise self.failure or Unreachable("no peer has answered in time: try again")
 
@@ -239,7 +239,7 @@ class PeerConnection:
         self._release()
         while self._jobs:
             job = self._jobs.popleft()
-            is_unclear = job.was_sent and job.question.method != "GET"
+            is_unclear = job.was_sent and job.question.line.method != "GET"
             job.fail(_lost() if is_unclear else type(error)(str(error)))
 
     def _rest(self, seconds: float) -> None:
@@ -308,7 +308,7 @@ class PeerConnection:
             raise
         else:
             job.is_answered = True
-            if job.question.method == "GET":
+            if job.question.line.method == "GET":
                 job.done.set()
             else:
                 self._answered.append(job)
@@ -377,7 +377,7 @@ class PeerConnection:
                     del followed[each]
                 followed.update({each: topics[each] for each in body["add"]})
         self._added = body.get("add", ())
-        return ApiRequest(method="POST", path="/v1/follow", body=body, read=lambda _: None)
+        return ApiRequest(routes.FOLLOW, body=body, read=lambda _: None)
 
     def _receive(self, connection: Connection, line: Json, batch: list[Any]) -> bool:
         """Read a line of the stream; return whether it has ended a batch."""

@@ -2,10 +2,11 @@
 
 They have the names and arguments of the operations in `peers/model/api`, whose docstrings the
 methods of a client show. A docstring here says what else holds for a client.
+Method, path and query come from `routes`, which commands use too.
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, Generic, NamedTuple, TypeVar, Unpack
 
 from gossamer.gossip import Address, Reason
@@ -36,7 +37,7 @@ from gossamer.peers.model import (
     spelled_out,
 )
 from gossamer.peers.model.api import DeregisterFields, StatusFields
-from gossamer.peers.system.inputs import Json, path_of
+from gossamer.peers.system.inputs import Json, routes
 
 Result = TypeVar("Result")
 Result_co = TypeVar("Result_co", covariant=True)
@@ -50,14 +51,13 @@ class Reply(NamedTuple):
     document: Json
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
 class ApiRequest(Generic[Result_co]):
     """A request, and how its answer is read."""
 
-    method: str = "GET"
-    path: str
+    line: routes.RequestLine
+    _: KW_ONLY
     read: Callable[[Reply], Result_co]
-    query: Mapping[str, object] = field(default_factory=dict)
     headers: Mapping[str, str] = field(default_factory=dict)
     body: Json | bytes | None = None
     """A document, or bytes that are sent unchanged."""
@@ -74,25 +74,25 @@ def lookup(
     service: str, *, all: bool = False, **filters: Unpack[FilterFields]
 ) -> ApiRequest[Lookup]:
     asked = Filter.read(**filters)
-    query: dict[str, object] = {
-        "tag": [tag if wanted else f"!{tag}" for tag, wanted in asked.tags],
-        "zone": asked.zone,
-        "near": asked.near,
-        "namespace": None if "/" in service else filters.get("namespace"),  # a full name wins
-        "all": "true" if all else None,
-    }
-    for key, value, wanted in asked.metadata:
-        query[f"meta.{key}"] = value if wanted else f"!{value}"
+    line = routes.lookup(
+        service,
+        metadata={key: value if wanted else f"!{value}" for key, value, wanted in asked.metadata},
+        tags=[tag if wanted else f"!{tag}" for tag, wanted in asked.tags],
+        zone=asked.zone,
+        near=asked.near,
+        namespace=None if "/" in service else filters.get("namespace"),  # a full name wins
+        all=all,
+    )
 
     def read(reply: Reply) -> Lookup:
         index = int(reply.headers.get("x-gossamer-index", "0"))
         return Lookup.from_json(reply.document, index=index, filter=asked)  # type: ignore[arg-type]
 
-    return ApiRequest(path=path_of("services", service), query=query, read=read)
+    return ApiRequest(line, read=read)
 
 
 def find(service: str, id: str, *, owner: str | None = None) -> ApiRequest[Instance]:
-    return ApiRequest(path=_path(service, id), query={"owner": owner}, read=_instance)
+    return ApiRequest(routes.find(service, id, owner=owner), read=_instance)
 
 
 def services(namespace: str | None = None) -> ApiRequest[ServiceTuple]:
@@ -105,7 +105,7 @@ def services(namespace: str | None = None) -> ApiRequest[ServiceTuple]:
         )
         return ServiceTuple(services, _reasons(reply))
 
-    return ApiRequest(path="/v1/services", query={"namespace": namespace or None}, read=read)
+    return ApiRequest(routes.services(namespace or None), read=read)
 
 
 # Earlier versions do not send them.
@@ -118,12 +118,12 @@ def members() -> ApiRequest[MemberTuple]:
     def read(reply: Reply) -> MemberTuple:
         return MemberTuple(map(MemberInfo.from_json, reply.document["members"]), _reasons(reply))
 
-    return ApiRequest(path="/v1/members", read=read)
+    return ApiRequest(routes.MEMBERS, read=read)
 
 
 def info() -> ApiRequest[PeerInfo]:
     return ApiRequest(
-        path="/v1/info",
+        routes.INFO,
         read=lambda reply: PeerInfo.from_json(reply.document),  # type: ignore[arg-type]
     )
 
@@ -140,8 +140,7 @@ def events(
     """
     wanted = EventFilter.read(**filters)
     return ApiRequest(
-        path="/v1/events",
-        query=events_query(since, last, wanted),
+        events_line(since, last, wanted),
         read=lambda reply: [
             event
             for event in map(HistoryEvent.from_json, reply.document["events"])
@@ -150,10 +149,10 @@ def events(
     )
 
 
-def events_query(since: str | None, last: int | None, wanted: EventFilter) -> Mapping[str, object]:
-    """Return the parameters that ask for events."""
+def events_line(since: str | None, last: int | None, wanted: EventFilter) -> routes.RequestLine:
+    """Return the request line that asks for events."""
     asked = wanted._replace(where=None)._asdict()
-    return {**asked, "since": since, "last": last}
+    return routes.events(**asked, since=since, last=last)
 
 
 @spelled_out(Registration)
@@ -178,9 +177,7 @@ def register(
     if "tags" in body:
         body["tags"] = _listed(body["tags"])
     return ApiRequest(
-        query=securing(durable, replicas),
-        method="POST" if name is None else "PUT",
-        path=path_of("services", service, "instances") if name is None else _path(service, name),
+        routes.register(service, name, routes.securing(durable, replicas)),
         body=body,
         headers=if_match(stamp),
         is_repeatable=name is not None,
@@ -188,42 +185,34 @@ def register(
     )
 
 
-def securing(durable: bool | None, replicas: int | None) -> dict[str, object]:
-    """Return the parameters that make a peer answer only when a change outlives it."""
-    flag = None if durable is None else str(durable).lower()
-    return {"durable": flag, "replicas": replicas}
-
-
 @spelled_out()
 def deregister(service: str, id: str, **fields: Unpack[DeregisterFields]) -> ApiRequest[Instance]:
     """`NotFound` may also mean that the answer of the peer that did it was lost."""
     check_arguments(fields, DeregisterFields.__annotations__)
+    name = full_name(service, fields.get("namespace"))
     return ApiRequest(
-        method="DELETE",
-        path=_path(full_name(service, fields.get("namespace")), id),
-        query={"owner": fields.get("owner"), "drain": fields.get("drain")},
+        routes.deregister(name, id, owner=fields.get("owner"), drain=fields.get("drain")),
         headers=if_match(fields.get("stamp")),
         read=_instance,
     )
 
 
 def heartbeat(service: str, id: str) -> ApiRequest[None]:
-    return ApiRequest(method="PUT", path=_path(service, id, "heartbeat"), read=lambda _: None)
+    return ApiRequest(routes.heartbeat(service, id), read=lambda _: None)
 
 
 def report(
     service: str, id: str, status: KnownStatus, *, output: str | None = None
 ) -> ApiRequest[Instance]:
     body = {"status": status, "output": output}
-    return ApiRequest(method="PUT", path=_path(service, id, "report"), body=body, read=_instance)
+    return ApiRequest(routes.report(service, id), body=body, read=_instance)
 
 
 def report_check(
     service: str, id: str, check: str, status: CheckStatus, *, output: str | None = None
 ) -> ApiRequest[None]:
     body = {"status": status, "output": output}
-    path = _path(service, id, "checks", check)
-    return ApiRequest(method="PUT", path=path, body=body, read=lambda _: None)
+    return ApiRequest(routes.report_check(service, id, check), body=body, read=lambda _: None)
 
 
 def check_runs(service: str, id: str) -> ApiRequest[tuple[CheckRun, ...]]:
@@ -231,7 +220,7 @@ def check_runs(service: str, id: str) -> ApiRequest[tuple[CheckRun, ...]]:
         shown = reply.document["checks"]
         return tuple(CheckRun(*(each[name] for name in CheckRun._fields)) for each in shown)
 
-    return ApiRequest(path=_path(service, id, "checks"), read=read)
+    return ApiRequest(routes.check_runs(service, id), read=read)
 
 
 @spelled_out()
@@ -240,18 +229,16 @@ def set_status(
 ) -> ApiRequest[Instance]:
     check_arguments(fields, StatusFields.__annotations__)
     body = {"status": status, **fields}
-    return ApiRequest(method="PUT", path=_path(service, id, "status"), body=body, read=_instance)
+    return ApiRequest(routes.set_status(service, id), body=body, read=_instance)
 
 
 def clear_status(service: str, id: str) -> ApiRequest[Instance]:
-    return ApiRequest(method="DELETE", path=_path(service, id, "status"), read=_instance)
+    return ApiRequest(routes.clear_status(service, id), read=_instance)
 
 
 def accept_loss(service: str | None = None) -> ApiRequest[int]:
-    of = () if service is None else ("services", service)
     return ApiRequest(
-        method="POST",
-        path=path_of(*of, "accept-loss"),
+        routes.accept_loss(service),
         is_repeatable=False,
         read=lambda reply: int(reply.document["dropped"]),
     )
@@ -260,11 +247,8 @@ def accept_loss(service: str | None = None) -> ApiRequest[int]:
 def forget(
     name: str | None = None, *, dead: bool = False, never_heard: bool = False
 ) -> ApiRequest[int]:
-    query = {"dead": "true" if dead else None, "never_heard": "true" if never_heard else None}
     return ApiRequest(
-        method="DELETE",
-        path=path_of("members") if name is None else path_of("members", name),
-        query=query,
+        routes.forget(name, dead=dead, never_heard=never_heard),
         is_repeatable=False,
         read=lambda reply: int(reply.document["forgotten"]),
     )
@@ -273,8 +257,7 @@ def forget(
 def begin_maintenance(reason: str | None = None) -> ApiRequest[None]:
     """For a client of one peer."""
     return ApiRequest(
-        method="PUT",
-        path="/v1/maintenance",
+        routes.BEGIN_MAINTENANCE,
         body={"reason": reason},
         is_personal=True,
         read=lambda _: None,
@@ -283,16 +266,13 @@ def begin_maintenance(reason: str | None = None) -> ApiRequest[None]:
 
 def end_maintenance() -> ApiRequest[None]:
     """For a client of one peer."""
-    return ApiRequest(
-        method="DELETE", path="/v1/maintenance", is_personal=True, read=lambda _: None
-    )
+    return ApiRequest(routes.END_MAINTENANCE, is_personal=True, read=lambda _: None)
 
 
 def join(seeds: list[str] | tuple[str, ...]) -> ApiRequest[tuple[Address, ...]]:
     """For a client of one peer."""
     return ApiRequest(
-        method="POST",
-        path="/v1/join",
+        routes.JOIN,
         body={"addresses": _listed(seeds)},
         is_personal=True,
         read=lambda reply: tuple(
@@ -303,8 +283,7 @@ def join(seeds: list[str] | tuple[str, ...]) -> ApiRequest[tuple[Address, ...]]:
 
 def part(members: list[str] | tuple[str, ...]) -> ApiRequest[tuple[PartedMember, ...]]:
     return ApiRequest(
-        method="POST",
-        path="/v1/part",
+        routes.PART,
         body={"members": _listed(members)},
         is_repeatable=False,
         read=lambda reply: tuple(map(PartedMember.from_json, reply.document["members"])),
@@ -316,11 +295,7 @@ def leave() -> ApiRequest[None]:
 
     For a client of one peer.
     """
-    return ApiRequest(method="POST", path="/v1/leave", is_personal=True, read=lambda _: None)
-
-
-def _path(service: str, id: str, *rest: str) -> str:
-    return path_of("services", service, "instances", id, *rest)
+    return ApiRequest(routes.LEAVE, is_personal=True, read=lambda _: None)
 
 
 def _instance(reply: Reply) -> Instance:

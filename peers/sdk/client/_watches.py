@@ -2,7 +2,7 @@
 
 import json
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator, Mapping
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator
 from contextlib import suppress
 from typing import Any, Generic, NamedTuple, Self, TypeVar
 
@@ -10,7 +10,7 @@ import httpx
 
 from gossamer.gossip import set_module
 from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
-from gossamer.peers.system.inputs import EventStreamParser, Json, Server
+from gossamer.peers.system.inputs import EventStreamParser, Json, Server, routes
 
 from ._failover import Failure, PeerFailover, failure_of, reply_of, request_of
 from ._kv_requests import value_of
@@ -25,8 +25,7 @@ _SILENCE = 60.0
 class WatchSource(NamedTuple, Generic[Found]):
     """The stream that a watch reads, and how it reads events."""
 
-    path: str
-    query: Mapping[str, object]
+    line: routes.RequestLine
     read: Callable[[Json, str], Found | None]
     """Reads an event from its document and id; returns None for events that are not wanted."""
     goes_on: bool = False
@@ -44,8 +43,7 @@ class _ResumedStream(Generic[Found]):
         self._peers = peers
         self._stream = stream
         self._question: ApiRequest[None] = ApiRequest(
-            path=stream.path,
-            query=stream.query,
+            stream.line,
             headers={"Accept": "text/event-stream"},
             read=lambda _: None,
         )

@@ -1,6 +1,7 @@
 """Reads the input of users and programs: paths, durations, JSON, addresses of peers.
 
 It imports none of the registry's types, so that commands start quickly.
+For the same reason it has `routes`, the requests that commands and clients send to a peer.
 """
 
 from typing import Any
@@ -19,7 +20,6 @@ from ._text_files import (
 from ._urls import (
     Server as Server,
     has_name_form as has_name_form,
-    path_of as path_of,
     query_of as query_of,
     read_server as read_server,
     split_addresses as split_addresses,

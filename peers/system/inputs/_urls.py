@@ -1,9 +1,9 @@
-"""Reads the addresses of servers, and writes the paths and queries of requests to them."""
+"""Reads the addresses of servers, and writes the queries of requests to them."""
 
 import re
 from collections.abc import Mapping
 from typing import NamedTuple
-from urllib.parse import quote, urlencode, urlsplit
+from urllib.parse import urlencode, urlsplit
 
 _PORTS = {"http": 80, "https": 443}
 _BETWEEN = re.compile("[,\n]")
@@ -95,13 +95,6 @@ def split_authority(text: str) -> tuple[str, int]:
     if len(digits) > 5 or not 0 < int(digits) <= 65535:
         raise ValueError(f"names port {digits[:20]}, and ports go from 1 to 65535")
     return host, int(digits)
-
-
-def path_of(*segments: str) -> str:
-    """`/v1/…` with each segment quoted, so that a name with a slash stays one segment."""
-    # surrogateescape sends an argument that is not UTF-8 unchanged, so that the peer can refuse it
-    # with its own message.
-    return "/v1/" + "/".join(quote(s, safe="", errors="surrogateescape") for s in segments)
 
 
 def query_of(values: Mapping[str, object]) -> str:

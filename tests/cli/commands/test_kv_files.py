@@ -129,4 +129,4 @@ def test_empty_traffic_rules_of_an_earlier_export_are_imported(key: str, sent: b
     """A peer refuses them as they are."""
     client = Mock()
     _import_key(client, {"key": key, "data": b""}, {})
-    assert client.ask.call_args.args[2] == sent
+    assert client.ask.call_args.args[1] == sent

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from gossamer.cli.common.client import PeerClient
+from gossamer.peers.system.inputs.routes import RequestLine
 
 _NOW = datetime.fromisoformat("2026-01-31T12:00:00Z").timestamp()
 
@@ -17,8 +18,8 @@ def canned_peer(monkeypatch: pytest.MonkeyPatch, answers: dict[str, Any]) -> dic
     The peer's clock stands at noon of 2026-01-31.
     """
 
-    def ask(_client: PeerClient, _method: str, path: str, *_: object, **__: object) -> Any:
-        found = answers[path if path in answers else path.partition("?")[0]]
+    def ask(_client: PeerClient, line: RequestLine, *_: object, **__: object) -> Any:
+        found = answers[line.target if line.target in answers else line.path]
         if isinstance(found, Exception):
             raise found
         return deepcopy(found)

@@ -3,9 +3,13 @@
 Times are ISO 8601 text, such as `2026-01-31T12:00:00.000Z`, and addresses are HOST:PORT.
 `/v1/openapi.json` is generated from these types: docstrings and the texts in `Annotated` become its
 descriptions.
+
+`to_document` and `from_document` take the names of the fields from these types. They cost about a
+microsecond more than code by hand, so documents that a peer sends by the thousand do not use them:
+instances, keys, members and events.
 """
 
-from typing import Annotated, Literal, NotRequired, TypedDict
+from typing import Annotated, Any, Literal, NotRequired, TypedDict, TypeVar, cast
 
 from gossamer.gossip import Profile
 
@@ -17,6 +21,33 @@ Moment = Annotated[str, ("format", "date-time")]
 Release = Annotated[
     str | None, "The release of Gossamer, such as `0.2.0`; null if it is older, or unknown."
 ]
+
+Document = TypeVar("Document")
+Record = TypeVar("Record")
+
+
+def to_document(shape: type[Document], record: object, /, **converted: object) -> Document:
+    """Return the attributes of `record` that the `TypedDict` names, in its order.
+
+    Give those whose JSON value differs from the attribute as `converted`.
+    """
+    shown = {name: getattr(record, name) for name in shape.__annotations__}
+    shown.update(converted)
+    return cast(Document, shown)
+
+
+def from_document(kind: type[Record], shape: type, shown: Any, /, **converted: object) -> Record:
+    """Return the dataclass with the fields that it shares with the `TypedDict`.
+
+    Raises `KeyError` if `shown` lacks one of them that is not in `converted`.
+    """
+    fields = cast(Any, kind).__dataclass_fields__
+    plain = {
+        name: shown[name]
+        for name in shape.__annotations__
+        if name in fields and name not in converted
+    }
+    return kind(**plain, **converted)
 
 
 class ReasonJson(TypedDict):

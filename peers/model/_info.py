@@ -6,7 +6,17 @@ from typing import Annotated, Any, Self, TypedDict
 
 from gossamer.gossip import MissingPart, Profile, Reason, SetAside, late_dataclass
 
-from ._documents import InfoJson, KeyName, Moment
+from ._documents import (
+    FailingJson,
+    InfoJson,
+    KeyName,
+    Moment,
+    PreservedJson,
+    RivalJson,
+    SetAsideJson,
+    from_document,
+    to_document,
+)
 from ._instance import Preserved, read_moment, read_reasons, show_moment, show_reasons
 from ._member import Maintenance, read_maintenance, release_of, show_offset
 from ._registration import MemberStatus
@@ -134,37 +144,20 @@ class PeerInfo(dict[str, Any]):
     def from_json(cls, shown: InfoJson) -> Self:
         """Read the document that `to_json` returns."""
         keys, conflict = shown["keys"], shown["conflict"]
-        return cls(
-            name=shown["name"],
-            version=shown["version"],
-            epoch=shown["epoch"],
-            incarnation=shown["incarnation"],
-            cluster=shown["cluster"],
-            mesh=shown["mesh"],
-            zone=shown["zone"],
-            profile=shown["profile"],
-            address=shown["address"],
+        return from_document(
+            cls,
+            InfoJson,
+            shown,
             addresses={name: tuple(each) for name, each in shown["addresses"].items()},
-            root=shown["root"],
-            members=shown["members"],
-            instances=shown["instances"],
-            services=shown["services"],
             reasons=read_reasons(shown),
-            paths=shown["paths"],
             missing=tuple(
                 MissingPart(each["owner"], int(read_moment(each["since"])), each["reason"])
                 for each in shown["missing"]
             ),
             keys=None if keys is None else KeysInUse(keys["use"], tuple(keys["accepts"])),
-            isolated=shown["isolated"],
-            joined=shown["joined"],
             seeds=tuple(shown["seeds"]),
             seeds_unresolved=tuple(shown["seeds_unresolved"]),
-            seed_is_self=shown["seed_is_self"],
-            leaving=shown["leaving"],
             maintenance=read_maintenance(shown["maintenance"]),
-            health=shown["health"],
-            clock_offset=shown["clock_offset"],
             conflict=None if conflict is None else NameRival(**conflict),
             preserved=tuple(
                 Preserved(each["service"], each["instances"], read_moment(each["ends_at"]))
@@ -173,21 +166,14 @@ class PeerInfo(dict[str, Any]):
             set_aside=tuple(SetAside(**each) for each in shown["set_aside"]),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
-                FailingComponent(
-                    each["name"],
-                    each["running"],
-                    each["failures"],
-                    read_moment(each["since"]),
-                    each["reason"],
-                )
+                from_document(FailingComponent, FailingJson, each, since=read_moment(each["since"]))
                 for each in shown.get("failing", ())
             ),
-            uptime=shown["uptime"],
-            counters=shown["counters"],
         )
 
     def to_json(self) -> InfoJson:
         """Return the JSON document that the HTTP interface and `info --json` show."""
+        # By hand, since `InfoJson` has another order: it inherits `degraded` and `reasons`.
         return {
             "name": self.name,
             "version": self.version,
@@ -222,37 +208,16 @@ class PeerInfo(dict[str, Any]):
             "maintenance": None if self.maintenance is None else self.maintenance.to_json(),
             "health": self.health,
             "clock_offset": show_offset(self.clock_offset),
-            "conflict": None
-            if self.conflict is None
-            else {"name": self.conflict.name, "address": self.conflict.address},
+            "conflict": None if self.conflict is None else to_document(RivalJson, self.conflict),
             "preserved": [
-                {
-                    "service": each.service,
-                    "instances": each.instances,
-                    "ends_at": show_moment(each.ends_at),
-                }
+                to_document(PreservedJson, each, ends_at=show_moment(each.ends_at))
                 for each in self.preserved
             ],
-            "set_aside": [
-                {
-                    "by": each.by,
-                    "owner": each.owner,
-                    "key": each.key,
-                    "version": each.version,
-                    "reason": each.reason,
-                }
-                for each in self.set_aside
-            ],
+            "set_aside": [to_document(SetAsideJson, each) for each in self.set_aside],
             "uptime": round(self.uptime, 3),
             "counters": dict(self.counters),
             "failing": [
-                {
-                    "name": each.name,
-                    "running": each.running,
-                    "failures": each.failures,
-                    "since": show_moment(each.since),
-                    "reason": each.reason,
-                }
+                to_document(FailingJson, each, since=show_moment(each.since))
                 for each in self.failing
             ],
             "nearly_full": list(self.nearly_full),

@@ -3,6 +3,8 @@
 import json
 from dataclasses import replace
 
+import pytest
+
 from gossamer.gossip import MissingPart, Reason, SetAside
 from gossamer.peers.model import (
     FailingComponent,
@@ -89,3 +91,21 @@ def test_the_document_is_read_back() -> None:
     shown = json.dumps(INFO.to_json())
     read = PeerInfo.from_json(json.loads(shown))
     assert read == replace(INFO, clock_offset=0.0, uptime=1.235)
+
+
+def test_documents_of_earlier_and_later_peers_are_read() -> None:
+    """Fields that came later have defaults, and unknown ones are ignored."""
+    shown = json.loads(json.dumps(INFO.to_json()))
+    today = PeerInfo.from_json(shown)
+    later = {**shown, "novel": 1, "failing": [{**shown["failing"][0], "novel": 1}]}
+    assert PeerInfo.from_json(later) == today
+    del shown["failing"], shown["nearly_full"], shown["release"]
+    assert PeerInfo.from_json(shown) == replace(today, failing=(), nearly_full=())
+
+
+def test_a_document_without_a_needed_field_is_refused() -> None:
+    """Clients take the `KeyError` as a sign of an incompatible peer."""
+    shown = json.loads(json.dumps(INFO.to_json()))
+    del shown["root"]
+    with pytest.raises(KeyError, match="root"):
+        PeerInfo.from_json(shown)

@@ -21,7 +21,7 @@ import trio
 
 from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
-from gossamer.peers.model import Lookup, LookupJson
+from gossamer.peers.model import RESTART_GRACE, Lookup, LookupJson
 from gossamer.peers.system.inputs import Json, routes
 
 from ._pools import Pools, is_newcomer
@@ -32,9 +32,6 @@ STREAMS = 100
 _AGAIN = 1.0
 # In seconds. A peer sends a comment every 15 s; a silent one has stopped, or its host is gone.
 _SILENCE = 25.0
-# Seconds after a failure in which no pool loses its last instance. A peer that has restarted alone
-# lists no service until its instances register again.
-_EARLY = 60.0
 
 
 class ServiceWatch:
@@ -148,7 +145,7 @@ class ServiceWatch:
     def _receive(self, client: PeerClient, document: Json) -> None:
         found = _read_lookup(client, document)
         if self._has_begun and self._failures:
-            self._early_until = trio.current_time() + _EARLY
+            self._early_until = trio.current_time() + RESTART_GRACE
         self._store_lookup(found)
         if is_newcomer(found) and len(self._clients) > 1:
             raise NoPeer(f"The peer at {client.authority} has not joined its mesh yet.")

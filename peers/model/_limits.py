@@ -38,6 +38,9 @@ TTL_LEAST = 1.0
 TTL_MOST = 7 * 86_400.0
 # No service needs longer to finish its requests.
 GRACE_MOST = 3600.0
+# Seconds in which instances may still register again at a peer that has restarted alone. Until
+# then, xDS and the gateways do not take a service's last instances away from their clients.
+RESTART_GRACE = 60.0
 # An override that should last longer can be set without an end.
 EXPIRES_MOST = 366 * 86_400.0
 # Memory has room for thousands of records of this size, and each needs a handful of datagrams.

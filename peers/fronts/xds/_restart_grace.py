@@ -8,14 +8,10 @@ until the peer has an instance of it, or is sure that there is none.
 What a client says that it has is stored with this client, and changes nothing for the others.
 """
 
-from typing import Final
-
 import trio
 
+from gossamer.peers.model import RESTART_GRACE
 from gossamer.peers.model.api import Catalog
-
-# In seconds: how long instances may take to register again.
-_EARLY: Final = 60.0
 
 
 class RestartGrace:
@@ -23,7 +19,7 @@ class RestartGrace:
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
-        self._early_until = trio.current_time() + _EARLY
+        self._early_until = trio.current_time() + RESTART_GRACE
 
     def covers(self, service: str) -> bool:
         """Whether there may be instances of a service although this peer has none."""

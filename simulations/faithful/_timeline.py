@@ -14,6 +14,7 @@ from gossamer.simulations.report import Happening, listed
 from gossamer.simulations.scenario import (
     BlockAction,
     CrashAction,
+    CutAction,
     DisturbAction,
     Event,
     Group,
@@ -21,7 +22,6 @@ from gossamer.simulations.scenario import (
     HoldAction,
     JoinAction,
     LeaveAction,
-    PartitionAction,
     PauseAction,
     RestartAction,
     Scenario,
@@ -112,7 +112,7 @@ class Timeline:
         self._entries.append(entry)
         if undo is None:
             return
-        heals = isinstance(event.action, PartitionAction | HoldAction | BlockAction | DisturbAction)
+        heals = isinstance(event.action, CutAction | HoldAction | BlockAction | DisturbAction)
         self._opened += 1
         key = self._opened
         self._open[key] = _OpenEvent(number, undo, entry, heals)
@@ -135,7 +135,7 @@ class Timeline:
     def _start_event(self, number: int, event: Event, entry: _TimelineEntry) -> Undo | None:
         action = event.action
         match action:
-            case PartitionAction(groups=groups, one_way=one_way):
+            case CutAction(groups=groups, one_way=one_way):
                 sides = self._same(number, groups)
                 entry.what = _partition_label(groups, sides, one_way=one_way)
                 numbers = [[self._number(name) for name in side] for side in sides]

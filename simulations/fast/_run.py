@@ -26,7 +26,7 @@ from gossamer.simulations.report import (
     Traffic,
     Work,
 )
-from gossamer.simulations.scenario import CrashAction, PartitionAction, Scenario
+from gossamer.simulations.scenario import CrashAction, CutAction, Scenario
 
 from ._detection import CrashTimes, detect
 from ._situation import Situation, read_config, read_situation
@@ -325,7 +325,7 @@ def remark(
         "modelled"
     )
     parts = [reason, compared, left_out]
-    if any(isinstance(event.action, PartitionAction) for event in scenario.events):
+    if any(isinstance(event.action, CutAction) for event in scenario.events):
         parts.append("the sides of a partition declare each other dead at the same moment")
     if any(
         isinstance(event.action, CrashAction) and not event.action.host for event in scenario.events

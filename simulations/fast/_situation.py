@@ -11,8 +11,8 @@ from gossamer.gossip import GossipConfig, SettingError
 from gossamer.simulations.report import Happening
 from gossamer.simulations.scenario import (
     CrashAction,
+    CutAction,
     Event,
-    PartitionAction,
     Scenario,
     ScenarioError,
     event_name,
@@ -101,7 +101,7 @@ def read_situation(scenario: Scenario, config: GossipConfig) -> Situation:
             case CrashAction(who=who):
                 [chosen] = resolve([who], present, zone_of, rng)
                 _crash(situation, _places(chosen, place_of), at, config)
-            case PartitionAction(groups=groups):
+            case CutAction(groups=groups):
                 sides = resolve(groups, present, zone_of, rng)
                 _partition(situation, [_places(side, place_of) for side in sides], at, len(present))
                 shortest = config.suspicion_multiplier * max(1.0, log10(n))
@@ -135,9 +135,9 @@ def _refuse(scenario: Scenario, config: GossipConfig) -> None:
                 pass
             case CrashAction():
                 raise ScenarioError(f"{where}, after which peers come back: {_INSTEAD}")
-            case PartitionAction(one_way=True):
+            case CutAction(one_way=True):
                 raise ScenarioError(f"{where}, which is one-way: {_INSTEAD}")
-            case PartitionAction():
+            case CutAction():
                 partitions += event.times
                 if event.lasts is not None and event.at + event.lasts < scenario.duration:
                     raise ScenarioError(

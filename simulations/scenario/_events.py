@@ -14,6 +14,7 @@ from ._model import (
     Action,
     BlockAction,
     CrashAction,
+    CutAction,
     DisturbAction,
     Event,
     Group,
@@ -21,7 +22,6 @@ from ._model import (
     HoldAction,
     JoinAction,
     LeaveAction,
-    PartitionAction,
     PauseAction,
     RestartAction,
     SkewAction,
@@ -229,7 +229,7 @@ def _action(table: Table, key: str) -> Action:
             return _fault(table, key)
 
 
-def _partition(table: Table, key: str) -> PartitionAction:
+def _partition(table: Table, key: str) -> CutAction:
     value = table.values[key]
     if type(value) is not list or not all(type(each) in (str, int, list) for each in value):
         raise table.error(
@@ -242,7 +242,7 @@ def _partition(table: Table, key: str) -> PartitionAction:
     groups = tuple(
         read_group(table, (*table.at(key), place), each) for place, each in enumerate(value)
     )
-    return PartitionAction(groups=groups, one_way=one_way)
+    return CutAction(groups=groups, one_way=one_way)
 
 
 def _fault(table: Table, key: str) -> Action:
@@ -303,16 +303,16 @@ def _check_groups(table: Table, event: Event, mesh: PlannedMesh, later: int) -> 
     match event.action:
         case HealAction() | JoinAction():
             return
-        case PartitionAction(groups=groups):
+        case CutAction(groups=groups):
             pass
         case action:
             groups = (action.who,)
-    if isinstance(event.action, PartitionAction) and mesh.peers + later < 2:
+    if isinstance(event.action, CutAction) and mesh.peers + later < 2:
         raise table.error(key, "one peer cannot be cut from itself: give two peers", ("peers",))
     paths = []
     for place, group in enumerate(groups):
         path = table.at(key)
-        if isinstance(event.action, PartitionAction):
+        if isinstance(event.action, CutAction):
             path = (*path, place)
         for item_place, item in enumerate(group):
             item_path = (*path, item_place)

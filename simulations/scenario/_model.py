@@ -118,7 +118,7 @@ class ServiceCaller:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PartitionAction:
+class CutAction:
     """No packet passes between the groups; if `one_way`, only from the first to the second."""
 
     groups: tuple[Group, ...]
@@ -219,7 +219,7 @@ class SkewAction:
 
 
 Action = (
-    PartitionAction
+    CutAction
     | HealAction
     | CrashAction
     | RestartAction

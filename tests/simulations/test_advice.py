@@ -7,16 +7,16 @@ import pytest
 from gossamer.simulations import advise, simulate
 from gossamer.simulations.scenario import (
     CrashAction,
+    CutAction,
     Event,
     NamedService,
-    PartitionAction,
     Scenario,
     ServiceCaller,
     WorkloadSettings,
     Zone,
 )
 
-CUT = Event(at=2, lasts=15, action=PartitionAction(groups=(("dublin",), ("frankfurt",))))
+CUT = Event(at=2, lasts=15, action=CutAction(groups=(("dublin",), ("frankfurt",))))
 SCENARIO = Scenario(
     name="test",
     summary="",

@@ -9,9 +9,9 @@ from gossamer.simulations.report import Reach, SimulationReport
 from gossamer.simulations.scenario import (
     BlockAction,
     CrashAction,
+    CutAction,
     Event,
     NamedService,
-    PartitionAction,
     Scenario,
     ServiceCaller,
     WorkloadSettings,
@@ -19,7 +19,7 @@ from gossamer.simulations.scenario import (
 )
 
 ZONES = (Zone(name="a"), Zone(name="b"))
-CUT = Event(at=2, lasts=15, action=PartitionAction(groups=(("a",), ("b",))))
+CUT = Event(at=2, lasts=15, action=CutAction(groups=(("a",), ("b",))))
 HOST_DIES = Event(at=2, action=CrashAction(who=("p1",), host=True))
 
 

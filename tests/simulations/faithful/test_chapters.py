@@ -5,15 +5,15 @@ from gossamer.simulations.report import EventTotals
 from gossamer.simulations.scenario import (
     Action,
     CrashAction,
+    CutAction,
     Event,
     HealAction,
-    PartitionAction,
     PauseAction,
     Scenario,
     WorkloadSettings,
 )
 
-HALVES = PartitionAction(groups=(("p0..p3",), ("rest",)))
+HALVES = CutAction(groups=(("p0..p3",), ("rest",)))
 
 
 def run(*events: Event) -> list[EventTotals]:

@@ -4,9 +4,9 @@ from gossamer.simulations.faithful import run_faithful
 from gossamer.simulations.report import SimulationReport
 from gossamer.simulations.scenario import (
     CrashAction,
+    CutAction,
     DisturbAction,
     Event,
-    PartitionAction,
     Scenario,
     WorkloadSettings,
 )
@@ -47,8 +47,8 @@ def test_a_host_dies_with_all_its_peers() -> None:
 
 def test_a_network_is_cut_between_hosts() -> None:
     """A partition that would divide a host does not happen, and the report says why."""
-    through = PartitionAction(groups=(("p0..p2",), ("rest",)))
-    between = PartitionAction(groups=(("h0",), ("rest",)))
+    through = CutAction(groups=(("p0..p2",), ("rest",)))
+    between = CutAction(groups=(("h0",), ("rest",)))
     report = run(Event(at=1, action=through), Event(at=2, action=between), hosts=2)
 
     assert [each.what for each in report.timeline] == [

@@ -17,6 +17,7 @@ from gossamer.simulations.report import SimulationReport
 from gossamer.simulations.scenario import (
     Action,
     CrashAction,
+    CutAction,
     DisturbAction,
     Event,
     HealAction,
@@ -25,7 +26,6 @@ from gossamer.simulations.scenario import (
     Latency,
     LeaveAction,
     NetworkSettings,
-    PartitionAction,
     PauseAction,
     RestartAction,
     Scenario,
@@ -38,7 +38,7 @@ from gossamer.simulations.scenario import (
 )
 
 CALM = WorkloadSettings(services=3, instances=6, lookups=0.0)
-HALVES = PartitionAction(groups=(("p0..p3",), ("rest",)))
+HALVES = CutAction(groups=(("p0..p3",), ("rest",)))
 
 
 def plan(*events: Event, **changes: Any) -> Scenario:
@@ -260,7 +260,7 @@ def test_a_crash_that_lasts_ends_with_a_new_life() -> None:
 def test_one_direction_may_be_cut_alone() -> None:
     """A peer whose packets are lost is rightly declared dead, but still receives updates."""
     report = run(
-        at(1, PartitionAction(groups=(("p0",), ("rest",)), one_way=True)),
+        at(1, CutAction(groups=(("p0",), ("rest",)), one_way=True)),
         duration=30.0,
         workload=WorkloadSettings(services=2, instances=8, registrations=2, lookups=1),
     )
@@ -274,7 +274,7 @@ def test_one_direction_may_be_cut_alone() -> None:
 def test_a_link_that_others_can_bridge_parts_nobody() -> None:
     """Two peers that reach each other only through others still list each other as alive."""
     report = run(
-        at(1, PartitionAction(groups=(("p0",), ("p1",)))),
+        at(1, CutAction(groups=(("p0",), ("p1",)))),
         duration=20.0,
         workload=WorkloadSettings(services=2, instances=8, registrations=2, lookups=1),
     )
@@ -394,7 +394,7 @@ def test_clocks_may_be_wrong() -> None:
 
 def test_events_are_repeated() -> None:
     """`times` and `every` repeat an event, with the same random choice of peers."""
-    flap = PartitionAction(groups=(("2",), ("rest",)))
+    flap = CutAction(groups=(("2",), ("rest",)))
     report = run(at(1, flap, lasts=1, times=3, every=2), duration=10.0)
     assert [(each.at, each.until) for each in report.timeline] == [(1, 2), (3, 4), (5, 6)]
     assert len({each.what for each in report.timeline}) == 1
@@ -410,7 +410,7 @@ def test_what_nobody_is_there_for_is_said() -> None:
 def test_zones_are_blocks() -> None:
     """Zones take consecutive peers, in proportion to their shares."""
     report = run(
-        at(1, PartitionAction(groups=(("a",), ("b",)))),
+        at(1, CutAction(groups=(("a",), ("b",)))),
         duration=2.0,
         zones=(Zone(name="a", share=3), Zone(name="b")),
     )

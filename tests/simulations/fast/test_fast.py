@@ -34,13 +34,13 @@ from gossamer.simulations.report import SimulationReport
 from gossamer.simulations.scenario import (
     Action,
     CrashAction,
+    CutAction,
     Event,
     HealAction,
     JoinAction,
     Latency,
     LeaveAction,
     NetworkSettings,
-    PartitionAction,
     PauseAction,
     Scenario,
     ScenarioError,
@@ -324,7 +324,7 @@ def test_a_cut_leaves_each_side_to_itself() -> None:
     """During a lasting partition, changes reach only their owner's side, and the mesh diverges."""
     zones = (Zone(name="a"), Zone(name="b", share=3.0))
     report = run_fast(
-        scenario(200, zones=zones, events=at(20.0, PartitionAction(groups=(("a",), ("b",))))),
+        scenario(200, zones=zones, events=at(20.0, CutAction(groups=(("a",), ("b",))))),
         "test",
     )
     assert report.convergence.complete == report.convergence.changes > 0
@@ -340,10 +340,10 @@ def test_a_cut_leaves_each_side_to_itself() -> None:
         (at(2.0, PauseAction(who=("1",))), "'pause'"),
         (at(2.0, HealAction()), "'heal'"),
         (at(2.0, CrashAction(who=("1",)), 5.0), "'crash'"),
-        (at(2.0, PartitionAction(groups=(("p0",), ("rest",)), one_way=True)), "'cut'.*one-way"),
-        (at(2.0, PartitionAction(groups=(("p0",), ("rest",))), 5.0), "'cut'.*heals"),
-        (at(2.0, PartitionAction(groups=(("p0",), ("p1",)))), "'cut'.*no side"),
-        (at(1.0, PartitionAction(groups=(("p0",), ("rest",)))) * 2, "'cut'.*two"),
+        (at(2.0, CutAction(groups=(("p0",), ("rest",)), one_way=True)), "'cut'.*one-way"),
+        (at(2.0, CutAction(groups=(("p0",), ("rest",))), 5.0), "'cut'.*heals"),
+        (at(2.0, CutAction(groups=(("p0",), ("p1",)))), "'cut'.*no side"),
+        (at(1.0, CutAction(groups=(("p0",), ("rest",)))) * 2, "'cut'.*two"),
     ],
 )
 def test_events_that_are_not_covered_are_refused(events: tuple[Event, ...], named: str) -> None:

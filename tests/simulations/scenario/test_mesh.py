@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gossamer.simulations.scenario import PartitionAction, Scenario, builtin_names, load_scenario
+from gossamer.simulations.scenario import CutAction, Scenario, builtin_names, load_scenario
 
 MESH = """
 peers = 12
@@ -40,9 +40,9 @@ def test_each_builtin_takes_the_mesh_of_a_file(tmp_path: Path, name: str) -> Non
 def test_a_zone_of_the_scenario_becomes_one_of_the_mesh(tmp_path: Path) -> None:
     """Without `--set`, it is the zone in the same place."""
     [event] = on_mesh(tmp_path, "partition").events
-    assert event.action == PartitionAction(groups=(("north",), ("rest",)))
+    assert event.action == CutAction(groups=(("north",), ("rest",)))
     [event] = on_mesh(tmp_path, "partition", zone="west").events
-    assert event.action == PartitionAction(groups=(("west",), ("rest",)))
+    assert event.action == CutAction(groups=(("west",), ("rest",)))
 
 
 def test_a_parameter_keeps_its_place(tmp_path: Path) -> None:

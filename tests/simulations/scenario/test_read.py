@@ -15,6 +15,7 @@ from gossamer.gossip import GossipConfig
 from gossamer.simulations.scenario import (
     BlockAction,
     CrashAction,
+    CutAction,
     DisturbAction,
     Event,
     Expectation,
@@ -25,7 +26,6 @@ from gossamer.simulations.scenario import (
     LeaveAction,
     NamedService,
     NetworkSettings,
-    PartitionAction,
     PauseAction,
     RestartAction,
     Scenario,
@@ -112,14 +112,14 @@ def test_the_complete_example_says_what_it_says(tmp_path: Path) -> None:
             Event(at=5, action=RestartAction(who=("20%",), down=1.5, apart=2, graceful=True)),
             Event(
                 at=10,
-                action=PartitionAction(groups=(("north",), ("south",))),
+                action=CutAction(groups=(("north",), ("south",))),
                 lasts=15,
                 times=2,
                 every=40,
             ),
             Event(
                 at=30,
-                action=PartitionAction(groups=(("p0..p3",), ("rest",)), one_way=True),
+                action=CutAction(groups=(("p0..p3",), ("rest",)), one_way=True),
                 lasts=5,
             ),
             Event(at=31, action=CrashAction(who=("p5", "2"), host=True)),
@@ -240,7 +240,7 @@ def test_parameters_stand_for_values_anywhere(tmp_path: Path) -> None:
     assert scenario.summary == "$count stays as it is"
     assert scenario.settings == {"probe_interval": 2}
     assert [event.action for event in scenario.events] == [
-        PartitionAction(groups=(("p0", "20%"), ("rest",))),
+        CutAction(groups=(("p0", "20%"), ("rest",))),
         CrashAction(who=("20%",)),
     ]
     own = {"count": 10, "who": "20%", "interval": 2}

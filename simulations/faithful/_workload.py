@@ -9,12 +9,8 @@ from itertools import accumulate
 from random import Random
 from typing import Literal, assert_never
 
-from gossamer.gossip import Gossip
 from gossamer.peers.model import NotFound, Registration, Unavailable
-from gossamer.peers.state.kv import FAMILIES, KeyValueStore
-from gossamer.peers.state.records import Family
 from gossamer.peers.state.registry import Registry
-from gossamer.simulations.mesh import SimulatedPeer
 from gossamer.simulations.report import KeyWrites
 from gossamer.simulations.scenario import Group, Scenario, ServiceCaller, resolve
 
@@ -329,18 +325,15 @@ class Workload:
 
 
 class KeyWriters:
-    """Poisson arrivals of writes: random keys at random peers; without any, peers have no store."""
+    """Poisson arrivals of writes: random keys at random peers."""
 
     def __init__(self, world: World, scenario: Scenario) -> None:
         self._world = world
         self._plan = scenario.workload
         self._rng = Random(f"{scenario.seed} writes")
-        self._stores: dict[Gossip, KeyValueStore] = {}
         self._writes = 0
         self._ends_at = 0.0
         self._hash = blake2b(digest_size=16)
-        if self._plan.writes:
-            world.families = self._open_store
 
     @property
     def digest(self) -> bytes:
@@ -358,8 +351,8 @@ class KeyWriters:
             return None
         now = self._world.now
         stores = [
-            self._stores[peer.gossip]
-            for peer, present in zip(self._world.peers, self._world.present, strict=False)
+            self._world.stores[number].start()
+            for number, present in enumerate(self._world.present)
             if present
         ]
         found = [([*store.items()], store.conflicts("", now)) for store in stores]
@@ -370,12 +363,6 @@ class KeyWriters:
             conflicts=len(conflicts),
             equal=all(each == found[0] for each in found),
         )
-
-    def _open_store(self, peer: SimulatedPeer) -> dict[str, Family]:
-        store = KeyValueStore(peer.gossip, wall=peer.wall, now=self._world.now)
-        self._stores[peer.gossip] = store
-        peer.followers.append(store)
-        return dict.fromkeys(FAMILIES, store)
 
     def _plan_next(self) -> None:
         if self._plan.writes:
@@ -390,7 +377,7 @@ class KeyWriters:
             self._writes += 1
             number = self._rng.choice(active)
             peer = self._world.peers[number]
-            self._stores[peer.gossip].put(key, str(self._writes), now=self._world.now)
+            self._world.stores[number].start().put(key, str(self._writes), now=self._world.now)
             peer.drain()
             self._hash.update(f"{self._world.now!r} {number} {key}\n".encode())
         self._plan_next()

@@ -6,8 +6,8 @@ from random import Random
 from typing import Any, TypeVar
 
 from gossamer.gossip import Event, GossipConfig, LeaveCompleted, Observer, SettingError
-from gossamer.peers.state.records import Family
 from gossamer.peers.state.registry import Registry
+from gossamer.peers.state.wiring import LazyStore, wire_stores
 from gossamer.simulations import Address, Mesh, Rule, SimulatedPeer
 from gossamer.simulations.scenario import (
     JoinAction,
@@ -67,14 +67,14 @@ class World:
         """Whether each peer runs and has not begun to leave."""
         self.active = [False] * capacity
         """Whether each peer is present and not paused."""
+        self.stores: dict[int, LazyStore] = {}
+        """The key-value store of each running peer."""
         self.touched = [False] * capacity
         self.reach = Reachability(capacity)
         self.truth = GroundTruth()
         self.measures: Measures | None = None
         self.restarted: Callable[[int], None] = lambda peer: None
         """Called with each peer that has restarted."""
-        self.families: Callable[[SimulatedPeer], Mapping[str, Family]] = lambda peer: {}
-        """Returns the readers for further kinds of records of a peer, when it starts."""
         self._then: dict[int, Callable[[], None]] = {}
         self._costs = scenario.costs
         self._cores = scenario.cores
@@ -211,19 +211,14 @@ class World:
         if number is None:
             number = self.number[peer.name] = len(self.peers)
             self.peers.append(peer)
-        registry = Registry(
-            peer.gossip,
-            wall=peer.wall,
-            zone=peer.config.zone,
-            default_address=peer.address[0],
-            families=self.families(peer),
-        )
-        self.registries[number] = registry
+        registry, kv = wire_stores(peer.gossip, wall=peer.wall, now=self.now, zone=peer.config.zone)
+        self.registries[number], self.stores[number] = registry, kv
         self.present[number] = self.active[number] = True
         registry.subscribe(None, partial(self._view_changed, number))
         peer.followers += [
             Observer(partial(self._on_events, number)),
             registry,
+            kv,
             Observer(partial(self._on_leave, number)),
         ]
         if self.measures is not None:
@@ -244,6 +239,7 @@ class World:
             self.mesh.clock.call_at(self.now, self._left, number)
             return
         self.registries[number] = None
+        self.stores.pop(number, None)
         then = self._then.pop(number, None)
         if then is not None:
             then()
@@ -255,6 +251,7 @@ class World:
         self.active[number] = False
         if crashed:
             self.registries[number] = None
+            self.stores.pop(number, None)
             self._then.pop(number, None)
         owned = [each for each in self.truth.of(number) if each.lease is None]
         for provider in owned:

@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
+from threading import Lock
 from typing import TYPE_CHECKING, NamedTuple
 
 import trio
@@ -31,8 +32,9 @@ from gossamer.peers.runtime.network import (
 )
 from gossamer.peers.runtime.settings import PeerConfig, parse_bind, ports_to_try
 from gossamer.peers.state.history import ConvergenceHistory, EventLog, HistoryRecorder
-from gossamer.peers.state.records import KEY_NOTICE, KEY_VALUES, KEYS_RECORD, Ignored
+from gossamer.peers.state.records import KEYS_RECORD
 from gossamer.peers.state.registry import Registry
+from gossamer.peers.state.wiring import LazyStore, wire_stores
 from gossamer.peers.system.log import describe_event, logger
 from gossamer.peers.system.process import Supervisor
 
@@ -41,7 +43,6 @@ from ._driver import PauseSwitch
 from ._fronts_and_sources import bind_error, check_fronts, is_taken
 from ._instance_addresses import HostNameWatch
 from ._lazy_checks import LazyChecks
-from ._lazy_store import LazyStore
 from ._lifecycle import Lifecycle
 from ._observers import (
     SupervisedPoison,
@@ -127,41 +128,28 @@ async def build_peer(
         keys: Keys | None = None
         if key_file is not None and seal is not None:
             keys = _keys(key_file, gossip, seal, wall=wall, quarantine=quarantine)
-        mesh, began = restored or gossip, trio.current_time()
+        mesh = restored or gossip
         rules = TrafficRules(gossip.name)
 
-        def make_store() -> KeyValueStore:
-            from gossamer.peers.state.kv import KeyValueStore
-
-            store = KeyValueStore(
-                mesh,
-                wall=wall,
-                now=began,
-                config=registry_config,
-                notify=dropped_conflicts(config.name),
-                warn=nearly_full(config.name),
-                quarantine=quarantine,
-            )
-            store.follow(registry)
+        def follow_keys(store: KeyValueStore) -> None:
             historian.follow_keys(store)
             rules.follow(store)
-            return store
 
-        kv = LazyStore(gossip, make_store, instances=registry_config.instances)
-        registry = Registry(
-            mesh,
+        registry, kv = wire_stores(
+            gossip,
             wall=wall,
+            now=trio.current_time(),
+            mesh=mesh,
             config=registry_config,
             zone=config.zone,
-            default_address=resources.addresses.address[0],
-            # A peer without encryption ignores the other peers' records of encryption keys.
-            families={
-                KEYS_RECORD: keys or Ignored(),
-                **dict.fromkeys((*KEY_VALUES, KEY_NOTICE), kv),
-            },
+            families=None if keys is None else {KEYS_RECORD: keys},
+            quarantine=quarantine,
             notify=WithdrawalLog(config.name),
             readiness_changed=lambda: gossip.events.append(ConditionChanged()),
-            quarantine=quarantine,
+            conflicts_dropped=dropped_conflicts(config.name),
+            nearly_full=nearly_full(config.name),
+            kv_started=follow_keys,
+            kv_lock=Lock(),
         )
         history = EventLog(life_id, wall())
         historian = HistoryRecorder(

@@ -23,6 +23,7 @@ from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
 from gossamer.peers.state.history import ConvergenceHistory, EventLog
 from gossamer.peers.state.registry import Registry
+from gossamer.peers.state.wiring import LazyStore
 from gossamer.peers.system.process import when_forked
 
 from ._actions import Actions
@@ -30,7 +31,6 @@ from ._durability import hand_over, securing
 from ._info import KEYS, each_member, identity, report
 from ._key_values import KeyValues
 from ._lazy_checks import LazyChecks
-from ._lazy_store import LazyStore
 from ._lifecycle import Lifecycle
 from ._lookups import Lookups
 from ._traffic_rules import TrafficRules

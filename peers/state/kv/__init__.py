@@ -20,5 +20,6 @@ From `put` to the wire, and from a received record to `get`:
     _packed_tombstones  many deletions in one record
 """
 
+from ._eviction import Core as Core
 from ._record_format import FAMILY as FAMILY, records_tied_to_namespace as records_tied_to_namespace
-from ._store import FAMILIES as FAMILIES, KeyValueStore as KeyValueStore
+from ._store import KeyValueStore as KeyValueStore

@@ -38,7 +38,7 @@ from gossamer.peers.model import (
     clean_rules,
     holds_rules,
 )
-from gossamer.peers.state.records import KEY_NOTICE, KEY_VALUES, KINDS, Deadlines, family_of
+from gossamer.peers.state.records import KEY_NOTICE, KINDS, Deadlines, family_of
 
 from ._chunks import CHUNKS, check_chunk
 from ._disk_notices import DiskNotices
@@ -60,9 +60,6 @@ from ._record_format import (
 )
 from ._recovery import WriteRecovery
 from ._writer import Writer
-
-FAMILIES = (*KEY_VALUES, KEY_NOTICE)
-"""The families of the records that the store reads."""
 
 KV = (
     gauge("kv_keys", "keys", "Keys of the key-value store that have a value."),

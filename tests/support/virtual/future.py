@@ -15,14 +15,15 @@ from unittest.mock import patch
 from samples.forms import later_frame, later_message
 from samples.keys import key, ring
 
-from gossamer.gossip import Gossip, Member, OwnerState, Reason, Seal, decode, encode
-from gossamer.gossip.context import Identity, MeshClock
+from gossamer.gossip import Gossip, Seal, decode, encode
+from gossamer.gossip.context import Identity
 from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.gossip.messages import PartEntries
 from gossamer.gossip.state import OWN_CAPABILITIES
 from gossamer.gossip.util import array, blob
-from gossamer.peers.state.records import Replication
+from gossamer.peers.state.kv import Core
+from gossamer.peers.state.records import KEY_NOTICE, KEY_VALUES, family_of
 from gossamer.simulations import Mesh, SimulatedPeer
 
 LATER = "later"
@@ -59,8 +60,8 @@ class NextVersion:
         told = self._texts.setdefault(peer.name, [])
         told.append((len(told) + 1, text))
 
-    def beneath(self, peer: SimulatedPeer) -> Replication:
-        """Return the replication layer below a peer's registry."""
+    def beneath(self, peer: SimulatedPeer) -> Core:
+        """Return the replication layer below a peer's registry and store."""
         return _Replication(peer.gossip) if peer.name in self.names else peer.gossip
 
     @contextmanager
@@ -163,55 +164,22 @@ class _Replication:
     def __init__(self, gossip: Gossip) -> None:
         self._gossip = gossip
 
-    @property
-    def name(self) -> str:
-        return self._gossip.name
-
-    @property
-    def address(self) -> tuple[str, int]:
-        return self._gossip.address
-
-    @property
-    def members(self) -> Mapping[str, Member]:
-        return self._gossip.members
-
-    @property
-    def parts(self) -> Mapping[str, OwnerState]:
-        return self._gossip.parts
-
-    @property
-    def joined(self) -> bool:
-        return self._gossip.joined
-
-    @property
-    def reasons(self) -> tuple[Reason, ...]:
-        return self._gossip.reasons
-
-    @property
-    def clock(self) -> MeshClock:
-        return self._gossip.clock
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._gossip, name)
 
     def publish(self, key: str, value: bytes, now: float) -> int:
-        items = array(decode(value))
-        if key.startswith("i\n"):
-            # Fill in the known items of the tail first, because the new field follows them.
-            items += ["process", 0, "", 0, ""][max(0, len(items) - 14) :]
-        if items[-1] != LATER:
-            items = [*items, LATER]
-        return self._gossip.publish(key, encode(items), now)
+        return self._gossip.publish(key, _longer_record(key, value), now)
 
     def publish_all(self, records: Mapping[str, bytes | None], now: float) -> None:
-        for name, value in records.items():
-            if value is None:
-                self.withdraw(name, now)
-            else:
-                self.publish(name, value, now)
+        longer = {key: value and _longer_record(key, value) for key, value in records.items()}
+        self._gossip.publish_all(longer, now)
 
-    def withdraw(self, key: str, now: float) -> bool:
-        return self._gossip.withdraw(key, now)
 
-    def warn_newcomers(self, lost: int, names: Collection[str]) -> None:
-        self._gossip.warn_newcomers(lost, names)
-
-    def renew(self, owner: str, mark: bytes, within: float, now: float) -> None:
-        self._gossip.renew(owner, mark, within, now)
+def _longer_record(key: str, value: bytes) -> bytes:
+    if family_of(key) in (*KEY_VALUES, KEY_NOTICE):
+        return value
+    items = array(decode(value))
+    if key.startswith("i\n"):
+        # Fill in the known items of the tail first, because the new field follows them.
+        items += ["process", 0, "", 0, ""][max(0, len(items) - 14) :]
+    return encode(items if items[-1] == LATER else [*items, LATER])

@@ -11,9 +11,10 @@ from functools import partial
 
 from gossamer.gossip import STRICT, Exchange, Follower, Gossip, GossipConfig, Quarantine, Runner
 from gossamer.peers.model import Registration, RegistryConfig
-from gossamer.peers.state.kv import FAMILIES as KEY_VALUES, KeyValueStore
+from gossamer.peers.state.kv import KeyValueStore
 from gossamer.peers.state.records import Family
-from gossamer.peers.state.registry import OwnChange, Registry
+from gossamer.peers.state.registry import OwnChange
+from gossamer.peers.state.wiring import wire_stores
 
 UNIX = 1_700_000_000.0
 
@@ -41,25 +42,18 @@ class InstantPeer:
             now=mesh.now,
             wall_ms=round(self.wall() * 1000),
         )
-        self.kv = KeyValueStore(
+        self._stores = wire_stores(
             self.gossip,
             wall=self.wall,
             now=mesh.now,
             config=mesh.config,
-            warn=self.warned.append,
+            families=mesh.families,
             quarantine=mesh.quarantine,
-        )
-        self.registry = Registry(
-            self.gossip,
-            wall=self.wall,
-            config=mesh.config,
-            default_address=host,
-            families={**dict.fromkeys(KEY_VALUES, self.kv), **mesh.families},
             notify=lambda told, _: self.told.append(told),
-            quarantine=mesh.quarantine,
+            nearly_full=self.warned.append,
         )
-        self.kv.follow(self.registry)
-        self.followers: list[Follower] = [self.registry, self.kv]
+        self.registry = self._stores.registry
+        self.followers: list[Follower] = [*self._stores]
         self.runner = Runner(
             self.gossip,
             self.followers,
@@ -69,6 +63,10 @@ class InstantPeer:
             wall=self.wall,
             quarantine=mesh.quarantine,
         )
+
+    @property
+    def kv(self) -> KeyValueStore:
+        return self._stores.kv.start()
 
     def wall(self) -> float:
         """Return this host's wall clock, in Unix seconds."""

@@ -4,9 +4,9 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from gossamer.peers import Registration
-from gossamer.peers.state.kv import FAMILIES as KEY_VALUES, KeyValueStore
-from gossamer.peers.state.records import Replication
+from gossamer.peers.state.kv import Core, KeyValueStore
 from gossamer.peers.state.registry import OwnChange, Registry
+from gossamer.peers.state.wiring import Stores, wire_stores
 from gossamer.simulations import Mesh, SimulatedPeer
 from virtual.disks import Disks
 
@@ -16,7 +16,7 @@ T = TypeVar("T")
 class Registries:
     """The registries of all peers.
 
-    `beneath` returns the replication layer that a peer's registry uses.
+    `beneath` returns the replication layer that a peer's registry and store use.
     Peers with one of the `disks` restore their records from it.
     """
 
@@ -24,12 +24,11 @@ class Registries:
         self,
         mesh: Mesh,
         *,
-        beneath: Callable[[SimulatedPeer], Replication] = lambda peer: peer.gossip,
+        beneath: Callable[[SimulatedPeer], Core] = lambda peer: peer.gossip,
         disks: Disks | None = None,
     ) -> None:
         self._beneath = beneath
-        self._of: dict[SimulatedPeer, Registry] = {}
-        self._stores: dict[SimulatedPeer, KeyValueStore] = {}
+        self._of: dict[SimulatedPeer, Stores] = {}
         self.notify: Callable[[SimulatedPeer, OwnChange], object] = lambda *_: None
         """Receives what a real peer logs about its own instances."""
         self._disks = disks or Disks()
@@ -39,15 +38,15 @@ class Registries:
             self._attend(peer)
 
     def __getitem__(self, peer: SimulatedPeer) -> Registry:
-        return self._of[peer]
+        return self._of[peer].registry
 
     def store(self, peer: SimulatedPeer) -> KeyValueStore:
         """Return a peer's key-value store."""
-        return self._stores[peer]
+        return self._of[peer].kv.start()
 
     def act(self, peer: SimulatedPeer, action: Callable[[Registry, float], T]) -> T:
         """Run an action on a peer's registry, and send the datagrams that result."""
-        registry = self._of[peer]
+        registry = self[peer]
         result = action(registry, peer.now)
         peer.drain()
         return result
@@ -65,25 +64,22 @@ class Registries:
 
     def ids(self, peer: SimulatedPeer, service: str) -> set[str]:
         """Return the ids of a service's instances in a peer's records, whatever their status."""
-        return {each.id for each in self._of[peer].lookup(service, all=True)}
+        return {each.id for each in self[peer].lookup(service, all=True)}
 
     def statuses(self, peer: SimulatedPeer, service: str) -> dict[str, str]:
         """Return the effective status of each instance in a peer's records."""
-        return {each.id: each.status for each in self._of[peer].lookup(service, all=True)}
+        return {each.id: each.status for each in self[peer].lookup(service, all=True)}
 
     def _attend(self, peer: SimulatedPeer) -> None:
         now = peer.now
         restored = self._disks.restore(peer, now)
-        store = KeyValueStore(restored or peer.gossip, wall=peer.wall, now=now)
-        registry = Registry(
-            restored or self._beneath(peer),
+        self._of[peer] = registry, store = wire_stores(
+            peer.gossip,
             wall=peer.wall,
-            default_address=peer.address[0],
-            families=dict.fromkeys(KEY_VALUES, store),
+            now=now,
+            mesh=restored or self._beneath(peer),
             notify=lambda change, _: self.notify(peer, change),
         )
-        store.follow(registry)
-        self._of[peer], self._stores[peer] = registry, store
         peer.followers += [registry, store]
         if restored is not None:
             self._disks.attend(peer, restored, now)

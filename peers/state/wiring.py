@@ -1,0 +1,173 @@
+"""Connects a registry and a key-value store to a core: for real peers, simulations and tests.
+
+The registry reads all records, and passes those of keys on to the store.
+It handles events before the store, because keys may end with an instance.
+
+The store starts with the first key of the mesh, or when this peer first uses it.
+Each peer takes over the keys of peers that leave or die, so it must know all keys, also if its own
+program reads none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from math import inf
+from typing import TYPE_CHECKING, NamedTuple
+
+from gossamer.gossip import STRICT, Event, Gossip, PreviousLife, Quarantine
+from gossamer.peers.model import RegistryConfig
+from gossamer.peers.state.records import (
+    KEY_NOTICE,
+    KEY_VALUES,
+    KEYS_RECORD,
+    Family,
+    Ignored,
+    family_of,
+)
+from gossamer.peers.state.registry import OwnChange, Registry
+
+if TYPE_CHECKING:
+    from gossamer.peers.state.kv import Core, KeyValueStore
+
+# The store warns before this peer's quota is full. Without keys, instances and remote ops may use
+# at least three quarters of the part's records and two thirds of its size, and it warns at 80 %.
+_HARDLY = 1 / 2
+
+
+class Stores(NamedTuple):
+    """The followers that hold a peer's state, in the order in which they must receive events."""
+
+    registry: Registry
+    kv: LazyStore
+
+
+def wire_stores(
+    gossip: Gossip,
+    *,
+    wall: Callable[[], float],
+    now: float,
+    mesh: Core | None = None,
+    config: RegistryConfig | None = None,
+    zone: str | None = None,
+    families: Mapping[str, Family] | None = None,
+    quarantine: Quarantine = STRICT,
+    notify: Callable[[OwnChange, float], object] = lambda _, __: None,
+    readiness_changed: Callable[[], object] = lambda: None,
+    conflicts_dropped: Callable[[int, str], object] = lambda _, __: None,
+    nearly_full: Callable[[str], object] = lambda _: None,
+    kv_started: Callable[[KeyValueStore], object] = lambda _: None,
+    kv_lock: AbstractContextManager[object] | None = None,
+) -> Stores:
+    """Return the registry and the store of a core; add them to its followers.
+
+    Both use `mesh` in place of the core, if you give one: it may add the records from a disk.
+    `families` has the readers of further records.
+    Give `kv_lock` if several threads use the store.
+    """
+    core, config = mesh or gossip, config or RegistryConfig()
+
+    def make_store() -> KeyValueStore:
+        from gossamer.peers.state.kv import KeyValueStore
+
+        store = KeyValueStore(
+            core,
+            wall=wall,
+            now=now,
+            config=config,
+            notify=conflicts_dropped,
+            warn=nearly_full,
+            quarantine=quarantine,
+        )
+        store.follow(registry)
+        kv_started(store)
+        return store
+
+    kv = LazyStore(gossip, make_store, kv_lock or nullcontext(), instances=config.instances)
+    registry = Registry(
+        core,
+        wall=wall,
+        config=config,
+        zone=zone,
+        default_address=gossip.address[0],
+        families={
+            # A peer without encryption ignores the other peers' records of encryption keys.
+            KEYS_RECORD: Ignored(),
+            **dict.fromkeys((*KEY_VALUES, KEY_NOTICE), kv),
+            **(families or {}),
+        },
+        notify=notify,
+        readiness_changed=readiness_changed,
+        quarantine=quarantine,
+    )
+    return Stores(registry, kv)
+
+
+class LazyStore:
+    """Receives the records and events for the store, and starts it when it is needed."""
+
+    def __init__(
+        self,
+        gossip: Gossip,
+        make: Callable[[], KeyValueStore],
+        starting: AbstractContextManager[object],
+        *,
+        instances: int,
+    ) -> None:
+        """`instances` is the number that this peer may register."""
+        self._gossip = gossip
+        self._make = make
+        self._instances = instances
+        self._store: KeyValueStore | None = None
+        self._starting = starting
+
+    def start(self) -> KeyValueStore:
+        """Return the store; any thread may be the first to need it."""
+        if self._store is None:
+            with self._starting:
+                if self._store is None:
+                    self._store = self._make()
+        return self._store
+
+    @property
+    def has_own(self) -> bool:
+        """Whether this peer's part has records of the store."""
+        return self._store is not None and self._store.has_own
+
+    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+        """As `KeyValueStore.apply`."""
+        self.start().apply(owner, key, value, now)
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `tick` must be called next."""
+        return inf if self._store is None else self._store.deadline
+
+    def tick(self, now: float) -> None:
+        """As `KeyValueStore.tick`."""
+        if self._store is not None:
+            self._store.tick(now)
+
+    def handle_all(self, events: Sequence[Event], now: float) -> None:
+        """As `KeyValueStore.handle_all`."""
+        if self._store is None and (self._fills_quota() or any(map(_returns_keys, events))):
+            self.start()
+        if self._store is not None:
+            self._store.handle_all(events, now)
+
+    def restore_from_disk(self, now: float) -> None:
+        """As `KeyValueStore.restore_from_disk`."""
+        if self._store is not None:
+            self._store.restore_from_disk(now)
+
+    def _fills_quota(self) -> bool:
+        part = self._gossip.parts[self._gossip.name]
+        records = len(part.records)
+        share = max(records / part.limit.records, part.size / part.limit.size)
+        return share > _HARDLY or records > self._instances / 2
+
+
+def _returns_keys(event: Event) -> bool:
+    return isinstance(event, PreviousLife) and (
+        bool(event.copies) or any(family_of(key) in KEY_VALUES for key in event.records)
+    )

@@ -40,11 +40,14 @@ class _Late:
 
     def __get__(self, made: object, owner: type[Any] | None = None) -> Any:
         kind, name = self._kind, self._name
+        namespace: dict[str, object] = {"__doc__": name}  # as in `_make`
+        if hasattr(kind, "__post_init__"):
+            # The constructor calls this method of the object if its class has one.
+            namespace["__post_init__"] = None
         written = make_dataclass(
             kind.__name__,
             [(each.name, each.type, each) for each in fields(kind)],
-            # The constructor calls this method of the object if its class has one.
-            namespace={"__post_init__": None} if hasattr(kind, "__post_init__") else {},
+            namespace=namespace,
             init=name == "__init__",
             repr=name == "__repr__",
             eq=name == "__eq__",

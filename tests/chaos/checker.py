@@ -17,7 +17,7 @@ No rule depends on how fast peers are. What the manual does not promise is excus
   cut or after an outage, since it cannot know what it lacks.
 - An instance may be missing while its owner is away, or if its lease may have ended (`_may_lack`).
   An instance that may have ended may have lost its override and its status.
-- In a cut, an instance that ends on one side may show the earlier values of the other side.
+- In a partition, an instance that ends on one side may show the earlier values of the other side.
 """
 
 from collections.abc import Iterator, Sequence
@@ -141,7 +141,7 @@ class _Case:
         """Return the breaches in the answers; those of one life are in the order of time."""
         writes = self._writes(field)
         outdated: dict[str, set[_Write]] = {}
-        # After a cut, the end of a record may arrive before the end of an earlier one.
+        # After a partition, the end of a record may arrive before the end of an earlier one.
         may_go_back = self._round.cut and self._may_have_ended(self._agreed[-1][0])
         answers = [(each, False) for each in during if each.topic == self._subject.topic]
         answers += [(each, True) for each in final if self._is_native(each)][:1]
@@ -186,7 +186,7 @@ class _Case:
         if field != "value" and self._may_have_ended(start):
             writes = [*map(_optional, [*writes, _Write(None, start, inf)])]
         elif field != "override" and self._subject.kind == "leased" and self._round.cut:
-            # A lease may end on one side of a cut, while the other side keeps earlier values.
+            # A lease may end on one side of a partition, while the other side keeps earlier values.
             latest = min(self._round.agreed, self._round.end) - self._subject.ttl
             writes = [_optional(x) if x.value and x.start < latest else x for x in writes]
         return [_Write(shown.get(field), start, end), *writes]
@@ -219,7 +219,7 @@ class _Case:
         is_unset = request.action in {"write", "override"} and request.value is None
         if request.action == "report":
             return False
-        # Replicas are in memory until their peers end in good order, and may be behind a cut.
+        # Replicas are in memory until their peers end in good order, and may be behind a partition.
         is_power_lost = during.outage and any(
             each.killed and during.start <= each.ended <= during.end
             for each in self._lives.values()

@@ -25,7 +25,7 @@ def _pair() -> tuple[Link, Gossip, Gossip]:
 
 
 def test_two_peers_join_and_agree() -> None:
-    """After one exchange both peers list each other and have equal roots, with one event each."""
+    """After one exchange both peers list each other and have equal digests, with one event each."""
     link, a, b = _pair()
     assert set(a.members) == {"b"}
     assert set(b.members) == {"a"}

@@ -243,8 +243,10 @@ def instance(demo: str) -> dict[str, Any]:
 
 
 @only_all
-def test_a_cut_is_seen_as_two_roots_on_both_sides(browser: Browser, page: Page, demo: str) -> None:
-    """During a partition, both sides show two roots and the lost members; then one root again."""
+def test_a_partition_is_seen_as_two_digests_on_both_sides(
+    browser: Browser, page: Page, demo: str
+) -> None:
+    """During a partition, both sides show two digests and the lost members; then one again."""
     page.goto(demo)
     network = page.get_by_label("Demonstration")
     groups = page.locator("section", has=page.get_by_role("heading", name="Members")).locator(

@@ -199,7 +199,7 @@ def test_calls_leave_a_zone_that_fails(peers: Peers, shop: Shop) -> None:
 
 @pytest.mark.skipif(unavailable() is not None, reason=str(unavailable()))
 def test_the_mesh_is_cut(shop: Shop, tmp_path: Path) -> None:
-    """Instances whose peer is behind the cut stay, and get calls if there are no others."""
+    """Instances whose peer is behind the partition stay, and get calls if there are no others."""
     with open_network_lab(tmp_path, QUICK) as lab:
         here, there, outside = lab.hosts(3)
         xds = f"{here.address}:15010"

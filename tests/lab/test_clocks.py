@@ -201,7 +201,7 @@ def test_an_override_holds_for_as_long_as_was_asked(lab: NetworkLab, ahead: floa
 
 
 @pytest.mark.parametrize("ahead", [120.0, -120.0], ids=["ahead", "behind"])
-def test_what_was_done_last_holds_after_a_cut_whatever_the_clocks_say(
+def test_what_was_done_last_holds_after_a_partition_whatever_the_clocks_say(
     lab: NetworkLab, ahead: float
 ) -> None:
     """The peer with the wrong clock acts first if it is ahead, and last if it is behind."""
@@ -308,7 +308,7 @@ def test_a_lease_that_ended_where_it_was_taken_over_is_over_for_its_first_owner(
 
 
 @only_lab
-def test_what_was_deregistered_behind_a_cut_does_not_come_back_with_its_owner(
+def test_what_was_deregistered_behind_a_partition_does_not_come_back_with_its_owner(
     lab: NetworkLab,
 ) -> None:
     """A restarted owner gets its old instances from a peer that missed the deregistration."""

@@ -221,7 +221,7 @@ def test_a_peer_that_left_may_come_back_anywhere(lab: NetworkLab) -> None:
     assert all(peer.info()["conflict"] is None for peer in present)
 
 
-def test_after_a_cut_that_hid_a_namesake_the_earlier_one_stays(lab: NetworkLab) -> None:
+def test_after_a_partition_that_hid_a_namesake_the_earlier_one_stays(lab: NetworkLab) -> None:
     """The later peer, which has served, keeps running outside the mesh and reports the conflict."""
     known = Known(lab)
     lab.cut([known.hosts[1]], [known.hosts[0], known.hosts[2]])

@@ -31,7 +31,7 @@ def _repairs(mesh: Mesh) -> int:
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
-def test_a_cut_outlasts_the_memory_of_the_dead(seed: int) -> None:
+def test_a_partition_outlasts_the_memory_of_the_dead(seed: int) -> None:
     """Two sides of a partition that forgot each other's members converge through their seeds."""
     mesh = _mesh(seed, dead_for=60.0, part_for=30.0, tombstone_for=7200.0)
     peers = list(mesh)

@@ -46,7 +46,7 @@ def test_a_mesh_that_is_well_breaks_nothing(mesh: Mesh) -> None:
     assert first == second == third
 
 
-def test_a_record_that_differs_under_one_root_is_found(mesh: Mesh) -> None:
+def test_a_record_that_differs_under_one_digest_is_found(mesh: Mesh) -> None:
     """A replica whose record changed without a new version has an unchanged root."""
     parts = peers_of(mesh)[0].gossip.parts
     records = parts["p1"].records
@@ -59,7 +59,7 @@ def test_a_record_that_differs_under_one_root_is_found(mesh: Mesh) -> None:
     check_roots(mesh, mesh.now, {"p1"})
 
 
-def test_two_roots_of_one_registry_are_found(mesh: Mesh) -> None:
+def test_two_digests_of_one_registry_are_found(mesh: Mesh) -> None:
     """A root that was not updated no longer matches the registry."""
     peers_of(mesh)[0].gossip.inside.context.store.digest ^= 1
     with pytest.raises(AssertionError, match="other roots and equal registries"):

@@ -122,7 +122,7 @@ def _wait_for_death(seed: int, halves: int) -> float:
 
 @pytest.mark.long
 @pytest.mark.parametrize("halves", [3, 5])
-def test_a_death_on_ones_own_side_of_a_cut_is_found_as_without_one(halves: int) -> None:
+def test_a_death_on_ones_own_side_of_a_partition_is_found_as_without_one(halves: int) -> None:
     """Suspects beyond the partition neither delay probes of living members nor serve as relays."""
     waits = sorted(_wait_for_death(seed, halves) for seed in range(25))
     # Without a partition the worst of these seeds takes two periods as well.
@@ -131,7 +131,7 @@ def test_a_death_on_ones_own_side_of_a_cut_is_found_as_without_one(halves: int) 
 
 
 @pytest.mark.long
-def test_what_the_other_side_knows_for_certain_is_believed_after_the_cut() -> None:
+def test_what_the_other_side_knows_for_certain_is_believed_after_the_partition() -> None:
     """A process that died behind a partition does not return as a suspect when it heals."""
     for seed in range(6):
         mesh = Mesh(seed, trace=False)

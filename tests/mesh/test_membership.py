@@ -136,7 +136,7 @@ def test_leaving_alone_ends() -> None:
     mesh.run_until(lambda: peer.state is State.LEFT, 1.5)
 
 
-def test_leaving_across_a_cut_ends() -> None:
+def test_leaving_across_a_partition_ends() -> None:
     """A peer whose departure is not acknowledged ends within its timeout."""
     mesh = _mesh(3, 1)
     mesh.cut([mesh["p0"]], [mesh["p1"], mesh["p2"]])

@@ -146,7 +146,7 @@ def test_a_member_that_restarts_without_seeds_is_found(seed: int, wait: float) -
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
-def test_a_cut_that_heals_leaves_one_mesh(seed: int) -> None:
+def test_a_partition_that_heals_leaves_one_mesh(seed: int) -> None:
     """The dead may have been forgotten meanwhile, and another mesh may have joined one side."""
     mesh = Mesh(seed, trace=False, dead_for=30.0)
     peers = _grow(mesh, 8)

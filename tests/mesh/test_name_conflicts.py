@@ -52,7 +52,7 @@ class Site:
         peer.drain()
 
     def all_show(self, ids: set[str]) -> bool:
-        """Return whether the members show these instances and have equal roots."""
+        """Return whether the members show these instances and have equal digests."""
         same = len({peer.gossip.root for peer in self.peers}) == 1
         return same and all(self.registries.ids(peer, "orders") == ids for peer in self.peers)
 
@@ -182,7 +182,7 @@ def test_a_name_is_free_as_soon_as_its_owner_is_killed() -> None:
 
 
 @pytest.mark.long
-def test_after_a_cut_the_one_that_stays_has_all_that_it_registered() -> None:
+def test_after_a_partition_the_one_that_stays_has_all_that_it_registered() -> None:
     """Both processes have had the name for long, and registered instances during the partition."""
     site = Site(6, 6)
     mesh, registries, peers = site.mesh, site.registries, site.peers

@@ -163,7 +163,7 @@ def test_two_that_start_at_the_same_moment_end_as_one(seed: int) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("skew", [0.0, -600.0, 600.0])
 @pytest.mark.parametrize("seed", trial_seeds(3))
-def test_a_cut_that_hid_the_namesake(seed: int, skew: float) -> None:
+def test_a_partition_that_hid_the_namesake(seed: int, skew: float) -> None:
     """After the partition the earlier process keeps the name, whatever the other's clock says."""
     mesh, peers = _mesh(8, seed)
     original = peers[1]
@@ -187,7 +187,7 @@ def test_a_cut_that_hid_the_namesake(seed: int, skew: float) -> None:
 
 
 def _hidden_twin(seed: int) -> tuple[Mesh, list[SimulatedPeer], SimulatedPeer]:
-    """Return three peers, and a twin of p1 that p2 has just accepted behind a cut."""
+    """Return three peers, and a twin of p1 that p2 has just accepted behind a partition."""
     mesh, peers = _mesh(3, seed)
     twin = mesh.add("twin", start=False, address=host_address(300))
     twin.config = peers[1].config

@@ -32,7 +32,7 @@ def _all_hold(mesh: Mesh, key: str) -> bool:
 
 
 @pytest.mark.long
-def test_nobody_takes_itself_for_stopped_because_of_a_cut() -> None:
+def test_nobody_takes_itself_for_stopped_because_of_a_partition() -> None:
     """However many members are suspected or dead, no peer concludes that it was suspended."""
     mesh = Mesh(3, trace=False)
     peers = mesh.settle(64)
@@ -103,7 +103,7 @@ def test_three_islands(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", trial_seeds(3))
-def test_a_short_cut_kills_nobody(seed: int) -> None:
+def test_a_short_partition_kills_nobody(seed: int) -> None:
     """After a partition of two seconds the mesh converges within 5 s, and all members are alive."""
     mesh = _mesh(8, seed)
     mesh.cut(*_halves(mesh, 4))
@@ -120,7 +120,7 @@ def test_a_short_cut_kills_nobody(seed: int) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", trial_seeds(3))
-def test_a_one_way_cut_of_one_host(seed: int) -> None:
+def test_a_one_way_partition_of_one_host(seed: int) -> None:
     """A peer that receives but cannot send is the only one accused, and returns after healing."""
     mesh = _mesh(8, seed)
     mute = mesh["p3"]
@@ -183,7 +183,7 @@ def test_the_only_seed_is_cut_off(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", trial_seeds(3))
-def test_one_side_restarts_during_the_cut(seed: int) -> None:
+def test_one_side_restarts_during_the_partition(seed: int) -> None:
     """Peers that restart behind a partition are listed in their new lives after healing."""
     mesh = _mesh(6, seed)
     one, other = _halves(mesh, 3)
@@ -324,7 +324,7 @@ def test_all_restart_at_once(seed: int) -> None:
     assert _all_hold(mesh, "after")
 
 
-def test_a_cut_between_peers_is_a_rule_like_any_other() -> None:
+def test_a_partition_between_peers_is_a_rule_like_any_other() -> None:
     """`Cut` in the fabric separates hosts just as `mesh.cut` does."""
     mesh = _mesh(2, 1)
     with mesh.fabric.add(Cut([mesh["p0"].address[0]], [mesh["p1"].address[0]])):

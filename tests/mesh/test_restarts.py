@@ -143,7 +143,7 @@ def test_a_kept_epoch_that_was_refuted_in_is_not_refused_for_ever() -> None:
 
 
 def test_two_lives_of_one_epoch_are_never_taken_for_one() -> None:
-    """Different records under one epoch and version are detected, as the roots differ."""
+    """Different records under one epoch and version are detected, as the digests differ."""
     mesh, (holder, restarted) = _settled(2, 1)
     restarted.publish("orders", b"old")
     mesh.run_for(2.0)

@@ -58,7 +58,7 @@ def test_a_broken_rule_is_found_with_its_shortest_trace(monkeypatch: pytest.Monk
 
 
 def test_a_death_just_after_a_refutation_breaks_a_promise(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A cut that has just healed is no excuse, once the member has answered."""
+    """A partition that has just healed is no excuse, once the member has answered."""
     monkeypatch.setattr(Suspicions, "end", lambda *_: None)
     rule = broken_rule("cut 1, register 1", peers=2)
     assert rule is not None
@@ -249,7 +249,7 @@ def test_a_seed_that_refuses_a_peer_is_reported_as_such() -> None:
         ("put 0, wait, crash 1, leave 0, wait, restart 1, cut 2, wait", 0),
     ],
 )
-def test_a_member_that_only_the_disk_has_does_not_hide_a_cut(trace: str, apart: int) -> None:
+def test_a_member_that_only_the_disk_has_does_not_hide_a_partition(trace: str, apart: int) -> None:
     """The peer counted it as living, so the loss of the only other member was not reported."""
     assert broken_rule(trace, peers=3, apart=apart) is None
 

@@ -34,8 +34,8 @@ async def test_a_member_is_shown_with_its_age_and_version(autojump_clock: MockCl
 
 
 @pytest.mark.long
-async def test_members_that_know_the_same_have_one_root(autojump_clock: MockClock) -> None:
-    """Members with the same records have the same root.
+async def test_members_that_know_the_same_have_one_digest(autojump_clock: MockClock) -> None:
+    """Members with the same records have the same digest.
 
     During a partition, each side lists the last known root of the other.
     """

@@ -128,7 +128,7 @@ async def test_peers_have_agreed_when_they_show_all_records(autojump_clock: Mock
 
 @pytest.mark.long
 @pytest.mark.parametrize("seconds", [3, 15])
-async def test_after_a_cut_a_peer_stays_ready_and_is_degraded_while_it_reads(
+async def test_after_a_partition_a_peer_stays_ready_and_is_degraded_while_it_reads(
     autojump_clock: MockClock, seconds: int
 ) -> None:
     async with memory_mesh(4) as mesh:
@@ -146,7 +146,7 @@ async def test_after_a_cut_a_peer_stays_ready_and_is_degraded_while_it_reads(
 
 
 @pytest.mark.long
-async def test_keys_are_marked_while_a_peer_reads_those_from_behind_a_cut(
+async def test_keys_are_marked_while_a_peer_reads_those_from_behind_a_partition(
     autojump_clock: MockClock,
 ) -> None:
     async with memory_mesh(4) as mesh:

@@ -194,7 +194,7 @@ def test_a_mesh_that_has_not_converged_ends_with_1(monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.long
-def test_a_cut_until_the_end_is_not_hinted_with_more_time() -> None:
+def test_a_partition_until_the_end_is_not_hinted_with_more_time() -> None:
     """A longer run would only prolong the partition, so the hint is to end the partition."""
     ended = gossamer("simulate", "partition", *SMALL, "--set", "cut_for=60")
     assert ended.code == 1

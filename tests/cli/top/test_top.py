@@ -84,7 +84,7 @@ def test_a_frame_fills_the_terminal(mesh: MeshView, width: int, height: int) -> 
     assert "\x1b" not in "".join(lines)
 
 
-def test_members_with_one_root_have_one_letter(mesh: MeshView) -> None:
+def test_members_with_one_digest_have_one_letter(mesh: MeshView) -> None:
     """A partition therefore shows as two letters; dead members have a sign of their own."""
     shown = "\n".join(draw(Screen(mesh), 200, 60))
     assert set(re.findall(r"(\S) p\d+ ", shown)) == {"A", "B", "✕"}

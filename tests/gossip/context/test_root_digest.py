@@ -3,8 +3,8 @@
 from virtual.cores import NOW, about, context
 
 
-def test_equal_knowledge_has_equal_roots() -> None:
-    """Two peers that list each other and have the same parts have equal roots."""
+def test_equal_knowledge_has_equal_digests() -> None:
+    """Two peers that list each other and have the same parts have equal digests."""
     a, b = context("a"), context("b")
     assert a.digest.value != b.digest.value
     for one, other in ((a, b), (b, a)):
@@ -27,7 +27,7 @@ def test_members_and_parts_have_eight_bytes_each() -> None:
 
 
 def test_this_peer_counts_while_it_has_not_left() -> None:
-    """A peer's own epoch and incarnation are part of its root until it has left."""
+    """A peer's own epoch and incarnation are part of its digest until it has left."""
     peer = context("a")
     roots = {peer.digest.value}
     peer.me.incarnation = 1

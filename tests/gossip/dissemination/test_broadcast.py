@@ -403,8 +403,8 @@ def test_a_narrow_address_gets_smaller_datagrams() -> None:
     assert 1000 < largest[address_of("a")] <= 1200 < largest[address_of("b")] <= 1400
 
 
-def test_equal_roots_end_what_roots_tell() -> None:
-    """Three members with an equal root end the rumors that roots cover; suspicions continue."""
+def test_equal_digests_end_what_digests_tell() -> None:
+    """Three members with an equal digest end the rumors that digests cover; suspicions continue."""
     bench = Bench()
     bench.meet("a", *OTHERS)
     bench.run(60.0)
@@ -421,5 +421,5 @@ def test_equal_roots_end_what_roots_tell() -> None:
     before = bench.now
     for after, left in ((1.0, (2, 1)), (1.5, (2, 1)), (2.5, (2, 1)), (3.0, (2, 1)), (3.1, (1, 0))):
         bench.inside.anti_entropy.on_digest(row, bench.core.root, before + after)
-        # No round runs here, so only the roots change the queues.
+        # No round runs here, so only the digests change the queues.
         assert (len(queue), len(records)) == left

@@ -198,7 +198,7 @@ def test_sends_of_a_replaced_rumor_do_not_count() -> None:
 
 
 def test_quenching_forgets_what_showed_by_then() -> None:
-    """`quench` drops rumors that roots showed before the given moment, and no others."""
+    """`quench` drops rumors that digests showed before the given moment, and no others."""
     queue = RumorQueue(10)
     for key, in_digest_since in (("old", 1.0), ("at", 2.0), ("new", 3.0), ("never", inf)):
         kept = rumor(key)

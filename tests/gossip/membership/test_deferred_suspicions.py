@@ -103,7 +103,7 @@ def test_doubts_are_bounded_by_the_members(tables: list[list[str]]) -> None:
 
 
 @pytest.mark.long
-def test_a_healed_cut_has_nobody_suspect_its_own_side() -> None:
+def test_a_healed_partition_has_nobody_suspect_its_own_side() -> None:
     """After a partition of 100 peers heals, few suspect members of their own side."""
     from gossamer.simulations import Mesh
 

@@ -123,7 +123,7 @@ def test_a_farewell_is_acknowledged_and_believed() -> None:
     assert [event.member.name for event in bench.events(MemberLeft)] == ["a"]
 
 
-def test_the_root_tells_nothing_of_who_has_left() -> None:
+def test_the_digest_tells_nothing_of_who_has_left() -> None:
     """After leaving, a peer's root equals the root of the mesh without it."""
     bench = _leaving("a", "b")
     other = Bench("a")

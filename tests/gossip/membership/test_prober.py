@@ -41,7 +41,7 @@ class Probing(Bench):
         for _ in range(10_000):
             for item in self.sent(Ping):
                 probe = self.inside.prober.probe
-                # Other pings compare roots, or notify a suspect.
+                # Other pings compare digests, or notify a suspect.
                 if probe is not None and item.packet.messages[0].sequence == probe.sequence:
                     return self.names[item.address], item.packet.messages[0]
             self.now = max(self.now, self.core.deadline)
@@ -335,8 +335,8 @@ def test_relays_are_bounded() -> None:
 # Being probed
 
 
-def test_a_ping_is_answered_with_the_root() -> None:
-    """A peer answers pings for its name, or without a name, with its root."""
+def test_a_ping_is_answered_with_the_digest() -> None:
+    """A peer answers pings for its name, or without a name, with its digest."""
     bench = Probing("a")
     for name in ("me", ""):
         bench.hear("a", Ping(5, name))

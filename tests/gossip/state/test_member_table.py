@@ -193,7 +193,7 @@ def test_since_is_when_the_status_changed() -> None:
     assert times == [1.0, 1.0, 3.0, 3.0, 5.0, 6.0]
 
 
-def test_the_root_does_not_tell_suspects_from_the_living() -> None:
+def test_the_digest_does_not_tell_suspects_from_the_living() -> None:
     """A suspicion does not change the root, so it starts no repair; a death changes it.
 
     A new incarnation changes it too.

@@ -33,7 +33,7 @@ def check(store: OwnerStates) -> None:
 
 
 class AnyStore(RuleBasedStateMachine):
-    """After any change of a store, its root and buckets match its parts."""
+    """After any change of a store, its digest and buckets match its parts."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -63,7 +63,7 @@ class AnyStore(RuleBasedStateMachine):
 
 
 @pytest.mark.long
-def test_root_and_buckets_equal_their_recomputation() -> None:
+def test_digest_and_buckets_equal_their_recomputation() -> None:
     """After any series of operations, the incremental fingerprints equal recomputed ones."""
     run_state_machine_as_test(AnyStore, settings=settings(max_examples=60, stateful_step_count=25))
 
@@ -94,7 +94,7 @@ def test_a_dropped_part_leaves_nothing() -> None:
 
 
 def test_stores_agree_by_heads_alone() -> None:
-    """Equal heads give equal roots, whether a replica got a snapshot or single operations."""
+    """Equal heads give equal digests, whether a replica got a snapshot or single operations."""
     one, other = OwnerStates(), OwnerStates()
     one.append(one.open("o", 3), [("k", b"1"), ("k", b"2")])
     assert one.digest != other.digest
@@ -105,7 +105,7 @@ def test_stores_agree_by_heads_alone() -> None:
     assert list(one.buckets) == list(other.buckets)
 
 
-def test_a_merge_across_a_gap_leaves_the_root() -> None:
+def test_a_merge_across_a_gap_leaves_the_digest() -> None:
     """A delta that cannot be applied does not change the root."""
     store = OwnerStates()
     part = store.open("o", 3)

@@ -1,4 +1,4 @@
-"""Differing roots: when an exchange follows, and when roots are compared outside the probes."""
+"""Differing digests: when an exchange follows, and when digests are compared outside the probes."""
 
 from itertools import pairwise
 
@@ -17,7 +17,7 @@ def _compared(bench: Bench, root: bytes) -> list[Exchange]:
 
 
 def _settled(bench: Bench) -> None:
-    """Wait until recent changes no longer matter, and compare equal roots meanwhile."""
+    """Wait until recent changes no longer matter, and compare equal digests meanwhile."""
     bench.now += 3
     _compared(bench, bench.core.root)
 
@@ -32,8 +32,8 @@ def _after_a_return() -> Bench:
     return bench
 
 
-def test_roots_that_stay_different_lead_to_an_exchange() -> None:
-    """Differing roots start an exchange only if there was no update for a while."""
+def test_digests_that_stay_different_lead_to_an_exchange() -> None:
+    """Differing digests start an exchange only if there was no update for a while."""
     bench = Bench()
     bench.meet("a", "b")
     _settled(bench)
@@ -48,7 +48,7 @@ def test_roots_that_stay_different_lead_to_an_exchange() -> None:
 
 
 def test_repairs_keep_their_distance() -> None:
-    """However many roots differ, repairs start one to two settling times apart."""
+    """However many digests differ, repairs start one to two settling times apart."""
     bench = Bench()
     bench.meet("a", "b")
     _settled(bench)
@@ -64,7 +64,7 @@ def test_repairs_keep_their_distance() -> None:
 
 
 def test_under_constant_change_repair_comes_all_the_same() -> None:
-    """After eight settling times without equal roots, repair starts despite constant updates."""
+    """After eight settling times without equal digests, repair starts despite constant updates."""
     bench = Bench()
     bench.meet("a", "b")
     _settled(bench)
@@ -77,8 +77,8 @@ def test_under_constant_change_repair_comes_all_the_same() -> None:
     assert bench.now - began == pytest.approx(4.0, abs=0.11)
 
 
-def test_after_a_return_roots_are_compared_beside_the_probes() -> None:
-    """After a return, three random members are asked for their roots, one after the other."""
+def test_after_a_return_digests_are_compared_beside_the_probes() -> None:
+    """After a return, three random members are asked for their digests, one after the other."""
     bench = _after_a_return()
     asked = []
     for _ in range(500):
@@ -89,7 +89,7 @@ def test_after_a_return_roots_are_compared_beside_the_probes() -> None:
 
 
 def test_after_a_return_a_difference_is_looked_at_again_as_soon_as_it_counts() -> None:
-    """After a return, roots are compared again as soon as a difference can start a repair.
+    """After a return, digests are compared again as soon as a difference can start a repair.
 
     That is one settling time after the change, without the usual random wait.
     """

@@ -109,7 +109,7 @@ def test_many_missing_parts_are_told_as_one() -> None:
 
 
 def test_parts_that_are_looked_after_are_bounded() -> None:
-    """Of a flood of heads, 1,024 are tracked; comparing roots finds the others."""
+    """Of a flood of heads, 1,024 are tracked; comparing digests finds the others."""
     names = [f"p{number}" for number in range(1100)]
     bench = Bench(sender_datagrams=10_000, sender_updates=10_000)
     bench.meet("a", *names)

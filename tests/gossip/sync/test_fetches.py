@@ -13,7 +13,7 @@ from gossamer.gossip.messages import encode_head
 
 
 def test_what_is_wanted_from_one_peer_is_bounded() -> None:
-    """Of a flood of heads, 64 are fetched and 1,024 wait; comparing roots finds the rest."""
+    """Of a flood of heads, 64 are fetched and 1,024 wait; comparing digests finds the rest."""
     bench = Bench()
     bench.meet("a", "b")
     for first in range(0, 1500, 10):

@@ -46,8 +46,8 @@ def reach(event: Event, owners: tuple[str, ...], **changes: Any) -> Reach:
     return found
 
 
-def test_a_cut_from_the_only_instance_is_an_outage() -> None:
-    """It lasts as long as the cut, and answers are doubtful before half of it has passed."""
+def test_a_partition_from_the_only_instance_is_an_outage() -> None:
+    """It lasts as long as the partition, and answers are doubtful before half of it has passed."""
     found = reach(CUT, ("p0",))
 
     assert (found.service, found.zone) == ("pay", "b")
@@ -58,7 +58,7 @@ def test_a_cut_from_the_only_instance_is_an_outage() -> None:
 
 
 def test_an_instance_in_the_callers_zone_keeps_it_reachable() -> None:
-    """Callers prefer their own zone, so the cut takes nothing from them."""
+    """Callers prefer their own zone, so the partition takes nothing from them."""
     found = reach(CUT, ("p0", "p4"))
 
     assert (found.first, found.outage, found.told_after) == (1, 0, None)
@@ -93,7 +93,7 @@ def test_calls_need_streams() -> None:
 
 
 def test_a_call_that_waits_at_the_end_has_reached_nothing() -> None:
-    """All attempts since the cut still wait for their time-outs when the run ends."""
+    """All attempts since the partition still wait for their time-outs when the run ends."""
     found = reach(CUT, ("p0",), duration=6.0, timeout=60.0)
 
     assert found.outage == pytest.approx(4, abs=0.3)
@@ -127,7 +127,7 @@ def test_samples_without_a_running_caller_are_noted() -> None:
 
 
 def test_peers_that_come_back_are_timed_until_all_agree() -> None:
-    """There was no cut, so `healing` has no such time."""
+    """There was no partition, so `healing` has no such time."""
     report = run(Event(at=1, lasts=1, action=CrashAction(who=("b",))), ("p4",), duration=5.0)
 
     assert (report.starts.count, report.starts.agreed.count, report.healing.heals) == (3, 1, 0)

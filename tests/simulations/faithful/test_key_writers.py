@@ -9,7 +9,7 @@ from gossamer.simulations.scenario import load_scenario
 
 @outside_ci
 @pytest.mark.long
-def test_both_sides_of_a_cut_write_and_all_peers_are_equal_afterwards() -> None:
+def test_both_sides_of_a_partition_write_and_all_peers_are_equal_afterwards() -> None:
     """The report counts writes and conflicts; the same seed gives the same digest."""
     small = {"peers": 6, "duration": 25, "cut_at": 3, "cut_for": 12, "workload.keys": 100}
     report = simulate(load_scenario("kv-partition", small))

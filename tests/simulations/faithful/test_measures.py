@@ -35,7 +35,7 @@ def test_without_barriers_all_reach_all() -> None:
     assert reach.linked(1, 1)
 
 
-def test_a_cut_parts_both_ways_and_ends() -> None:
+def test_a_partition_parts_both_ways_and_ends() -> None:
     """The sides cannot reach each other until the barrier is lifted, which works once."""
     reach = Reachability(4)
     barrier = reach.raise_barrier([[0, 1], [2, 3]])
@@ -48,7 +48,7 @@ def test_a_cut_parts_both_ways_and_ends() -> None:
     assert reach.linked(1, 2)
 
 
-def test_news_goes_around_a_cut() -> None:
+def test_news_goes_around_a_partition() -> None:
     """A peer on neither side carries updates between the sides."""
     reach = Reachability(3)
     reach.raise_barrier([[0], [1]])
@@ -135,7 +135,7 @@ def test_seeing_twice_counts_once() -> None:
     assert changes.result().complete == 0
 
 
-def test_those_behind_a_cut_are_not_waited_for() -> None:
+def test_those_behind_a_partition_are_not_waited_for() -> None:
     """A change can be complete without peers that a partition separates before they see it."""
     reach = Reachability(4)
     changes = Propagation(reach, everybody(4))
@@ -279,7 +279,7 @@ def test_healthy_is_whom_no_event_touched() -> None:
     assert found.deaths_at_healthy == 1
 
 
-def test_what_a_cut_began_is_told_apart() -> None:
+def test_what_a_partition_began_is_told_apart() -> None:
     """A verdict after a partition counts for it if the partition caused the suspicion."""
     reach = Reachability(4)
     accusations = AccusationCounter(reach, everybody(4), [False] * 4)

@@ -141,7 +141,7 @@ def test_a_spell_that_lasts_counts_until_now() -> None:
     assert answers.result().wrong_for.max == 3
 
 
-def test_what_ended_is_told_as_verified_then_marked_or_behind_a_cut() -> None:
+def test_what_ended_is_told_as_verified_then_marked_or_behind_a_partition() -> None:
     """A dead instance is counted as verified, marked, or cut off, as the caller's peer can know."""
     world, answers = make(6)
     register(world, 0, "s-1")
@@ -166,7 +166,7 @@ def test_what_ended_is_told_as_verified_then_marked_or_behind_a_cut() -> None:
     assert 0 < found.dead_verified_for.max < 60
 
 
-def test_living_instances_behind_a_cut_are_counted_apart() -> None:
+def test_living_instances_behind_a_partition_are_counted_apart() -> None:
     """An answer with instances beyond a partition is not wrong; the report counts its warnings."""
     world, answers = make(6)
     register(world, 0, "s-1")

@@ -164,7 +164,7 @@ def test_every_registration_is_followed_until_all_see_it() -> None:
 
 
 @pytest.mark.long
-def test_a_cut_is_not_held_against_the_protocol() -> None:
+def test_a_partition_is_not_held_against_the_protocol() -> None:
     """During a partition, accusations across it and lookups without its other side are right."""
     report = run(
         at(1, HALVES),
@@ -185,8 +185,8 @@ def test_a_cut_is_not_held_against_the_protocol() -> None:
 
 
 @pytest.mark.long
-def test_a_cut_that_ends_heals() -> None:
-    """After the partition the roots become equal, and the report has the time until then."""
+def test_a_partition_that_ends_heals() -> None:
+    """After the partition the digests become equal, and the report has the time until then."""
     report = run(at(1, HALVES, lasts=14), duration=25.0)
     assert report.healing.heals == 1
     assert report.healing.equal_roots.max is not None
@@ -482,7 +482,7 @@ def test_settings_that_cannot_work_are_refused() -> None:
 
 
 def test_a_merge_that_forgets_removals_shows(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Replicas that skip removals have equal roots, but lookups stay wrong until the end."""
+    """Replicas that skip removals have equal digests, but lookups stay wrong until the end."""
     true_merge = OwnerState.merge
 
     def merge(
@@ -504,7 +504,7 @@ def test_a_merge_that_forgets_removals_shows(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_a_merge_that_ignores_what_it_is_sent_shows(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Changes that are never merged stay incomplete, and roots stay different."""
+    """Changes that are never merged stay incomplete, and digests stay different."""
     monkeypatch.setattr(Replicas, "merge_delta", lambda *_: False)
     monkeypatch.setattr(Replicas, "merge_snapshot", lambda *_: False)
     report = run(

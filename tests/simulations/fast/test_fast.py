@@ -285,7 +285,7 @@ def test_no_changes_give_no_figures() -> None:
 
 
 def test_sizes_are_the_encoders() -> None:
-    """Longer names make longer datagrams; an ack is larger than a ping because it has a root."""
+    """Longer names make longer datagrams; an ack is larger than a ping because it has a digest."""
     small, large = measure_sizes(CONFIG, "", 10), measure_sizes(CONFIG, "", 1_000_000)
     assert small.bare < small.ping < small.ack
     assert large.ping - small.ping >= 2 * (len("p999999") - len("p9"))
@@ -320,7 +320,7 @@ def test_first_suspicions_follow_the_law_of_swim() -> None:
     assert sum(times[0] for times in found) / len(found) == pytest.approx(1.0 + 1.0, abs=0.5)
 
 
-def test_a_cut_leaves_each_side_to_itself() -> None:
+def test_a_partition_leaves_each_side_to_itself() -> None:
     """During a lasting partition, changes reach only their owner's side, and the mesh diverges."""
     zones = (Zone(name="a"), Zone(name="b", share=3.0))
     report = run_fast(

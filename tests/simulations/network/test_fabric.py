@@ -146,7 +146,7 @@ def test_a_rule_stands_in_the_chain_once(fabric: Fabric) -> None:
     fabric.add(rule)
 
 
-def test_a_cut_takes_effect_at_delivery(
+def test_a_partition_takes_effect_at_delivery(
     fabric: Fabric, clock: VirtualClock, listener: Listener
 ) -> None:
     """A packet in flight when the partition begins is lost; one sent after healing arrives."""
@@ -162,7 +162,7 @@ def test_a_cut_takes_effect_at_delivery(
     assert fabric.dropped == 1
 
 
-def test_a_packet_sent_during_a_cut_is_lost_though_it_heals_in_time(
+def test_a_packet_sent_during_a_partition_is_lost_though_it_heals_in_time(
     fabric: Fabric, clock: VirtualClock, listener: Listener
 ) -> None:
     """Healing does not restore packets that were sent during the partition."""
@@ -174,7 +174,7 @@ def test_a_packet_sent_during_a_cut_is_lost_though_it_heals_in_time(
     assert listener.heard == []
 
 
-def test_healing_ends_all_cuts_and_no_other_rule(fabric: Fabric) -> None:
+def test_healing_ends_all_partitions_and_no_other_rule(fabric: Fabric) -> None:
     """`heal` removes the rules of `cut` and `cut_one_way`, and ignores those already removed."""
     other = fabric.add(Cut([A[0]], [B[0]]))
     guards = [fabric.cut([A[0]], [B[0]]), fabric.cut_one_way([A[0]], [B[0]])]
@@ -234,7 +234,7 @@ def test_a_host_does_not_name_all_closed_ports_at_once(clock: VirtualClock, fabr
             assert len(listener.closed) == count
 
 
-def test_a_cut_takes_the_error_as_well(clock: VirtualClock, fabric: Fabric) -> None:
+def test_a_partition_takes_the_error_as_well(clock: VirtualClock, fabric: Fabric) -> None:
     """The error for a closed port is a packet like any other, and can be lost."""
     sender = Listener(clock)
     fabric.attach(A, sender)

@@ -64,7 +64,7 @@ async def test_an_hour_passes_at_once(network: MemoryNetwork, autojump_clock: Mo
     assert await second.receive() == [(b"later", (A, 7940))]
 
 
-async def test_a_cut_loses_datagrams_until_it_heals(
+async def test_a_partition_loses_datagrams_until_it_heals(
     network: MemoryNetwork, autojump_clock: MockClock
 ) -> None:
     """Packets sent or in flight during a partition are lost; other hosts still communicate."""
@@ -83,7 +83,7 @@ async def test_a_cut_loses_datagrams_until_it_heals(
     assert network.statistics()["dropped"] == 2
 
 
-async def test_connecting_across_a_cut_hangs_until_the_caller_gives_up(
+async def test_connecting_across_a_partition_hangs_until_the_caller_gives_up(
     network: MemoryNetwork, autojump_clock: MockClock
 ) -> None:
     """The caller gets no answer, and no half-open stream remains at the other side."""
@@ -96,7 +96,7 @@ async def test_connecting_across_a_cut_hangs_until_the_caller_gives_up(
     assert scope.cancelled_caught
 
 
-async def test_a_stream_hangs_in_a_cut_and_goes_on_after_it(
+async def test_a_stream_hangs_in_a_partition_and_goes_on_after_it(
     network: MemoryNetwork, autojump_clock: MockClock
 ) -> None:
     """Data sent during a partition arrives afterwards, complete and in order."""

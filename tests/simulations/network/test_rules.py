@@ -184,7 +184,7 @@ def test_reordering_at_its_ends_is_none(
     assert world.times == [at] * 50
 
 
-def test_a_cut_separates_groups_both_ways(world: ThreeHosts) -> None:
+def test_a_partition_separates_groups_both_ways(world: ThreeHosts) -> None:
     """No packet passes between the groups; packets within one, and of other hosts, do."""
     world.fabric.add(Cut([A[0]], [B[0]]))
 
@@ -194,7 +194,7 @@ def test_a_cut_separates_groups_both_ways(world: ThreeHosts) -> None:
     assert world.passes(C, B)
 
 
-def test_a_cut_may_have_three_sides(world: ThreeHosts) -> None:
+def test_a_partition_may_have_three_sides(world: ThreeHosts) -> None:
     """Each of the three groups is alone."""
     world.fabric.add(Cut([A[0]], [B[0]], [C[0]]))
 
@@ -202,7 +202,7 @@ def test_a_cut_may_have_three_sides(world: ThreeHosts) -> None:
     assert world.passes(A, A)
 
 
-def test_a_one_way_cut_leaves_the_way_back(world: ThreeHosts) -> None:
+def test_a_one_way_partition_leaves_the_way_back(world: ThreeHosts) -> None:
     """Only the given direction is lost, including packets in flight."""
     world.send(A, B)
     world.fabric.add(OneWayCut([A[0]], [B[0], C[0]]))
@@ -212,7 +212,7 @@ def test_a_one_way_cut_leaves_the_way_back(world: ThreeHosts) -> None:
     assert world.heard == [(B[0], A[0], b"x")]
 
 
-def test_a_one_way_cut_can_be_of_one_transport(world: ThreeHosts) -> None:
+def test_a_one_way_partition_can_be_of_one_transport(world: ThreeHosts) -> None:
     """The other transport still works."""
     with world.fabric.add(OneWayCut([A[0]], [B[0]], kind="stream")):
         assert world.passes(A, B)
@@ -221,7 +221,9 @@ def test_a_one_way_cut_can_be_of_one_transport(world: ThreeHosts) -> None:
 
 
 @pytest.mark.parametrize(("size", "most"), [(100, 140), (5000, 1500)])
-def test_a_one_way_cut_can_be_of_large_packets(world: ThreeHosts, size: int, most: int) -> None:
+def test_a_one_way_partition_can_be_of_large_packets(
+    world: ThreeHosts, size: int, most: int
+) -> None:
     """The limit includes headers; a stream's pieces travel in packets of up to 1,500 bytes."""
     for above, arrives in ((most - 1, False), (most, True)):
         talk = Talk()
@@ -439,7 +441,7 @@ def test_a_guard_takes_its_rule_away(make: Callable[[list[str]], Rule]) -> None:
     assert not guard.active
 
 
-def test_a_cut_takes_what_waits_in_a_link(world: ThreeHosts) -> None:
+def test_a_partition_takes_what_waits_in_a_link(world: ThreeHosts) -> None:
     """Rules that only add time leave a packet in flight, where a partition can drop it."""
     world.fabric.add(Bandwidth(8 * 1028, 1500))
     world.fabric.add(Reordering(1.0, 1.0))

@@ -110,7 +110,7 @@ def test_where_nobody_listens_the_knock_is_refused(
     assert (client.said, client.at) == (["refused"], [0.2])
 
 
-def test_across_a_cut_there_is_silence_and_after_it_the_stream_opens(
+def test_across_a_partition_there_is_silence_and_after_it_the_stream_opens(
     fabric: Fabric, clock: VirtualClock, server: Server, client: Side
 ) -> None:
     """Connection attempts are repeated after 1, 2 and 4 seconds, without any event meanwhile."""
@@ -136,7 +136,7 @@ def test_a_dialer_that_gave_up_stays_away(
     assert (client.said, server.ends, fabric.sent) == ([], [], sent)
 
 
-def test_data_goes_on_when_a_cut_heals(
+def test_data_goes_on_when_a_partition_heals(
     fabric: Fabric, clock: VirtualClock, server: Server, client: Side
 ) -> None:
     """Data sent during a partition is not lost, and stays in order."""

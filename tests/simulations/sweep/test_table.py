@@ -159,7 +159,7 @@ def test_the_worst_calls_of_named_services_count() -> None:
     assert outage.value({"reach": rows, "services": [], "uncalled": ["d"]}) is None
 
 
-def test_deaths_that_a_cut_caused_are_no_mistakes_of_the_detector() -> None:
+def test_deaths_that_a_partition_caused_are_no_mistakes_of_the_detector() -> None:
     """`[[expect]]` leaves them out too."""
     deaths = next(measure for measure in MEASURES if measure.name == "false_deaths")
     assert deaths.value({"false_accusations": {"deaths": 7, "deaths_by_cut": 5}}) == 2

@@ -8,7 +8,7 @@ A process *has* a decision if it made it, showed it, or began with a disk that h
 - An answer that is not degraded never goes back behind an earlier one of the same process.
 - A process that has joined, or is not degraded, shows what all others showed when it started,
   unless it says that it waits for keys on another disk.
-  After a cut, an answer that is not degraded has all instances that the process has received.
+  After a partition, an answer that is not degraded has all instances that the process has received.
 
 Nothing here knows how peers keep these promises.
 """

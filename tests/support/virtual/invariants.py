@@ -36,7 +36,7 @@ def registry_of(gossip: Gossip, but: Collection[str] = ()) -> object:
 
 
 def check_roots(peers: Iterable[SimulatedPeer], now: float, twice: Collection[str] = ()) -> None:
-    """Check that two peers have equal roots exactly if they have equal registries.
+    """Check that two peers have equal digests exactly if they have equal registries.
 
     `twice` are owners with two processes that shared an epoch. Their records may differ under one
     version, until the later process learns of the other and begins another epoch.

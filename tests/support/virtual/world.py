@@ -111,7 +111,7 @@ class ModelledWorld:
     source = "process"
     """The source of registrations; a disk restores those of other programs than the peer's own."""
     settled_after = 15.0
-    """Owners adopt interventions first, and these end a little later."""
+    """Owners adopt remote operations first, and these end a little later."""
 
     def __init__(
         self,

@@ -50,7 +50,7 @@ class WrittenKeys:
                     self._had.setdefault((key, each.stamp), set()).add(peer.gossip)
 
     def settle(self, running: list[SimulatedPeer]) -> None:
-        """Wait until every peer has each write of a living process, and all roots are equal."""
+        """Wait until every peer has each write of a living process, and all digests are equal."""
         self.note(running)
         try:
             self.mesh.run_until(lambda: not self._lacking(running), TAKEN_OVER_WITHIN, 1.0)

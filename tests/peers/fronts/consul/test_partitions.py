@@ -1,4 +1,4 @@
-"""Requests that change nothing at their peer still win over earlier ones behind a cut."""
+"""Requests that change nothing at their peer still win over earlier ones behind a partition."""
 
 from pathlib import Path
 

@@ -150,7 +150,7 @@ def test_a_member_that_left_is_not_lost(show: Opener) -> None:
 
 
 @pytest.mark.parametrize("view", ["overview", "services"])
-def test_a_service_across_a_cut_is_not_all_green(show: Opener, view: str) -> None:
+def test_a_service_across_a_partition_is_not_all_green(show: Opener, view: str) -> None:
     """During a partition, instances that count as `UP` may be unverified, and the page says so."""
     service = {"name": "shop", "instances": 3, "up": 3, "statuses": {"UP": 3}}
     page = show(view, mesh(services={"services": [service], "unverified": {"shop": 2}}))

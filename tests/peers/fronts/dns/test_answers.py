@@ -308,7 +308,9 @@ async def test_names_stay_while_the_mesh_is_cut(town: Town, autojump_clock: Mock
 
 
 @pytest.mark.long
-async def test_what_a_cut_may_hide_is_not_denied(town: Town, autojump_clock: MockClock) -> None:
+async def test_what_a_partition_may_hide_is_not_denied(
+    town: Town, autojump_clock: MockClock
+) -> None:
     """A peer that is cut off answers SERVFAIL for unknown names.
 
     After NXDOMAIN, a client would drop its servers and ask no other DNS server.

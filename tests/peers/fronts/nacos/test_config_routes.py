@@ -115,7 +115,7 @@ async def test_configurations_are_found_by_a_pattern(
     assert [each["dataId"] for each in found["pageItems"]] == ["b.json"]
 
 
-async def test_both_texts_of_a_cut_are_there_after_it(
+async def test_both_texts_of_a_partition_are_there_after_it(
     town: Town, autojump_clock: MockClock
 ) -> None:
     peers = [one, other] = await town.start_many(2)

@@ -124,7 +124,7 @@ def another_user(group: int) -> Iterator[None]:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
-def test_root_may_let_a_group_read_its_file() -> None:
+def test_digest_may_let_a_group_read_its_file() -> None:
     """Container platforms mount secrets with these modes.
 
     A group with write access could choose the keys.

@@ -78,7 +78,7 @@ def repeats_in(directory: Path) -> list[str]:
 @pytest.mark.long
 @each_kind
 @pytest.mark.parametrize("end", ["durable", "soon after", "orderly"])
-async def test_it_wins_after_a_restart_in_a_cut_that_was_not_noticed(
+async def test_it_wins_after_a_restart_in_a_partition_that_was_not_noticed(
     autojump_clock: MockClock, tmp_path: Path, kind: Kind, end: str
 ) -> None:
     async with open_town() as town:

@@ -257,7 +257,7 @@ async def test_what_a_member_had_that_left_meanwhile_is_not_shown(
 
 
 @pytest.mark.long
-async def test_a_peer_without_seeds_finds_its_former_members_after_a_long_cut(
+async def test_a_peer_without_seeds_finds_its_former_members_after_a_long_partition(
     autojump_clock: MockClock, tmp_path: Path
 ) -> None:
     """They do not look for it, since it has left; and it has become ready alone."""
@@ -293,7 +293,7 @@ def _versions(*peers: Peer) -> set[str]:
 async def _restart_with_former_owner(
     town: Town, disk: Path, former: int
 ) -> tuple[Peer, Peer, Peer]:
-    """Start p3 behind a cut; its disk has v1 at `former`, and p2 has just registered v2."""
+    """Start p3 behind a partition; its disk has v1 at `former`, and p2 has just registered v2."""
     peers = [await town.start(1), await town.start(2), await town.start(3, data_dir=disk)]
     await until(lambda: all(alive(peer) == 3 for peer in peers), 10)
     _lease(peers[former - 1], "v1")

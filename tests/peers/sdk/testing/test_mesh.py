@@ -36,7 +36,7 @@ async def test_it_runs_on_the_real_clock_too() -> None:
 
 
 @pytest.mark.long
-async def test_a_cut_lasts_until_it_is_healed(autojump_clock: MockClock) -> None:
+async def test_a_partition_lasts_until_it_is_healed(autojump_clock: MockClock) -> None:
     """Each side goes on by itself. Afterwards all peers have the instances of both."""
     async with memory_mesh(4) as mesh:
         mesh.cut([0, 1], [2, 3])

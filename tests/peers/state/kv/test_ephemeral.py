@@ -67,7 +67,7 @@ def test_an_instance_that_comes_later_is_another_one(mesh: InstantMesh) -> None:
 
 
 @pytest.mark.long
-def test_a_cut_hides_a_key_where_its_instance_is_not_seen(mesh: InstantMesh) -> None:
+def test_a_partition_hides_a_key_where_its_instance_is_not_seen(mesh: InstantMesh) -> None:
     """While a partition hides an instance, its keys are hidden too.
 
     Afterwards all peers list them again, even after a long partition.

@@ -1,4 +1,4 @@
-"""Peers have equal roots exactly if their stores are equal, after any writes, cuts and restarts.
+"""Peers have equal digests exactly if their stores are equal, after any writes, cuts and restarts.
 
 No write is lost that two running peers have.
 """
@@ -51,8 +51,8 @@ def stores(mesh: InstantMesh) -> list[object]:
 @pytest.mark.long
 @settings(max_examples=15, deadline=None)
 @given(st.lists(st.one_of(_PUTS, _DELETIONS, _LARGE, _TOGETHER, _FAULTS), max_size=12))
-def test_peers_with_equal_roots_have_equal_stores(steps: list[tuple[str, str, str]]) -> None:
-    """Peers with equal roots have equal stores after each step.
+def test_peers_with_equal_digests_have_equal_stores(steps: list[tuple[str, str, str]]) -> None:
+    """Peers with equal digests have equal stores after each step.
 
     In the end all are equal and have every write.
     """

@@ -12,7 +12,7 @@ BOTH = LEFT[4_000:]
 
 
 @pytest.mark.long
-def test_10_000_keys_that_both_sides_wrote_are_equal_5_s_after_the_cut() -> None:
+def test_10_000_keys_that_both_sides_wrote_are_equal_5_s_after_the_partition() -> None:
     """Each key that both sides wrote has one conflict copy, at all peers."""
     mesh = InstantMesh("a", "b", "c", "d")
     mesh.cut("ab", "cd")

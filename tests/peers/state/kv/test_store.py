@@ -49,7 +49,7 @@ def holders(mesh: InstantMesh, name: str, family: str = FAMILY) -> dict[str, int
 
 
 def all_agree(mesh: InstantMesh) -> bool:
-    """Whether all roots are equal.
+    """Whether all digests are equal.
 
     If they are, the stores and their histories must be equal too.
     """
@@ -202,7 +202,7 @@ def test_a_value_with_a_damaged_piece_waits_for_a_sound_one(mesh: InstantMesh) -
     assert write.id in {each.stamp for each in mesh["d"].kv.history("key")}
 
 
-def test_both_sides_of_a_cut_write_and_the_later_write_wins(mesh: InstantMesh) -> None:
+def test_both_sides_of_a_partition_write_and_the_later_write_wins(mesh: InstantMesh) -> None:
     """Of two concurrent writes, the earlier one becomes a conflict copy at all peers.
 
     A value that the later writer had seen does not.

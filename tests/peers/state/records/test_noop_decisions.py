@@ -80,7 +80,7 @@ def watch(peer: InstantPeer, kind) -> list[bool]:
 
 
 @pytest.mark.parametrize("owner", "abcd")
-def test_it_wins_after_a_cut_that_no_peer_has_noticed(kind, owner: str) -> None:
+def test_it_wins_after_a_partition_that_no_peer_has_noticed(kind, owner: str) -> None:
     mesh = start(owner)
     mesh.cut("ab", "cd")
     kind.change(mesh["a"])
@@ -96,7 +96,7 @@ def test_it_wins_after_a_cut_that_no_peer_has_noticed(kind, owner: str) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("pause", [2.0, 30.0])
-def test_it_outlives_its_peer_once_the_cut_is_noticed(kind, pause: float) -> None:
+def test_it_outlives_its_peer_once_the_partition_is_noticed(kind, pause: float) -> None:
     """The other peer of its side never shows the earlier change."""
     mesh = start()
     mesh.cut("ab", "cd")
@@ -113,7 +113,7 @@ def test_it_outlives_its_peer_once_the_cut_is_noticed(kind, pause: float) -> Non
 
 
 @pytest.mark.long
-def test_it_outlives_a_restart_of_its_peer_in_the_cut(kind) -> None:
+def test_it_outlives_a_restart_of_its_peer_in_the_partition(kind) -> None:
     mesh = start()
     mesh.cut("ab", "cd")
     kind.change(mesh["b"])
@@ -168,7 +168,7 @@ def test_its_record_goes_when_the_mesh_is_whole_again() -> None:
     assert not mesh["c"].gossip.parts["c"].records
 
 
-def test_a_service_that_reports_all_the_time_causes_little_gossip_in_a_cut() -> None:
+def test_a_service_that_reports_all_the_time_causes_little_gossip_in_a_partition() -> None:
     mesh = start()
     mesh.cut("ab", "cd")
     mesh.run(30.0)
@@ -232,7 +232,7 @@ def test_a_damaged_record_changes_nothing(key: str, value: list) -> None:
     assert (mesh["c"].status(), mesh["c"].kv.get("key").text) == ("UP", "value")
 
 
-def test_a_deregistration_at_the_owner_hides_a_registration_from_behind_the_cut() -> None:
+def test_a_deregistration_at_the_owner_hides_a_registration_from_behind_the_partition() -> None:
     """The owner knew of no other record, and so wrote no removal."""
     mesh = InstantMesh(*"abcd")
     wanted = Registration(service="orders", id="one", address="10.1.0.1", port=80)

@@ -113,7 +113,7 @@ def test_a_record_comes_back_as_it_was(record: Record) -> None:
 
 
 @given(st.sampled_from(RemoteOpKind), overrides, st.integers(0, STAMP_LIMIT), words, tails)
-def test_an_intervention_comes_back_as_it_was(
+def test_a_remote_op_comes_back_as_it_was(
     kind: RemoteOpKind, override: Override, stamp: int, owner: str, tail: bytes
 ) -> None:
     if kind is RemoteOpKind.REPORT:
@@ -206,8 +206,8 @@ def test_a_record_that_is_too_large_is_refused() -> None:
         [1, 7, "clear", "a", 1, None],
     ],
 )
-def test_interventions_that_contradict_themselves_are_refused(change: list[object]) -> None:
-    """An intervention has an override exactly if it sets a status."""
+def test_remote_ops_that_contradict_themselves_are_refused(change: list[object]) -> None:
+    """A remote operation has an override exactly if it sets a status."""
     assert decode_remote_op(encode_remote_op(INTERVENTION)) == INTERVENTION
     with pytest.raises(RecordRefused):
         decode_remote_op(encode(change))
@@ -370,7 +370,7 @@ def test_another_form_is_unknown_and_no_damage(items: list[object]) -> None:
             decoder(encode(items))
 
 
-def test_another_kind_of_intervention_is_unknown_and_no_damage() -> None:
+def test_another_kind_of_remote_op_is_unknown_and_no_damage() -> None:
     """A later version may have other kinds of decisions."""
     with pytest.raises(RecordUnknown):
         decode_remote_op(encode([1, 7, "other", "a", 1, None, 3]))

@@ -33,7 +33,7 @@ def test_each_registration_is_measured_once_where_it_arrives() -> None:
         assert 0 < delays.sum / 7 < 0.1
 
 
-def test_a_registration_that_a_cut_delays_is_measured() -> None:
+def test_a_registration_that_a_partition_delays_is_measured() -> None:
     """The delay is the time for which lookups lacked the instance."""
     mesh = Mesh(seed=2)
     one, two, *others = peers = mesh.add_peers(4)

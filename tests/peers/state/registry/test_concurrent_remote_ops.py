@@ -37,7 +37,7 @@ class Removals:
 
 
 class Desk:
-    """Reads the interventions of any peers on one instance."""
+    """Reads the remote operations of any peers on one instance."""
 
     def __init__(self, limit: int, *, reports: bool = False) -> None:
         self.entries: dict[InstanceKey, Entry] = {}
@@ -88,7 +88,7 @@ class Desk:
         RemoteOpKind.REPORT,
     ],
 )
-def test_the_latest_interventions_of_a_bounded_number_of_peers_count(
+def test_the_latest_remote_ops_of_a_bounded_number_of_peers_count(
     writers: int, beyond: int, kind: RemoteOpKind
 ) -> None:
     """The cases are one below the limit, the limit, and above.
@@ -137,7 +137,7 @@ def test_damage_in_place_of_what_counted_lets_the_next_one_count() -> None:
 def test_what_counts_is_a_function_of_what_is_held(
     steps: list[tuple[str, int, RemoteOpKind]], limit: int
 ) -> None:
-    """After any changes, the same interventions count as if all had come together."""
+    """After any changes, the same remote operations count as if all had come together."""
     desk, held = Desk(limit), dict[str, tuple[int, RemoteOpKind]]()
     for writer, stamp, kind in steps:
         desk.write(writer, stamp, kind)

@@ -45,7 +45,7 @@ def test_nothing_known_is_no_decision() -> None:
 
 
 def test_the_highest_stamp_decides_wherever_it_stands() -> None:
-    """Decisions in the records of owners and in interventions are compared by their stamps."""
+    """Decisions in the records of owners and in remote operations are compared by their stamps."""
     entry = Entry(
         {"a": replace(RECORD, override=DOWN, override_stamp=20), "b": replace(RECORD, stamp=40)},
         {"c": decide(30, RemoteOpKind.STATUS, STARTING)},
@@ -59,7 +59,7 @@ def test_the_highest_stamp_decides_wherever_it_stands() -> None:
 
 
 def test_a_removal_voids_what_was_before_it() -> None:
-    """A removal also ends earlier interventions, and the overrides of earlier registrations."""
+    """A removal also ends earlier remote operations, and the overrides of earlier registrations."""
     entry = Entry(
         {
             "a": replace(RECORD, override=DOWN, override_stamp=60),

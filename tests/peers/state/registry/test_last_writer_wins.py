@@ -59,7 +59,7 @@ def test_a_status_does_not_take_the_place_of_a_removal(mesh: InstantMesh) -> Non
 
 @pytest.mark.long
 @pytest.mark.parametrize("ttl", [None, 300])
-def test_a_removal_ends_what_was_registered_before_it_behind_a_cut(
+def test_a_removal_ends_what_was_registered_before_it_behind_a_partition(
     mesh: InstantMesh, ttl: float | None
 ) -> None:
     """A removal ends earlier registrations on the other side of a partition.

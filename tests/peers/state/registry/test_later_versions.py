@@ -88,7 +88,7 @@ def test_more_items_of_an_override_are_adopted_with_it(mesh: InstantMesh) -> Non
     assert items(mesh["d"], "c")[12] == override
 
 
-def test_an_intervention_of_an_earlier_life_keeps_its_items(mesh: InstantMesh) -> None:
+def test_a_remote_op_of_an_earlier_life_keeps_its_items(mesh: InstantMesh) -> None:
     """A restarted peer publishes its earlier decisions unchanged."""
     decision = encode([1, 1 << 58, "remove", "gone", 0, None, 1_700_000_000_000, "later"])
     mesh["b"].gossip.publish("o\norders\none", decision, mesh.now)
@@ -142,7 +142,7 @@ def test_a_record_that_becomes_unknown_is_hidden_until_it_can_be_read_again(
 
 
 def test_a_report_and_a_decision_do_not_pass_for_each_other(mesh: InstantMesh) -> None:
-    """An intervention under the key of the other family counts as damaged."""
+    """A remote operation under the key of the other family counts as damaged."""
     mesh["a"].register()
     removal = encode_remote_op(RemoteOp(1 << 58, RemoteOpKind.REMOVE, "a", 0, None, 3))
     mesh["b"].gossip.publish("r\norders\none", removal, mesh.now)

@@ -46,7 +46,9 @@ def test_an_override_stays_when_the_lease_of_a_reserve_ends(mesh, beats_at) -> N
 @pytest.mark.long
 @pytest.mark.parametrize("at", "ab")
 @pytest.mark.parametrize("status", ["OUT_OF_SERVICE", "UP"])
-def test_a_decision_survives_a_cut_in_which_its_side_loses_the_lease(mesh, at, status) -> None:
+def test_a_decision_survives_a_partition_in_which_its_side_loses_the_lease(
+    mesh, at, status
+) -> None:
     put(mesh, "a", "v1")
     mesh["a"].registry.set_status("orders", "one", "DOWN", now=mesh.now)
     mesh.spread()

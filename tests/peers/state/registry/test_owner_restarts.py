@@ -204,7 +204,7 @@ def test_an_instance_that_is_registered_anew_is_another(mesh: InstantMesh) -> No
 
 
 @pytest.mark.parametrize("ttl", [None, 600])
-def test_a_status_is_not_lost_with_an_owner_that_restarts_behind_a_cut(
+def test_a_status_is_not_lost_with_an_owner_that_restarts_behind_a_partition(
     mesh: InstantMesh, ttl: float | None
 ) -> None:
     """Changes of a status survive a restart of the owner whose first contact was cut off."""

@@ -31,7 +31,7 @@ def cut_off(names: str, side: str) -> InstantMesh:
 @pytest.mark.parametrize(
     ("names", "side"), [("ab", "a"), ("abc", "a"), ("abcd", "ab"), ("abcdefg", "abc")]
 )
-def test_the_smaller_side_of_a_cut_doubts_its_answers_as_long_as_it_lasts(
+def test_the_smaller_side_of_a_partition_doubts_its_answers_as_long_as_it_lasts(
     names: str, side: str
 ) -> None:
     """On the smaller side, lookups are degraded until the partition ends.
@@ -84,7 +84,7 @@ def test_a_peer_that_starts_on_the_smaller_side_doubts_its_answers_too() -> None
 
 
 @pytest.mark.long
-def test_a_newcomer_doubts_its_answers_until_the_cut_is_over() -> None:
+def test_a_newcomer_doubts_its_answers_until_the_partition_is_over() -> None:
     """A peer that joins on the larger side, or after the partition, gives sure answers."""
     mesh = cut_off("abcdefg", "ab")
     mesh.cut("abh", "cdefgi")

@@ -104,7 +104,7 @@ def test_it_stays_while_no_peer_has_room_and_is_taken_over_when_one_has() -> Non
     assert mesh["b"].registry.get("orders", "one").owner == "b"
 
 
-def test_both_sides_of_a_cut_keep_it_and_the_first_owner_keeps_it_afterwards(
+def test_both_sides_of_a_partition_keep_it_and_the_first_owner_keeps_it_afterwards(
     mesh: InstantMesh,
 ) -> None:
     seen = watch(running(mesh))
@@ -120,7 +120,7 @@ def test_both_sides_of_a_cut_keep_it_and_the_first_owner_keeps_it_afterwards(
 
 
 @pytest.mark.parametrize("at", "ac")
-def test_a_deregistration_on_either_side_of_a_cut_ends_all_copies(
+def test_a_deregistration_on_either_side_of_a_partition_ends_all_copies(
     mesh: InstantMesh, at: str
 ) -> None:
     mesh.cut("ab", "cd")

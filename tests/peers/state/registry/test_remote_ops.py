@@ -185,7 +185,7 @@ def test_waiting_overrides_are_bounded(mesh: InstantMesh) -> None:
 
 @pytest.mark.long
 def test_an_override_for_an_owner_that_never_returns_is_dropped_after_two_days() -> None:
-    """An intervention that no owner adopts is not stored for ever."""
+    """A remote operation that no owner adopts is not stored for ever."""
     mesh = InstantMesh("a", "b", config=RegistryConfig(override_kept_for=5000))
     mesh["b"].register(ttl=1000)
     mesh.kill("b")

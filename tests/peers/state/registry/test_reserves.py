@@ -36,7 +36,7 @@ def test_the_latest_values_stay_when_their_owner_dies(mesh, first, last) -> None
     assert shown(mesh) == {("b", "v2", "v2", 2, last)}
 
 
-def test_values_from_behind_a_cut_count_although_their_owner_is_dead(mesh) -> None:
+def test_values_from_behind_a_partition_count_although_their_owner_is_dead(mesh) -> None:
     put(mesh, "b", "v1")
     mesh.cut("b", "ac")
     put(mesh, "a", "v2")

@@ -1,4 +1,4 @@
-"""An instance that ended behind a cut does not show again when its owner returns."""
+"""An instance that ended behind a partition does not show again when its owner returns."""
 
 import pytest
 from virtual.instant_mesh import InstantMesh

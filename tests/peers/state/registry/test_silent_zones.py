@@ -57,7 +57,7 @@ def test_a_silent_zone_is_preserved_from_its_first_death_until_its_time_is_over(
 @pytest.mark.parametrize(
     ("zone", "own_zone", "silent"), [("edge", "main", 2), ("edge", "edge", 3), ("", "main", 3)]
 )
-def test_silence_is_no_cut_unless_it_is_of_a_whole_zone(
+def test_silence_is_no_partition_unless_it_is_of_a_whole_zone(
     zone: str, own_zone: str, silent: int
 ) -> None:
     found = mesh(zone, own_zone)
@@ -65,7 +65,7 @@ def test_silence_is_no_cut_unless_it_is_of_a_whole_zone(
     assert kept(found, 20.0) == []
 
 
-def test_a_zone_whose_peers_left_or_died_on_evidence_is_no_cut() -> None:
+def test_a_zone_whose_peers_left_or_died_on_evidence_is_no_partition() -> None:
     found = mesh()
     found.left("edge-1", 1.0)
     found.failed("edge-2", True, 1.0)
@@ -110,7 +110,9 @@ def test_a_peer_whose_address_another_has_taken_is_not_preserved(is_early: bool)
 
 
 @pytest.mark.long
-async def test_lookups_show_the_instances_of_a_zone_behind_a_cut(autojump_clock: MockClock) -> None:
+async def test_lookups_show_the_instances_of_a_zone_behind_a_partition(
+    autojump_clock: MockClock,
+) -> None:
     async with open_town() as town:
         peers = [await town.start(n, zone="edge" if n > 6 else "main") for n in range(1, 9)]
         await until(lambda: all(alive(peer) == 8 for peer in peers), 30)

@@ -5,9 +5,11 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from ._attached import (
         AsyncAttachedPeer as AsyncAttachedPeer,
-        AttachedKeyValues as AttachedKeyValues,
         AttachedPeer as AttachedPeer,
         attach as attach,
+    )
+    from ._attached_kv import (
+        AttachedKeyValues as AttachedKeyValues,
     )
     from ._attachment import (
         AttachedWatch as AttachedWatch,
@@ -34,7 +36,8 @@ if TYPE_CHECKING:
 else:
     # Imported on use: an attached program needs no httpx.
     _HOMES = {
-        "_attached": "AsyncAttachedPeer AttachedKeyValues AttachedPeer attach",
+        "_attached": "AsyncAttachedPeer AttachedPeer attach",
+        "_attached_kv": "AttachedKeyValues",
         "_attachment": "AttachedWatch",
         "_failover": "AccessDenied NoAnswer Unreachable",
         "_clients": "AsyncClient AsyncClientKeyValues Client ClientKeyValues",

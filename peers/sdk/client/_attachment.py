@@ -13,11 +13,11 @@ from contextlib import closing, suppress
 from functools import partial
 from time import monotonic
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 from weakref import WeakSet
 
 from gossamer.gossip import set_module
-from gossamer.peers.model import BadInput, Reason, Unavailable, WaitTimeout
+from gossamer.peers.model import KV_KEY_BYTES, BadInput, Reason, Unavailable, WaitTimeout
 from gossamer.peers.system.inputs import routes
 
 from ._blocking_http import Connection, ConnectionSettings, why
@@ -28,6 +28,7 @@ from ._replica import Replica, Topic
 from ._requests import ApiRequest, Result
 
 Found = TypeVar("Found")
+Given = ParamSpec("Given")
 
 # In seconds: the longest wait for a first answer, if it stops an event loop.
 _IN_LOOP = 0.25
@@ -192,6 +193,15 @@ class Attachment:
         finally:
             self.replica.remove_waiter(wake)
 
+    def check_wait(self, is_in_time: bool, timeout: float | None, late: str) -> None:
+        """Raise if a wait has ended by `close`, or by its timeout; `late` says what is missing."""
+        if self.is_closed:
+            raise stopped()
+        if not is_in_time:
+            doubt = self.replica.doubt
+            remedy = "wait longer" if doubt is None else doubt.text
+            raise WaitTimeout(f"{late} after {timeout:g} s: {remedy}")
+
     # Requests
 
     def ask(self, question: ApiRequest[Result]) -> Result:
@@ -258,6 +268,25 @@ async def _wait_in_asyncio(event: Any, limit: float) -> None:
 
 def _arguments(error: Any) -> tuple[Any, ...]:
     return (error.field, str(error)) if isinstance(error, BadInput) else (str(error), error.field)
+
+
+def request_method(
+    describe: Callable[Given, ApiRequest[Result]],
+) -> Callable[Concatenate[Any, Given], Result]:
+    """Return a method that sends a request, as that of a `Client` does."""
+
+    def ask(self: Any, /, *args: Given.args, **kwargs: Given.kwargs) -> Result:
+        attachment: Attachment = self._attachment
+        return attachment.ask(describe(*args, **kwargs))
+
+    ask.__name__ = ask.__qualname__ = describe.__name__
+    ask.__doc__ = f"Ask the peer, as `{describe.__name__}` of a `Client` does."
+    return ask
+
+
+def is_name(text: object) -> bool:
+    """Whether a peer could be asked for it; others have no value, as in an embedded peer."""
+    return isinstance(text, str) and len(text) <= KV_KEY_BYTES and text.isprintable()
 
 
 def stopped() -> Unavailable:

@@ -1,0 +1,146 @@
+"""The key-value store of an attached program: reads from memory, changes by requests."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+from gossamer.gossip import set_module
+from gossamer.peers.model import (
+    BadInput,
+    KeyTuple,
+    KeyValue,
+    Reason,
+    Unavailable,
+    check_whole,
+    one_name,
+)
+
+from . import _kv_requests as key_questions
+from ._attachment import AttachedWatch, Attachment, is_name, request_method, seconds
+from ._replica import Topic
+
+
+class _KeyValueMethods:
+    def __init__(self, attachment: Attachment) -> None:
+        self._attachment = attachment
+        self._replica = attachment.replica
+
+    @property
+    def reasons(self) -> tuple[Reason, ...]:
+        """Why values may be out of date or missing; each value has them too."""
+        doubt = self._replica.doubt
+        return self._replica.reasons if doubt is None else (*self._replica.reasons, doubt)
+
+    @property
+    def degraded(self) -> bool:
+        """Whether there is a reason to doubt what is read here."""
+        return bool(self.reasons)
+
+    @property
+    def index(self) -> int:
+        """The index of the keys that this program follows, which grows with each change."""
+        return self._replica.key_index
+
+    def _differs(self, prefix: str, index: int, exact: bool) -> Callable[[], bool]:
+        check_whole("index", index, 0, 2**63)
+        name = _prefix(prefix).removeprefix("prefix:")
+
+        def differs() -> bool:
+            self._attachment.topic(f"{'key' if exact else 'prefix'}:{name}", wait=False)
+            return self._replica.changed_since(name, index, exact=exact)
+
+        return differs
+
+    def get(self, key: str) -> KeyValue | None:
+        """Return the value of a key; None if it has none.
+
+        Raises `Unavailable` if no peer has ever said whether it has one.
+        """
+        if not is_name(key):
+            return None
+        key = one_name(key)
+        topic = self._attachment.topic(f"key:{key}")
+        if not topic.is_known:
+            reason = "" if topic.doubt is None else topic.doubt.text
+            raise Unavailable(f"it is not known whether {key!r} has a value: {reason}")
+        found = self._state(topic, key)
+        return None if found.is_deleted else found
+
+    def stamp(self, key: str) -> str:
+        """Return the stamp of a key's value; empty if it has none."""
+        found = self.get(key)
+        return "" if found is None else found.stamp
+
+    def items(self, prefix: str = "") -> KeyTuple[KeyValue]:
+        """Return the values of all keys that begin with a prefix, in the order of the keys."""
+        topic = self._attachment.topic(_prefix(prefix))
+        with self._replica.lock:
+            values = [self._state(topic, key) for key in sorted(topic.keys)]
+            return KeyTuple(values, self._replica.reasons_of(topic))
+
+    def each(self, prefix: str = "") -> Iterator[KeyValue]:
+        """Yield the values that `items` returns."""
+        return iter(self.items(prefix))
+
+    def keys(self, prefix: str = "") -> KeyTuple[str]:
+        """Return the keys that begin with a prefix, in order."""
+        found = self.items(prefix)
+        return KeyTuple([each.key for each in found], found.reasons)
+
+    def watch(self, prefix: str = "") -> AttachedWatch[KeyValue]:
+        """Return an iterator of the values under a prefix: the present ones, then each change."""
+        return AttachedWatch(self._attachment, _prefix(prefix), self._state)
+
+    def _state(self, topic: Topic, key: str) -> KeyValue:
+        found, reasons = topic.keys.get(key), self._replica.reasons_of(topic)
+        found = found or KeyValue.deleted(key)
+        return replace(found, reasons=reasons) if reasons else found
+
+    def each_conflict(self, prefix: str = "") -> Iterator[KeyValue]:
+        """Yield the values that `conflicts` returns."""
+        return iter(self.conflicts(prefix))
+
+    history = request_method(key_questions.history)
+    conflicts = request_method(key_questions.conflicts)
+    put = request_method(key_questions.put)
+    put_all = request_method(key_questions.put_all)
+    delete = request_method(key_questions.delete)
+
+
+class AttachedKeyValues(_KeyValueMethods):
+    """The key-value store: reads follow their key or prefix, and then come from memory."""
+
+    def changed(
+        self, prefix: str, index: int, *, exact: bool = False, timeout: float | None = None
+    ) -> int:
+        """Return the index as soon as a value under a prefix has changed after `index`.
+
+        With `exact`, wait for that key alone. The first values of a prefix count as changes.
+        """
+        is_in_time = self._attachment.wait(self._differs(prefix, index, exact), seconds(timeout))
+        self._attachment.check_wait(is_in_time, timeout, f"{prefix!r} has not changed")
+        return self.index
+
+
+class AwaitedKeyValues(_KeyValueMethods):
+    async def changed(
+        self,
+        prefix: str,
+        index: int,
+        *,
+        exact: bool = False,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> int:
+        """As `AttachedKeyValues.changed`."""
+        differs = self._differs(prefix, index, exact)
+        is_in_time = await self._attachment.wait_async(differs, seconds(timeout))
+        self._attachment.check_wait(is_in_time, timeout, f"{prefix!r} has not changed")
+        return self.index
+
+
+def _prefix(prefix: str) -> str:
+    if not is_name(prefix):
+        raise BadInput("prefix", "prefix must be the beginning of a key, such as app/")
+    return f"prefix:{one_name(prefix)}"
+
+
+set_module("gossamer.client", AttachedKeyValues)

@@ -1,0 +1,339 @@
+"""The services of an attached program: lookups from memory, and its own registrations.
+
+`_replica.py` keeps what is looked up, and `_leases.py` renews what is registered.
+"""
+
+import random
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import fields as fields_of
+from functools import partial, wraps
+from ipaddress import ip_address
+from time import monotonic
+from typing import TYPE_CHECKING, Any, Unpack, cast
+
+from gossamer.peers.model import (
+    UNNAMED,
+    Filter,
+    FilterFields,
+    GossamerError,
+    Instance,
+    KnownStatus,
+    Lookup,
+    NoInstanceError,
+    NotFound,
+    Registration,
+    RegistrationFields,
+    ServiceFields,
+    Traffic,
+    WaitTimeout,
+    check_grace,
+    check_namespace,
+    check_subject,
+    check_whole,
+    full_name,
+    one_name,
+)
+from gossamer.peers.system.inputs import Json, routes
+
+from . import _requests as questions
+from ._attachment import AttachedWatch, Attachment, is_name, request_method, seconds
+from ._failover import NoAnswer
+from ._leases import TTL, Lease, read_plan, registration
+from ._peer_connection import log
+from ._requests import ApiRequest, Result
+
+if TYPE_CHECKING:
+    from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
+    from gossamer.peers.model.api import DeregisterFields
+
+
+# In seconds: between two looks at an instance that drains.
+_DRAIN_POLL = 0.05
+# The most instances that a line of the log names.
+_NAMED = 5
+
+
+def _in_namespace(describe: Callable[..., ApiRequest[Result]]) -> Callable[..., ApiRequest[Result]]:
+    @wraps(describe)
+    def named(service: str, *args: Any, namespace: str | None = None, **more: Any) -> Any:
+        return describe(full_name(service, namespace), *args, **more)
+
+    return named
+
+
+class AttachedServices:
+    """The methods of an attached program for services and their instances."""
+
+    def __init__(self, attachment: Attachment) -> None:
+        self._attachment = attachment
+        self._replica = replica = attachment.replica
+        self._up, self._every, self._rules = replica.up, replica.every, replica.rules
+        self._chooser: Chooser | None = None
+
+    # From memory
+
+    def lookup(self, service: str, *, all: bool = False, **filters: Unpack[FilterFields]) -> Lookup:
+        """Return the instances of a service that are `UP`, as `Peer.lookup` does.
+
+        The first lookup of a service waits for the peer; without an answer it is empty and
+        `degraded`. Raises `BadInput` for a filter, and `AccessDenied`.
+        """
+        if not filters:
+            found = (self._every if all else self._up).get(service)
+            if found is not None:
+                return found
+        service = full_name(service, filters.pop("namespace", None))
+        wanted = Filter.read(**filters) if filters else None
+        found = (self._every if all else self._up).get(service)
+        if found is None:
+            if not is_name(service) or service[-1:] in {"", "/"}:
+                return Lookup(service)
+            topic = self._attachment.topic(f"service:{one_name(service)}")
+            found = self._replica.lookup(topic, topic.name, all=all)
+        if wanted is None:
+            return found
+        return Lookup(
+            found.service,
+            wanted.select(found[:]),
+            reasons=found.reasons,
+            index=found.index,
+            filter=wanted,
+            meant=found.meant,
+        )
+
+    def choose(
+        self,
+        service: str,
+        policy: "PolicyName | Policy" = "weighted",
+        **filters: Unpack[FilterFields],
+    ) -> Instance:
+        """Return one instance that is `UP`, as `Peer.choose` does; raises `NoInstanceError`."""
+        if filters:
+            filters.pop("all", None)  # type: ignore[typeddict-item]
+        found = self.lookup(service, **filters) if filters else self.lookup(service)
+        if self._chooser is None:
+            from gossamer.peers.balancing.policies import Chooser
+
+            # The generator of the module is seeded anew after a fork.
+            self._chooser = Chooser(cast("random.Random", random))
+        try:
+            return self._chooser.choose(found, policy)
+        except NoInstanceError as error:
+            if (doubt := self._replica.doubt) is None:
+                raise
+            raise NoInstanceError(f"{error}; {doubt.text}", field=error.field) from None
+
+    def knows(self, service: str, *, namespace: str | None = None) -> bool:
+        """Return whether a service has an instance, of any status; it is followed from then on."""
+        return bool(self.lookup(service, all=True, namespace=namespace))
+
+    # For balancers, which try hundreds of similar names for an unknown one.
+    def _knows_already(self, service: str) -> bool:
+        return bool(self._every.get(service))
+
+    def traffic(self, service: str) -> Traffic | None:
+        """Return the traffic rules of a service; None if it never had any."""
+        if service not in self._rules:
+            service = self.lookup(service).service
+        return self._rules.get(service)
+
+    def index(self, service: str) -> int:
+        """Return the index of a service in this program, which grows with every change."""
+        return self.lookup(service).index
+
+    def watch(
+        self, service: str | None = None, *, namespace: str | None = None
+    ) -> AttachedWatch[Lookup]:
+        """Return an iterator of lookups of a service, or of each service of a namespace.
+
+        Without a service, this program keeps the whole namespace in its memory.
+        """
+        name = full_name(service or "", namespace)
+        if name and not name.endswith("/"):
+            text = "service:" + check_subject(name, "id")[0]
+        else:
+            text = "namespace:" + (name[:-1] if name in {"", "*/"} else check_namespace(name[:-1]))
+        return AttachedWatch(self._attachment, text, partial(self._replica.lookup, all=False))
+
+    # Conditions, which threads block for and event loops await
+
+    def _enough(self, service: str, count: int) -> Callable[[], bool]:
+        check_whole("count", count, 0, 2**63)
+        name = check_subject(service, "id")[0]
+
+        def is_enough() -> bool:
+            topic = self._attachment.topic(f"service:{name}", wait=False)
+            return topic.is_known and len(self._replica.lookup(topic, name, all=False)) >= count
+
+        return is_enough
+
+    def _differs(self, service: str, index: int) -> Callable[[], bool]:
+        name = check_subject(service, "id")[0]
+
+        def differs() -> bool:
+            topic = self._attachment.topic(f"service:{name}", wait=False)
+            return self._replica.lookup(topic, name, all=True).index != index
+
+        return differs
+
+    # Requests
+
+    find = request_method(_in_namespace(questions.find))
+    heartbeat = request_method(_in_namespace(questions.heartbeat))
+    clear_status = request_method(_in_namespace(questions.clear_status))
+    set_status = request_method(_in_namespace(questions.set_status))
+    report_check = request_method(questions.report_check)
+    check_runs = request_method(questions.check_runs)
+
+    # Registrations
+
+    def register(self, service: str, **fields: Unpack[ServiceFields]) -> Instance:
+        """Register an instance, as `Peer.register` does, and renew it until the program ends.
+
+        If the program is killed, the instance ends after its `ttl`, 10 s by default.
+        `check` runs in this program, and `checks` at the peer.
+        If the program has had no peer yet, the first call waits for one, up to its `timeout`.
+        Raises what `Client.register` raises.
+        """
+        return self.register_or_replace(service, **fields)[0]
+
+    def register_or_replace(
+        self,
+        service: str | Registration = "",
+        *,
+        wanted: Registration | None = None,
+        **fields: Unpack[ServiceFields],
+    ) -> tuple[Instance, bool]:
+        """As `register`, or with one `Registration`; return also whether the instance is new."""
+        service = service if wanted is None else wanted
+        given: Json = dict(fields)
+        is_change = isinstance(service, Registration) and service.is_change
+        if isinstance(service, Registration):
+            if given:
+                raise TypeError(f"a Registration has all fields: put {', '.join(given)} into it")
+            given = {each.name: getattr(service, each.name) for each in fields_of(service)}
+            known = {*RegistrationFields.__annotations__, "ip", "foreign"}
+            given = {name: v for name, v in given.items() if name in known and v is not None}
+            service = service.service
+        plan = read_plan(given)
+        # They are kept for the next peer, and the caller may change its own.
+        for name, value in given.items():
+            if isinstance(value, Mapping):
+                given[name] = dict(value)
+            elif name in {"tags", "checks"} and hasattr(value, "__iter__"):
+                given[name] = value if isinstance(value, str) else list(value)
+        self._attachment.await_first_peer()
+        leases, link = self._attachment.begin_leases(), self._attachment.link
+        with leases.lock:
+            earlier = None
+            if is_change:
+                present = self.find(service, given.get("id"), namespace=given.get("namespace"))
+                given["owner"] = present.owner
+                earlier = leases.own.get((present.service, present.id))
+            else:
+                self._complete(given, has_check=plan is not None)
+            instance, is_new = self._attachment.ask(registration(service, given))
+            if instance.permanent or instance.ttl is None:
+                leases.end(instance.service, instance.id)
+            elif earlier is not None:
+                kept = {**earlier.fields, **given, "service": earlier.fields["service"]}
+                leases.keep(Lease(instance, kept, earlier.life), None, is_change=True)
+            elif not is_change:
+                lease = Lease(instance, {**given, "service": service}, link.life)
+                leases.keep(lease, plan, is_change=False)
+        return instance, is_new
+
+    def _complete(self, given: Json, *, has_check: bool) -> None:
+        """Add the lease, the address at which the peer sees this host, and the program's check."""
+        if given.get("ttl") is None and not given.get("permanent"):
+            given["ttl"] = TTL
+        if given.get("address") is None:
+            link = self._attachment.link
+            if link.peer is None:
+                self._attachment.ask(ApiRequest(routes.LIVE, read=bool))
+            # Over loopback, the peer's own address is this host's too.
+            if not ip_address(link.local_host).is_loopback:
+                given["address"] = link.local_host
+        if has_check and isinstance(given.get("checks") or [], list):
+            within = 2 * given["ttl"] if isinstance(given["ttl"], int | float) else TTL
+            reported = {"name": UNNAMED, "ttl": min(within, 86_400.0)}
+            given["checks"] = [*(given.get("checks") or ()), reported]
+
+    def report(
+        self,
+        service: str,
+        id: str,
+        status: KnownStatus,
+        *,
+        output: str | None = None,
+        namespace: str | None = None,
+    ) -> Instance:
+        """Set the service's own status, as `Peer.report` does; the next peer gets it too."""
+        question = questions.report(full_name(service, namespace), id, status, output=output)
+        leases = self._attachment.begin_leases()
+        with leases.lock:
+            instance = self._attachment.ask(question)
+            if (lease := leases.own.get((instance.service, instance.id))) is not None:
+                lease.fields["status"] = status
+        return instance
+
+    def deregister(self, service: str, id: str, **fields: "Unpack[DeregisterFields]") -> Instance:
+        """Deregister an instance of any owner, as `Peer.deregister` does.
+
+        After `NotFound` and `NoAnswer` too, this program no longer renews it.
+        """
+        question = questions.deregister(service, id, **fields)
+        subject = check_subject(full_name(service, fields.get("namespace")), id)
+        leases = self._attachment.begin_leases()
+        with leases.lock:
+            try:
+                instance = self._attachment.ask(question)
+            except (NotFound, NoAnswer):
+                if fields.get("stamp") is None:
+                    leases.end(*subject)
+                raise
+            leases.end(*subject)
+        return instance
+
+    def _end_all(self, drain: float | None) -> Sequence[Instance]:
+        """Deregister the instances of this program; return those that a peer has answered for."""
+        leases = self._attachment.leases
+        if leases is None or self._attachment.is_closed:
+            return ()
+        link, ended = self._attachment.link, []
+        own = leases.end_all()
+        asked = (questions.deregister(e.service, e.id, owner=e.owner, drain=drain) for e in own)
+        jobs = [link.submit(each, self._attachment.access.timeout) for each in asked]
+        left: list[str] = []
+        cause = ""
+        for each, job in zip(own, jobs, strict=True):
+            try:
+                ended.append(link.finish(job))
+            except NotFound:
+                pass
+            except GossamerError as error:
+                left.append(f"{each.id} of {each.service}")
+                cause = cause or str(error)
+        if left:
+            more = f" and {len(left) - _NAMED} more" if len(left) > _NAMED else ""
+            names = ", ".join(left[:_NAMED]) + more
+            log.warning("cannot deregister %s; each stays until its lease ends: %s", names, cause)
+        return ended
+
+    def _drain(self, grace: float, timeout: float | None) -> None:
+        grace, limit = check_grace("grace", grace), seconds(timeout)
+        began = monotonic()
+        draining = list(self._end_all(grace))
+        while draining and monotonic() < began + grace:
+            if monotonic() > began + limit:
+                raise WaitTimeout(f"this program has not drained after {limit:g} s: wait longer")
+            last = draining[-1]
+            try:
+                # Another process may have registered it again.
+                if self.find(last.service, last.id, owner=last.owner).status == "UP":
+                    draining.pop()
+                else:
+                    threading.Event().wait(_DRAIN_POLL)
+            except GossamerError:
+                draining.pop()

@@ -158,12 +158,14 @@ class PeerInfo(dict[str, Any]):
             seeds=tuple(shown["seeds"]),
             seeds_unresolved=tuple(shown["seeds_unresolved"]),
             maintenance=read_maintenance(shown["maintenance"]),
-            conflict=None if conflict is None else NameRival(**conflict),
+            conflict=None if conflict is None else from_document(NameRival, RivalJson, conflict),
             preserved=tuple(
                 Preserved(each["service"], each["instances"], read_moment(each["ends_at"]))
                 for each in shown["preserved"]
             ),
-            set_aside=tuple(SetAside(**each) for each in shown["set_aside"]),
+            set_aside=tuple(
+                from_document(SetAside, SetAsideJson, each) for each in shown["set_aside"]
+            ),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
                 from_document(FailingComponent, FailingJson, each, since=read_moment(each["since"]))

@@ -97,7 +97,9 @@ def test_documents_of_earlier_and_later_peers_are_read() -> None:
     """Fields that came later have defaults, and unknown ones are ignored."""
     shown = json.loads(json.dumps(INFO.to_json()))
     today = PeerInfo.from_json(shown)
-    later = {**shown, "novel": 1, "failing": [{**shown["failing"][0], "novel": 1}]}
+    later = {**shown, "novel": 1, "conflict": {**shown["conflict"], "novel": 1}}
+    for rows in ("failing", "set_aside"):
+        later[rows] = [{**each, "novel": 1} for each in shown[rows]]
     assert PeerInfo.from_json(later) == today
     del shown["failing"], shown["nearly_full"], shown["release"]
     assert PeerInfo.from_json(shown) == replace(today, failing=(), nearly_full=())

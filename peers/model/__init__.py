@@ -105,6 +105,7 @@ from ._event import (
     EventJson as EventJson,
     EventKind as EventKind,
     EventLevel as EventLevel,
+    EventLine as EventLine,
     HistoryEvent as HistoryEvent,
 )
 from ._info import (

@@ -28,6 +28,15 @@ _NAME_LENGTH = NAMESPACE_LENGTH + 1 + SERVICE_LENGTH
 _NOTHING: Mapping[str, tuple[str, str]] = MappingProxyType({})
 
 
+class EventLine(NamedTuple):
+    """The log line for an event of the core."""
+
+    level: EventLevel
+    member: str | None
+    """The name of the member, if the event is about one."""
+    text: str
+
+
 class EventJson(TypedDict):
     """An event, as the peer observed it."""
 

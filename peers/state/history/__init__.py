@@ -6,4 +6,4 @@ from ._event_log import (
     EventLog as EventLog,
     Reader as Reader,
 )
-from ._recorder import EventLine as EventLine, HistoryRecorder as HistoryRecorder
+from ._recorder import HistoryRecorder as HistoryRecorder

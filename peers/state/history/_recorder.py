@@ -11,7 +11,7 @@ The causes of changes of instances are in peers/state/registry/_change_notifier.
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from gossamer.gossip import (
     BoundedMap,
@@ -44,7 +44,14 @@ from gossamer.gossip import (
     VersionRefused,
     format_address,
 )
-from gossamer.peers.model import EventLevel, Instance, KeyValue, Override, holds_rules, shorten
+from gossamer.peers.model import (
+    EventLine,
+    Instance,
+    KeyValue,
+    Override,
+    holds_rules,
+    shorten,
+)
 from gossamer.peers.state.records import Replication
 from gossamer.peers.state.registry import Contested, InstanceChange, Registry
 
@@ -52,15 +59,6 @@ from ._event_log import EventLog
 
 if TYPE_CHECKING:
     from gossamer.peers.state.kv import KeyValueStore
-
-
-class EventLine(NamedTuple):
-    """The log line for an event of the core."""
-
-    level: EventLevel
-    member: str | None
-    """The name of the member, if the event is about one."""
-    text: str
 
 
 # Events of instances.

@@ -40,8 +40,7 @@ from gossamer.gossip import (
     describe_key,
     describe_time,
 )
-from gossamer.peers.model import EventLevel, format_address
-from gossamer.peers.state.history import EventLine
+from gossamer.peers.model import EventLevel, EventLine, format_address
 
 logger = logging.getLogger("gossamer")
 

@@ -2,13 +2,13 @@
 
 import re
 from collections.abc import Generator, Hashable, Mapping
+from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from typing import Annotated
 
 import trio
 
-from gossamer.gossip import frozen
 from gossamer.peers.model import (
     BadInput,
     DoubtJson,
@@ -91,7 +91,7 @@ class ServicesJson(DoubtJson):
     """Services with instances that are `UP` but unverified, and how many of these each has."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class EncodedList:
     """The services of a namespace as JSON, with the state that they belong to."""
 

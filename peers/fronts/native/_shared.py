@@ -1,11 +1,10 @@
 """Limits, the parameter `wait`, and errors, for all routes of the native interface."""
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import wraps
 from typing import Annotated
 
-from gossamer.gossip import late_dataclass
 from gossamer.peers.model import (
     BadInput,
     Changed,
@@ -21,7 +20,7 @@ from gossamer.peers.model import (
 from gossamer.peers.system.http import Answer, HttpError, NamespaceNames, Parameter, Request, Route
 
 
-@late_dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NativeLimits:
     """The limits of the native interface; times in seconds."""
 

@@ -10,7 +10,7 @@ From `put` to the wire, and from a received record to `get`:
     _record_format      the record of one write, with its version vector
     _chunks             the records of large values
     _keyspace           all keys with their writes, and the values that readers get
-    _merge              last-writer-wins: which writes of a key are kept, the same at all peers
+    _last_writer_wins   which writes of a key are kept, the same at all peers
     _ephemeral          keys that end with an instance
     _noop_deletions     deletions of keys that had no value
     _placement          which peer has which record in its part

@@ -34,7 +34,7 @@ from pathlib import Path
 from checkouts import HERE, Side, quantile
 from pings import PINGS_A_SECOND, Pinger
 
-from gossamer.cli.bench.process import real_mesh
+from gossamer.cli.bench.peer_processes import real_mesh
 from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.messages import Ping, encode_body
 

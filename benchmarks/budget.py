@@ -44,7 +44,7 @@ import others
 from checkouts import BUILT, HERE, Side, cpu, memory, released
 from http_load import Asked, ask, divided_cores, in_base64, keep_to, running_etcd, send
 
-from gossamer.cli.bench.process import real_mesh
+from gossamer.cli.bench.peer_processes import real_mesh
 
 sys.path.insert(0, str(HERE.parent / "tests" / "support"))
 

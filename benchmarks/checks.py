@@ -27,7 +27,7 @@ import trio
 from checkouts import HERE, Side, cpu
 from leases import passes
 
-from gossamer.cli.bench.process import PeerProcess
+from gossamer.cli.bench.peer_processes import PeerProcess
 
 INTERVAL = 10
 # Clients that register at the same time.

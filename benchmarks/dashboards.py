@@ -24,7 +24,7 @@ from http.client import HTTPConnection
 from checkouts import HERE, cpu, quantile
 from pings import LONGEST, PINGS_A_SECOND, Pinger
 
-from gossamer.cli.bench.process import PeerProcess
+from gossamer.cli.bench.peer_processes import PeerProcess
 
 SERVICES = 100
 _PAUSE = 0.5

@@ -49,7 +49,7 @@ from http_load import (
 )
 from pings import LONGEST, PINGS_A_SECOND, Pinger
 
-from gossamer.cli.bench.process import PeerProcess
+from gossamer.cli.bench.peer_processes import PeerProcess
 
 # Sizes of values in bytes; larger ones are sent in several datagrams.
 SIZES = (100, 4000)

@@ -34,7 +34,7 @@ import trio
 from checkouts import HERE, Side, cpu, quantile
 from pings import Pinger
 
-from gossamer.cli.bench.process import PeerProcess
+from gossamer.cli.bench.peer_processes import PeerProcess
 
 SERVICES = [f"leased-{number:02}" for number in range(100)]
 RENEWED_EVERY = 30.0

@@ -34,7 +34,7 @@ from statistics import median
 from tempfile import TemporaryDirectory
 
 from gossamer.cli.bench.cost import measure_costs
-from gossamer.cli.bench.process import PeerPlace, PeerProcess, real_mesh
+from gossamer.cli.bench.peer_processes import PeerPlace, PeerProcess, real_mesh
 from gossamer.simulations import simulate
 from gossamer.simulations.mesh import Costs
 from gossamer.simulations.report import SimulationReport

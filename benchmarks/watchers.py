@@ -29,7 +29,7 @@ from urllib.request import urlopen
 from checkouts import HERE, Side, cpu, quantile
 from pings import LONGEST, PINGS_A_SECOND, Pinger
 
-from gossamer.cli.bench.process import PeerProcess
+from gossamer.cli.bench.peer_processes import PeerProcess
 
 SERVICE = "followed"
 

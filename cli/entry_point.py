@@ -21,15 +21,15 @@ import click
 
 from gossamer import __version__
 
-from .common.command_classes import CommandGroup
+from .common.click_classes import CommandGroup
 from .common.failures import INTERRUPTED, sentence, tidy
 from .common.options import server
-from .common.streams import finish_streams, prepare_streams
+from .common.standard_streams import finish_streams, prepare_streams
 
 SECTIONS: dict[str, dict[str, str]] = {
     "First steps": {
         "run": "gossamer.cli.commands.run:run",
-        "register": "gossamer.cli.commands.instances:register",
+        "register": "gossamer.cli.commands.instance_changes:register",
         "lookup": "gossamer.cli.commands.lookup:lookup",
         "demo": "gossamer.cli.demo.command:demo",
     },
@@ -47,12 +47,12 @@ SECTIONS: dict[str, dict[str, str]] = {
         "sidecar": "gossamer.cli.exec.sidecar:sidecar",
     },
     "Instances": {
-        "heartbeat": "gossamer.cli.commands.instances:heartbeat",
-        "deregister": "gossamer.cli.commands.instances:deregister",
-        "report": "gossamer.cli.commands.instances:report",
-        "status": "gossamer.cli.commands.instances:status",
-        "drain": "gossamer.cli.commands.instances:drain",
-        "accept-loss": "gossamer.cli.commands.instances:accept_loss",
+        "heartbeat": "gossamer.cli.commands.instance_changes:heartbeat",
+        "deregister": "gossamer.cli.commands.instance_changes:deregister",
+        "report": "gossamer.cli.commands.instance_changes:report",
+        "status": "gossamer.cli.commands.instance_changes:status",
+        "drain": "gossamer.cli.commands.instance_changes:drain",
+        "accept-loss": "gossamer.cli.commands.instance_changes:accept_loss",
         "import": "gossamer.cli.importing.command:import_command",
     },
     "Traffic": {
@@ -77,8 +77,8 @@ SECTIONS: dict[str, dict[str, str]] = {
         "maintenance": "gossamer.cli.commands.mesh:maintenance",
     },
     "Encryption": {
-        "keygen": "gossamer.cli.commands.keys:keygen",
-        "keys": "gossamer.cli.commands.keys:keys",
+        "keygen": "gossamer.cli.commands.encryption_keys:keygen",
+        "keys": "gossamer.cli.commands.encryption_keys:keys",
     },
     "Rehearse": {
         "simulate": "gossamer.cli.simulate.command:simulate",

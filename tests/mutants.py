@@ -112,7 +112,7 @@ MUTANTS = (
     ),
     Mutant(
         "clearing an override that the peer does not show is dropped",
-        "peers/state/registry/_actions.py",
+        "peers/state/registry/_write_api.py",
         "self._tombstones.noops.note(NoopKind.CLEAR, subject, now)",
         "pass",
     ),

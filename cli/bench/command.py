@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from gossamer.cli.common.command_classes import CommandGroup
+from gossamer.cli.common.click_classes import CommandGroup
 from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.common.options import json_option
 from gossamer.cli.common.output import print_json
@@ -32,7 +32,7 @@ def cost(as_json: bool) -> None:
     from gossamer.cli.common.progress import ProgressBar
 
     from .cost import measure_costs
-    from .process import BenchFailed
+    from .peer_processes import BenchFailed
 
     try:
         with ProgressBar("bench cost", hidden=as_json) as bar:

@@ -21,7 +21,7 @@ from typing import Final
 
 from gossamer.simulations import Costs, Progress, Watcher
 
-from .process import PeerProcess, real_mesh
+from .peer_processes import PeerProcess, real_mesh
 
 PEERS: Final = 8
 WATCHERS: Final = 20

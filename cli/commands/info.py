@@ -6,8 +6,8 @@ from shutil import get_terminal_size
 
 import click
 
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient, with_release
-from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import find_problems
 from gossamer.cli.common.options import peer_options

@@ -13,8 +13,8 @@ from unicodedata import normalize
 
 import click
 
+from gossamer.cli.common.click_classes import CommandGroup
 from gossamer.cli.common.client import PeerAt, PeerClient
-from gossamer.cli.common.command_classes import CommandGroup
 from gossamer.cli.common.completion import suggest_files, suggest_keys
 from gossamer.cli.common.failures import NegativeAnswer, UserError, harmless
 from gossamer.cli.common.options import SECONDS, not_empty, peer_options, securing_options

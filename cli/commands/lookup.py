@@ -8,8 +8,8 @@ from typing import Any
 
 import click
 
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
-from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.common.missing_service import ended_service, explaining, mistyped_service
 from gossamer.cli.common.options import (

@@ -7,8 +7,8 @@ import time
 
 import click
 
+from gossamer.cli.common.click_classes import Command, CommandGroup
 from gossamer.cli.common.client import PeerAt, PeerClient, with_release
-from gossamer.cli.common.command_classes import Command, CommandGroup
 from gossamer.cli.common.completion import suggest_members
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError, tidy
 from gossamer.cli.common.options import Seconds, peer_options

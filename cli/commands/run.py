@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import DEFAULT_HTTP
-from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import suggest_directories, suggest_files, suggest_words
 from gossamer.cli.common.daemon import notify_ready
 from gossamer.cli.common.failures import INTERRUPTED, UserError
 from gossamer.cli.common.log import FORMATS, LEVELS, LogSettings, configure_logging
 from gossamer.cli.common.options import SECONDS, json_option
 from gossamer.cli.common.output import note, print_json, say
-from gossamer.cli.common.streams import never_wait
+from gossamer.cli.common.standard_streams import never_wait
 from gossamer.peers.system.inputs import rename_settings
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
-from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import suggest_services
 from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.missing_service import mistyped_service

@@ -18,8 +18,8 @@ from typing import Self
 
 import click
 
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
-from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import suggest_services
 from gossamer.cli.common.failures import NegativeAnswer, UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options

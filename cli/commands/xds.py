@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 
 import click
 
+from gossamer.cli.common.click_classes import Command, CommandGroup
 from gossamer.cli.common.client import read_credentials
-from gossamer.cli.common.command_classes import Command, CommandGroup
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import credential_options
 from gossamer.peers.system.inputs import Credentials

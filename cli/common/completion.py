@@ -11,8 +11,8 @@ import click
 
 from gossamer.peers.system.inputs import Json, routes
 
+from .click_classes import Command
 from .client import PeerClient, read_peer
-from .command_classes import Command
 
 
 @click.command(cls=Command, short_help="Print the completion script for your shell.")

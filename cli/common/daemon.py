@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from .streams import never_wait
+from .standard_streams import never_wait
 
 if TYPE_CHECKING:
     import trio

@@ -15,7 +15,7 @@ from typing import IO, Any, Literal, NamedTuple
 import click
 
 from .failures import harmless
-from .streams import NonBlockingStream, sentence_of_gap
+from .standard_streams import NonBlockingStream, sentence_of_gap
 
 FORMATS = ("text", "json")
 LEVELS = ("debug", "info", "warning", "error", "critical")

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from gossamer.cli.common.command_classes import Command
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.options import SECONDS, json_option
 from gossamer.cli.common.output import print_json, say, terminal

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from gossamer.peers import PeerConfig
     from gossamer.peers.runtime.health import CheckFields
 
-    from ._proxy import ProxySpec
+    from ._envoy_process import ProxySpec
 
 
 _PIECE = 65_536
@@ -128,10 +128,10 @@ class CommandHome(Protocol):
 def open_home(spec: CommandSpec) -> AbstractAsyncContextManager[CommandHome]:
     """Open the peer for a command; the instance is deregistered at the end of the block."""
     if isinstance(spec.peer, PeerAt):
-        from gossamer.cli.exec._running_peer import open_running_peer
+        from ._with_running_peer import open_running_peer
 
         return open_running_peer(spec, spec.peer)
-    from gossamer.cli.exec._own_peer import open_own_peer
+    from ._with_own_peer import open_own_peer
 
     return open_own_peer(spec, spec.peer)
 

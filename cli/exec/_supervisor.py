@@ -33,7 +33,7 @@ from gossamer.cli.common.failures import (
     UserError,
 )
 from gossamer.cli.common.output import note
-from gossamer.cli.common.streams import finish_streams
+from gossamer.cli.common.standard_streams import finish_streams
 from gossamer.cli.exec._companion import CommandSpec, JsonLines, accompany, write
 
 # SI_KERNEL: Linux sets this code for signals that come from a key of the terminal.

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from gossamer.cli.commands.instances import register
+from gossamer.cli.commands.instance_changes import register
 from gossamer.cli.commands.run import name_flags, read_settings, run, user_error
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt
-from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import suggest_files, suggest_services, suggest_words
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.log import LEVELS
@@ -23,13 +23,13 @@ from gossamer.cli.common.options import (
     server,
     service_argument,
 )
-from gossamer.cli.common.streams import never_wait
+from gossamer.cli.common.standard_streams import never_wait
 
 if TYPE_CHECKING:
     from gossamer.peers import PeerConfig
     from gossamer.peers.runtime.health import CheckFields
 
-    from ._proxy import ProxySpec
+    from ._envoy_process import ProxySpec
 
 # Options of `gossamer register`.
 _OF_INSTANCE = (

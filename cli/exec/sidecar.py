@@ -7,8 +7,8 @@ from typing import Any
 import click
 
 from gossamer.cli.commands.xds import read_address
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import read_credentials
-from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import suggest_files
 
 from .command import exec_command
@@ -57,7 +57,7 @@ def sidecar(
         raise click.UsageError("Give the port of the command: --port N.")
     if not any(given[each] for each in _CHECKS):
         given["check_tcp"] = True
-    from ._proxy import ProxySpec, find_envoy, find_port
+    from ._envoy_process import ProxySpec, find_envoy, find_port
 
     host, port = read_address(outbound)
     inbound_at = None if inbound is None else read_address(inbound)

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from gossamer.cli.common.click_classes import Command, CommandGroup
 from gossamer.cli.common.client import PeerAt
-from gossamer.cli.common.command_classes import Command, CommandGroup
 from gossamer.cli.common.completion import suggest_files, suggest_services
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import (

@@ -27,8 +27,8 @@ from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiUnavailable
 from gossamer.peers.system.http import HttpError
 from gossamer.peers.system.inputs import Credentials, query_of
 
-from ._entries import ForeignEntry, Key
 from ._eureka import RegistryUnavailable
+from ._listed_instances import ForeignEntry, Key
 from ._polling import RegistryServers, WholeListing, ask_all
 
 # In seconds: how long an agent waits for a change, and by how much its answer may be late.

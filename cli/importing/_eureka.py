@@ -21,8 +21,8 @@ import trio
 from gossamer.peers.fronts.eureka.codec import read_instance
 from gossamer.peers.model import KnownStatus, Registration
 
-from ._entries import ForeignEntry, Key
 from ._eureka_listing import ForeignListing, Unreadable
+from ._listed_instances import ForeignEntry, Key
 
 # Seconds between two checks of expired leases.
 _WEIGHED = 30.0

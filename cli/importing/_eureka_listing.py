@@ -19,7 +19,7 @@ from contextlib import suppress
 from math import inf
 from typing import Any, NamedTuple
 
-from ._entries import ForeignEntry, Key, Listing
+from ._listed_instances import ForeignEntry, Key, Listing
 
 _LEASE = ("renewalIntervalInSecs", "durationInSecs")
 # In seconds: the lease of a client that does not say how long it is.

@@ -24,7 +24,7 @@ from typing import Any, Literal
 
 from gossamer.peers.model import IMPORT
 
-from ._entries import ForeignEntry, Key
+from ._listed_instances import ForeignEntry, Key
 
 # In seconds: the lease of a copy, which is renewed every 30 s. It outlives the restart of a
 # server, which lists no instance until its clients call again. They do within 30 s, and the server

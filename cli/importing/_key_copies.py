@@ -18,8 +18,8 @@ from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.peers.model import KeyValue
 from gossamer.peers.system.inputs import Json, routes
 
+from ._copy_loop import ImportEvent
 from ._eureka import RegistryUnavailable
-from ._follower import ImportEvent
 
 _MARK = "; source=import"
 

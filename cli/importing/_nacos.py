@@ -17,8 +17,8 @@ from gossamer.peers.model import IMPORT, BadInput, KnownStatus, Registration
 from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiStream, ApiUnavailable
 from gossamer.peers.system.inputs import Credentials, Json, query_of
 
-from ._entries import ForeignEntry, Key
 from ._eureka import RegistryUnavailable
+from ._listed_instances import ForeignEntry, Key
 from ._polling import RegistryServers, WholeListing, ask_all
 
 # In seconds: how late an answer may be.

@@ -15,9 +15,9 @@ import trio
 from gossamer.peers.runtime.sources import Api, ApiUnavailable
 from gossamer.peers.system.inputs import Credentials, split_authority
 
-from ._entries import ForeignEntry, Listing
 from ._eureka import RegistryUnavailable
 from ._instance_copies import InstanceCopies, KnownInstance, Step
+from ._listed_instances import ForeignEntry, Listing
 
 # In bytes: all keys that fit into the store of a mesh, in base64.
 _ANSWER_MOST = 128 << 20

@@ -10,19 +10,19 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
-from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, harmless
 from gossamer.cli.common.options import Seconds, namespace_option, peer_options
 from gossamer.cli.common.output import note, number, print_json, say
-from gossamer.cli.common.streams import never_wait
+from gossamer.cli.common.standard_streams import never_wait
 from gossamer.peers.system.inputs import Credentials, routes
 
 if TYPE_CHECKING:
-    from ._entries import Key
-    from ._follower import ImportEvent, OtherRegistry
+    from ._copy_loop import ImportEvent, OtherRegistry
     from ._instance_copies import InstanceCopies
     from ._key_copies import OtherKeys
+    from ._listed_instances import Key
 
 
 # The variables of Consul's own commands.
@@ -91,8 +91,8 @@ def import_command(
     """
     import trio
 
+    from ._copy_loop import ImportFollower
     from ._eureka import RegistryUnavailable
-    from ._follower import ImportFollower
     from ._instance_copies import LEASE
     from ._key_copies import follow_keys
 

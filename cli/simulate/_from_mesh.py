@@ -8,14 +8,14 @@ from collections.abc import Sequence
 import click
 
 from gossamer.cli.commands.lookup import note_doubt
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
-from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.options import several_peers
 from gossamer.cli.common.output import natural, note
 from gossamer.peers.system.inputs import Json, routes
 
-from ._mesh_file import Mesh, Peer, RoundTrip, Service, left_out, mesh_file
+from ._scenario_writer import Mesh, Peer, RoundTrip, Service, left_out, mesh_file
 
 
 @click.command("from-mesh", cls=Command, short_help="Print your running mesh as a scenario.")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from gossamer.cli.common.command_classes import Command
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.options import json_option
 from gossamer.cli.common.output import note, print_json

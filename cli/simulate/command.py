@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from gossamer.cli.common.command_classes import Command
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.completion import plain_names, suggest_files
 from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.options import json_option

@@ -16,8 +16,9 @@ from rich.text import Text
 from gossamer.cli.commands.lookup import PLACE, address, remark, sort_failing_first
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.output import age, moment
-from gossamer.cli.top._mesh import MeshView
 from gossamer.peers.system.inputs import Json
+
+from ._screen_data import MeshView
 
 LEFT, DEAD = "○", "✕"
 _HELP = (

@@ -10,8 +10,8 @@ from typing import Any, Self
 
 import click
 
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
-from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import failing_first_option, namespace_option, peer_option
 from gossamer.cli.common.output import console, terminal
@@ -44,8 +44,8 @@ def top(failing_first: bool, peer: PeerAt) -> None:
         )
     from rich.live import Live
 
-    from ._mesh import MeshView
     from ._screen import Screen
+    from ._screen_data import MeshView
 
     mesh = MeshView(PeerClient(peer))
     mesh.start_polling()

@@ -1,4 +1,4 @@
 """Dissemination: updates spread first along a tree, then in gossip rounds."""
 
-from ._broadcast import Broadcaster as Broadcaster, UnknownUpdates as UnknownUpdates
 from ._rumors import MEMBERSHIP as MEMBERSHIP, REGISTRY as REGISTRY, UNKNOWN as UNKNOWN
+from ._tree_broadcast import Broadcaster as Broadcaster, UnknownUpdates as UnknownUpdates

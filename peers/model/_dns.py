@@ -8,8 +8,8 @@ from typing import cast
 from gossamer.gossip import Address, late_dataclass, show_value
 from gossamer.peers.system.inputs import read_duration
 
-from ._checks import one_name
 from ._errors import ConfigError
+from ._validation import one_name
 
 # A day. Clients that may cache for longer can use a hosts file instead.
 _TTL_MOST = 86_400

@@ -8,14 +8,14 @@ from typing import Annotated, Literal, NamedTuple, Self, TypedDict, get_args
 from gossamer.gossip import late_dataclass
 
 from ._arguments import check_arguments
-from ._checks import check_text, one_name
 from ._documents import Moment
 from ._errors import BadInput, shorten
 from ._instance import read_moment, show_moment
 from ._limits import KV_KEY_BYTES, NAMESPACE_LENGTH, SERVICE_LENGTH
 from ._namespaces import split_name
 from ._registration import Copyable
-from ._traffic import TRAFFIC_KEYS
+from ._traffic_rules import TRAFFIC_KEYS
+from ._validation import check_text, one_name
 
 EventKind = Literal["instance", "member", "key", "peer", "missed"]
 """`peer` means the peer itself; `missed` means that earlier events are lost."""

@@ -9,7 +9,6 @@ from typing import Any, NamedTuple, Self, Unpack
 from gossamer.gossip import Reason, format_address, late_dataclass
 
 from ._address import numeric
-from ._checks import check_port, check_scheme, escape_path
 from ._documents import CheckJson, DoubtJson, InstanceJson, OverrideJson, ReasonJson, SummaryJson
 from ._errors import BadInput, shorten
 from ._registration import (
@@ -20,6 +19,7 @@ from ._registration import (
     KnownStatus,
     Registration,
 )
+from ._validation import check_port, check_scheme, escape_path
 
 NO_PORTS: Mapping[str, int] = MappingProxyType({})
 

@@ -6,12 +6,12 @@ from typing import Annotated, Literal, Self, TypedDict
 
 from gossamer.gossip import Reason, late_dataclass
 
-from ._checks import check_text, check_visible
 from ._documents import Moment
 from ._errors import BadInput, TooLarge
 from ._instance import Instance, read_moment, show_moment
 from ._limits import KEY_BYTES, KV_KEY_BYTES
 from ._namespaces import check_subject
+from ._validation import check_text, check_visible
 
 DEFAULT_TYPE = "application/octet-stream"
 TEXT_TYPE = "text/plain; charset=utf-8"

@@ -9,12 +9,12 @@ from typing import Annotated, NamedTuple, Self, TypedDict, TypeVar, overload
 from gossamer.gossip import Reason
 
 from ._arguments import check_arguments
-from ._checks import check_pair, check_text, one_name
 from ._documents import LookupJson
 from ._errors import BadInput, shorten
 from ._instance import Instance, ServiceSummary, read_reasons, show_reasons
 from ._limits import TAG_LENGTH, ZONE_LENGTH
 from ._member import MemberInfo
+from ._validation import check_pair, check_text, one_name
 
 
 # To add a filter, also add it to `Filter`, to the parameters in `fronts/native/_read_routes.py`,

@@ -6,9 +6,9 @@ has a slash, so the registry needs no other distinction.
 
 from collections.abc import Callable, Iterable
 
-from ._checks import check_name, check_names, check_visible, one_name
 from ._errors import BadInput
 from ._limits import NAMESPACE_LENGTH
+from ._validation import check_name, check_names, check_visible, one_name
 
 ALL_NAMESPACES = "*"
 """Stands for all namespaces in a list of services."""

@@ -13,8 +13,8 @@ from typing import (
 
 from gossamer.gossip import late_dataclass
 
-from ._checks import check_seconds, check_whole
 from ._registration import RegistrationFields
+from ._validation import check_seconds, check_whole
 
 if TYPE_CHECKING:
     from ._instance import Instance

@@ -258,9 +258,9 @@ class ChangedFields(_Values, total=False):
     address: str
 
 
-# To add a field, write its check in `_checks.py`, and call it in `registry/_registration.py`; add
-# the field at the end of `RecordTail` (`registry/_extensions.py`) with a default, and as a property
-# of `Record`; and add it to `Instance` and `InstanceJson`. The 14 items before the tail are frozen.
+# To add a field, write its check in `_validation.py`, and call it in `registry/_record_builder.py`.
+# Add it with a default at the end of `RecordExtensions` (`records/_extensions.py`), and as a
+# property of `Record`, since the 14 items before are frozen; then to `Instance` and `InstanceJson`.
 class RegistrationFields(_Values, total=False):
     """The keyword arguments of methods such as `peer.register("orders", port=8080)`.
 

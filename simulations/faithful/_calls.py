@@ -22,7 +22,7 @@ from gossamer.peers.state.registry import Registry
 from gossamer.simulations.report import SHORTEST_OUTAGE, CallSeries, Outage, Reach
 from gossamer.simulations.scenario import Scenario, ServiceCaller
 
-from ._lookups import Answer
+from ._lookup_accuracy import Answer
 from ._world import World
 
 # The most used services of the workload whose calls are measured; a workload can have 100,000.

@@ -19,7 +19,7 @@ from gossamer.simulations._shared import Progress, Watcher
 from gossamer.simulations.report import SimulationReport, Spread, Starts, Work, check_expectations
 from gossamer.simulations.scenario import Scenario, peer_zones
 
-from ._measures import Measures
+from ._measurement_dispatch import Measures
 from ._network_model import network_rules
 from ._samples import EventPeriods, Sampler, TrafficMeter
 from ._theory import theory

@@ -14,8 +14,8 @@ from gossamer.simulations.scenario import Scenario
 
 from ._calls import Calls
 from ._detection import AccusationCounter
-from ._lookups import AnswerChecks, LookupTallies, WrongKind
-from ._measures import Measures
+from ._lookup_accuracy import AnswerChecks, LookupTallies, WrongKind
+from ._measurement_dispatch import Measures
 from ._truth import ALIVE, DEAD, LEFT, SUSPECT
 from ._world import World
 

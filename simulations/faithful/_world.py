@@ -17,7 +17,7 @@ from gossamer.simulations.scenario import (
     peer_zones,
 )
 
-from ._measures import Measures
+from ._measurement_dispatch import Measures
 from ._truth import GroundTruth, Reachability, peer_address
 
 T = TypeVar("T")

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 from gossamer.gossip import GossipConfig
 
-from ._wave import LatencyModel, Seconds, membership_rule, spread
+from ._rumor_spread import LatencyModel, Seconds, membership_rule, spread
 
 # Up to this number of peers, the place of each one in its list is drawn. In larger meshes, the
 # first few accusers, which alone matter, arrive as a Poisson process.

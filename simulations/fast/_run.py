@@ -29,9 +29,9 @@ from gossamer.simulations.report import (
 from gossamer.simulations.scenario import CrashAction, CutAction, Scenario
 
 from ._detection import CrashTimes, detect
-from ._situation import Situation, read_config, read_situation
-from ._sizes import measure_sizes, traffic
-from ._wave import LatencyModel, RumorRule, Seconds, registry_rule, spread
+from ._rumor_spread import LatencyModel, RumorRule, Seconds, registry_rule, spread
+from ._supported_faults import Situation, read_config, read_situation
+from ._traffic_estimate import measure_sizes, traffic
 
 # The changes of a scenario are alike, so only some are computed: this many peers in all, but at
 # least 3 changes and at most 200.

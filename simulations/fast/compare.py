@@ -19,7 +19,7 @@ from gossamer.simulations import ConstantLatency, Loss, Mesh, SimulatedPeer, Uni
 from gossamer.simulations.scenario import Latency, NetworkSettings
 
 from ._detection import detect
-from ._wave import LatencyModel, registry_rule, spread
+from ._rumor_spread import LatencyModel, registry_rule, spread
 
 _WITHIN = 0.10
 _LOSS = 0.1

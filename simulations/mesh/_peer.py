@@ -22,9 +22,9 @@ from gossamer.gossip import (
 from gossamer.simulations._shared import also_named
 from gossamer.simulations.network import Address, StreamEnd
 
-from ._conversation import Conversation, Conversations
 from ._costs import Costs
 from ._inbox import Inbox, Processor
+from ._stream_exchanges import Conversation, Conversations
 
 if TYPE_CHECKING:
     from ._mesh import Mesh

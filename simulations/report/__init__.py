@@ -1,5 +1,9 @@
 """The results of simulations: data, files, plots, and findings in words."""
 
+from ._convergence_summary import (
+    accused_finding as accused_finding,
+    speed_findings as speed_findings,
+)
 from ._expectations import check_expectations as check_expectations
 from ._files import (
     document_text as document_text,
@@ -19,7 +23,7 @@ from ._panels import (
     slices as slices,
     tree_time as tree_time,
 )
-from ._report import (
+from ._results import (
     SHORTEST_OUTAGE as SHORTEST_OUTAGE,
     Advice as Advice,
     CallSeries as CallSeries,
@@ -46,7 +50,6 @@ from ._report import (
     Traffic as Traffic,
     Work as Work,
 )
-from ._speed import accused_finding as accused_finding, speed_findings as speed_findings
 from ._style import (
     BLUE as BLUE,
     GREEN as GREEN,

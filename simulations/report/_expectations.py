@@ -5,7 +5,7 @@ from math import ceil
 
 from gossamer.simulations.scenario import Expectation
 
-from ._report import Checked, LookupTotals, ServiceLookups, SimulationReport
+from ._results import Checked, LookupTotals, ServiceLookups, SimulationReport
 
 
 def check_expectations(wanted: Sequence[Expectation], report: SimulationReport) -> list[Checked]:

@@ -11,7 +11,7 @@ from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 
 from gossamer.simulations._shared import MissingExtra
 
-from ._report import SimulationReport
+from ._results import SimulationReport
 
 Part = TypeVar("Part")
 

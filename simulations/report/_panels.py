@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from gossamer.simulations.scenario import Zone, peer_zones
 
 from ._figure_layout import RIGHT, Panel, Sign
-from ._report import Convergence, Happening, Series, SimulationReport, Theory
+from ._results import Convergence, Happening, Series, SimulationReport, Theory
 from ._style import (
     BLUE,
     INK,

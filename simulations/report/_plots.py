@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from ._calls import call_bands, calls_panel
-from ._events import ROW, draw_events, mark, place
+from ._call_bands import call_bands, calls_panel
+from ._event_markers import ROW, draw_events, mark, place
 from ._figure_layout import EDGE, LEFT, RIGHT, LineStyle, Panel, Sign, stack
 from ._panels import (
     count_panel,
@@ -19,7 +19,7 @@ from ._panels import (
     tree_time,
     wrong_panel,
 )
-from ._report import SimulationReport
+from ._results import SimulationReport
 from ._style import BLUE, GREEN, INK, ORANGE, WIDTH
 from ._verdict import left_out_finding, reach_findings
 from ._wording import (

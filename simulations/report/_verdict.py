@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from ._report import SHORTEST_OUTAGE, Outage, Reach, SimulationReport
+from ._results import SHORTEST_OUTAGE, Outage, Reach, SimulationReport
 from ._wording import listed, percent
 
 # Two outages are one if they share this much of the longer one, or all but these seconds.

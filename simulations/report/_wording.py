@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from math import floor, log10
 from textwrap import wrap
 
-from ._report import Series, SimulationReport
+from ._results import Series, SimulationReport
 
 
 def duration(seconds: float | None) -> str:

@@ -16,8 +16,8 @@ from gossamer.simulations._shared import read_file
 from ._events import DAY, EVENT_LIMIT, MINUTE_MS, PlannedMesh, read_events
 from ._expectations import read_expectations
 from ._groups import PEER_LIMIT, ZONE_LIMIT, host_blocks, is_group_word, zone_blocks
-from ._mesh import take_mesh
 from ._model import Latency, NetworkSettings, Scenario, Value, WorkloadSettings, Zone, ZonePath
+from ._other_mesh import take_mesh
 from ._parameters import LATENCY, NETWORK, SETTINGS, WORKLOAD, apply, own_parameters, text_of
 from ._services import read_callers, read_services
 from ._table import ScenarioError, Table, ValueSource, shown, suggestion

@@ -22,8 +22,10 @@ _MOVED = {
     "catalog": "model.api",
     "catalog._catalog": "model.api._protocols",
     "encryption": "runtime.encryption",
+    "encryption._key_decisions": "runtime.encryption._signed_key_orders",
     "health": "runtime.health",
     "health._check": "runtime.health._base",
+    "model._traffic": "model._traffic_rules",
     "peer": "runtime.peer",
     "peer._watch": "runtime.peer._watches",
     "selection": "balancing.policies",
@@ -33,6 +35,7 @@ _MOVED = {
 _PATHS = {_PEERS + earlier: _PEERS + present for earlier, present in sorted(_MOVED.items())} | {
     "gossamer.gossip.basis": "gossamer.gossip.util",
     "gossamer.gossip.replication._own_part": "gossamer.gossip.replication._local_state",
+    "gossamer.simulations.report._report": "gossamer.simulations.report._results",
 }
 
 

@@ -12,7 +12,7 @@ from trio.testing import MockClock
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
 from gossamer.cli.commands.kv import kv
-from gossamer.cli.exec._running_peer import RunningPeer
+from gossamer.cli.exec._with_running_peer import RunningPeer
 from gossamer.cli.gateways.command import render
 from gossamer.client import Client
 from gossamer.peers.model import Unavailable, format_address

@@ -17,13 +17,13 @@ from gossamer.gossip import (
 from gossamer.gossip.envelope import ChecksumSeal
 from gossamer.gossip.messages import Ping, encode_body, encode_delta
 from gossamer.peers import BadInput, Conflict
-from gossamer.peers.runtime.encryption._key_decisions import (
+from gossamer.peers.runtime.encryption._key_records import KeyRecord
+from gossamer.peers.runtime.encryption._signed_key_orders import (
     PLAIN_NAMED,
     KeyDecision,
     KeyDecisions,
     KeyVerb,
 )
-from gossamer.peers.runtime.encryption._key_records import KeyRecord
 from gossamer.peers.state.records import KEYS_RECORD
 from gossamer.simulations import Kind, Mesh, Packet, SimulatedPeer
 

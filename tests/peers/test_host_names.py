@@ -11,7 +11,7 @@ from virtual.whole_peers import Town, open_town, until
 
 from gossamer.peers import Peer
 from gossamer.peers.runtime.health import CheckTarget
-from gossamer.peers.runtime.peer._instance_addresses import choose_ip
+from gossamer.peers.runtime.peer._instance_dns_refresh import choose_ip
 
 MINUTE = 60.0
 

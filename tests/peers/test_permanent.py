@@ -215,7 +215,7 @@ async def test_a_peer_that_was_cut_off_neither_ends_it_nor_takes_it_down(
     async def fail(*_: object) -> str:
         raise CheckFailed("no route")
 
-    monkeypatch.setattr("gossamer.peers.runtime.health._permanent_checks._Confined.run", fail)
+    monkeypatch.setattr("gossamer.peers.runtime.health._portable_check_rules._Confined.run", fail)
     one, two, three = await town.start_many(3)
     one.register("db", **DB, checks=[{"tcp": True, "deregister_after": 5}])
     await until(lambda: status(three) == "UP", 2)
@@ -332,7 +332,7 @@ async def test_a_disk_older_than_any_removal_brings_nothing_back_to_a_mesh_that_
     exists: bool,
 ) -> None:
     """Removals stay for 5 s here, and a peer that is 5 s older has run on."""
-    monkeypatch.setattr("gossamer.peers.state.registry._permanent._TOGETHER_MS", 5000)
+    monkeypatch.setattr("gossamer.peers.state.registry._permanent_placement._TOGETHER_MS", 5000)
     settings = {"registry": {"override_kept_for": 5.0}, "protocol": {"part_for": 5.0}}
     two = await town.start(2, join=(), **settings)
     settings |= {"join": [f"10.0.0.2:{PORT}"]}

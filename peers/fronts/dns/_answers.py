@@ -54,7 +54,7 @@ from ._records import (
     services,
     texts,
 )
-from ._replies import ASKED, AUTHORITATIVE, RECURSION_OFFERED, DnsRecord, DnsReply, encode
+from ._reply_cache import ASKED, AUTHORITATIVE, RECURSION_OFFERED, DnsRecord, DnsReply, encode
 
 _log = logging.getLogger("gossamer.dns")
 

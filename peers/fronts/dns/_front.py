@@ -13,7 +13,7 @@ from gossamer.peers.model.api import Kind, Metric, Statistic, counter, family, g
 from gossamer.peers.system.process import open_listeners
 
 from ._answers import DnsAnswers
-from ._replies import ReadyAnswers
+from ._reply_cache import ReadyAnswers
 from ._responder import DnsResponder, Recursors, ResponseRateLimiter
 from ._transports import PlainSocket, TcpConnections, UdpServer, most_connections, open_datagrams
 

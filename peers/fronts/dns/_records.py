@@ -12,7 +12,7 @@ from gossamer.peers.model import Instance, Lookup
 
 from ._messages import encode_name
 from ._names import AskedService
-from ._replies import ASKED, DnsRecord, encode
+from ._reply_cache import ASKED, DnsRecord, encode
 
 Offered = Sequence[tuple[Instance, int]]
 """Instances, each with the requested port."""

@@ -16,7 +16,7 @@ from gossamer.peers.system.process import open_socket
 
 from ._answers import DnsAnswers, Later
 from ._messages import HEAD, MOST_BY_TCP, DnsQuery, DnsRefusal, MessageStream, read_query, refuse
-from ._replies import DnsReply, ReadyAnswers, ask_by_tcp
+from ._reply_cache import DnsReply, ReadyAnswers, ask_by_tcp
 
 # Protection against forged addresses
 #

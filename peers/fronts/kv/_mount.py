@@ -56,7 +56,7 @@ from gossamer.peers.system.http import (
     translating,
 )
 
-from ._answers import EncodedList, ListCache, ListQuery, encode_event
+from ._json_cache import EncodedList, ListCache, ListQuery, encode_event
 
 WHY = (
     "in a partition the mesh would give a lock to both sides; use a lease of"

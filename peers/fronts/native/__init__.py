@@ -1,5 +1,5 @@
 """The native HTTP interface: a mount under /v1/ and /health/."""
 
-from ._follow import FollowMount as FollowMount
+from ._attach_stream import FollowMount as FollowMount
 from ._mount import NativeMount as NativeMount
 from ._shared import NativeLimits as NativeLimits

@@ -24,7 +24,7 @@ from ._conflicts import left_out_metric
 if TYPE_CHECKING:
     from gossamer.peers.system.grpc import GrpcStream
 
-    from ._discovery import Discovery
+    from ._push import Discovery
 
 _SERVICE = "/envoy.service.discovery.v3.AggregatedDiscoveryService"
 _STATISTICS = (
@@ -87,7 +87,7 @@ class XdsFront:
 
 def _load() -> "type[Discovery]":
     try:
-        from ._discovery import Discovery
+        from ._push import Discovery
     except ModuleNotFoundError as error:
         if (error.name or "").partition(".")[0] not in {"envoy", "google"}:
             raise

@@ -17,7 +17,7 @@ from gossamer.gossip import (
     measured as measured,
 )
 
-from ._fields import (
+from ._keyword_arguments import (
     DeregisterFields as DeregisterFields,
     EndFields as EndFields,
     OverrideFields as OverrideFields,

@@ -33,7 +33,7 @@ from gossamer.peers.model import (
     spelled_out,
 )
 
-from ._fields import DeregisterFields, OverrideFields, PutAllFields, PutFields
+from ._keyword_arguments import DeregisterFields, OverrideFields, PutAllFields, PutFields
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -36,7 +36,7 @@ from gossamer.gossip import (
 from gossamer.peers.model import BadInput, ConfigError
 from gossamer.peers.system.files import SecretFiles, remove_leftovers, write_whole
 
-from ._key_decisions import KeyDecisions, parse_decisions
+from ._signed_key_orders import KeyDecisions, parse_decisions
 
 _FILES = SecretFiles(
     "key_file",

@@ -22,7 +22,7 @@ from gossamer.gossip import (
 )
 from gossamer.peers.state.records import FORM, KEYS_RECORD, RecordUnknown
 
-from ._key_decisions import KeyDecisions, Named, named, parse_decisions
+from ._signed_key_orders import KeyDecisions, Named, named, parse_decisions
 
 # A full ring and all decisions take less than 2,000 bytes.
 _RECORD_LIMIT = 4096

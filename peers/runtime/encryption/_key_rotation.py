@@ -33,9 +33,9 @@ from gossamer.peers.model import BadInput, Conflict, GossamerError, KeysInUse, K
 from gossamer.peers.state.records import KEYS_RECORD, RecordRefused
 from gossamer.peers.system.log import logger
 
-from ._key_decisions import PLAIN_NAMED, KeyDecision, KeyDecisions, KeyVerb, Named
 from ._key_records import KeyRecord, KeysOfOthers, decode_key_record
 from ._key_report import name_some, report, summarize
+from ._signed_key_orders import PLAIN_NAMED, KeyDecision, KeyDecisions, KeyVerb, Named
 
 if TYPE_CHECKING:
     from gossamer.gossip.envelope.keyed_seal import KeyedSeal

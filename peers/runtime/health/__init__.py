@@ -27,7 +27,7 @@ from ._kinds import (
     TtlCheck as TtlCheck,
     UdpCheck as UdpCheck,
 )
-from ._permanent_checks import read_portable as read_portable
+from ._portable_check_rules import read_portable as read_portable
 from ._runner import (
     CheckedInstance as CheckedInstance,
     CheckStates as CheckStates,

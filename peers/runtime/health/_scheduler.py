@@ -38,7 +38,7 @@ from gossamer.peers.system.process import Supervisor
 from ._definition import read_checks, write_checks
 from ._function import FunctionCheck
 from ._kinds import CommandCheck, TtlCheck
-from ._permanent_checks import Resolve, is_written_as, read_portable, write_portable
+from ._portable_check_rules import Resolve, is_written_as, read_portable, write_portable
 from ._runner import CheckResult, CheckRunner, CheckStates, gravest
 
 

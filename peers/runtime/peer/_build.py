@@ -41,7 +41,7 @@ from gossamer.peers.system.process import Supervisor
 from ._address_watch import AddressWatch
 from ._driver import PauseSwitch
 from ._fronts_and_sources import bind_error, check_fronts, is_taken
-from ._instance_addresses import HostNameWatch
+from ._instance_dns_refresh import HostNameWatch
 from ._lazy_checks import LazyChecks
 from ._lifecycle import Lifecycle
 from ._observers import (

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from gossamer.peers.runtime.health import CheckScheduler
     from gossamer.peers.state.registry import PermanentInstances
 
-    from ._instance_addresses import Resolve
+    from ._instance_dns_refresh import Resolve
 
 
 class LazyChecks:

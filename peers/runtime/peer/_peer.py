@@ -26,14 +26,14 @@ from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.wiring import LazyStore
 from gossamer.peers.system.process import when_forked
 
-from ._actions import Actions
 from ._durability import hand_over, securing
 from ._info import KEYS, each_member, identity, report
 from ._key_values import KeyValues
 from ._lazy_checks import LazyChecks
 from ._lifecycle import Lifecycle
-from ._lookups import Lookups
+from ._read_api import Lookups
 from ._traffic_rules import TrafficRules
+from ._write_api import Actions
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.encryption import KeyActions, Keys

@@ -16,6 +16,6 @@ from ._database import (
     WriteBatch as WriteBatch,
 )
 from ._disk_writer import DiskWriter as DiskWriter
-from ._extra_parts import Definitions as Definitions
+from ._local_metadata import Definitions as Definitions
 from ._opening import EarlierLife as EarlierLife, Worker as Worker, open_file as open_file
 from ._restored_mesh import RestoredMesh as RestoredMesh

@@ -38,7 +38,7 @@ from gossamer.peers.system.process import Supervisor, when_forked
 from ._data_directory import DataDirectory
 from ._database import PartChange, WriteBatch
 from ._downgrade_copy import KeptFile, marked_parts, renew_offers
-from ._extra_parts import (
+from ._local_metadata import (
     CHECKS,
     DEPARTED,
     MESH,

@@ -47,7 +47,7 @@ from ._database import (
     numbered,
     set_aside,
 )
-from ._extra_parts import CHECKS, NOOPS, UNPLACED
+from ._local_metadata import CHECKS, NOOPS, UNPLACED
 
 KEPT_NAME = f"{NAME}.kept"
 _MARK = "\nkept "

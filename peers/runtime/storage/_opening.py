@@ -36,7 +36,7 @@ from ._database import (
     set_aside,
 )
 from ._downgrade_copy import KEPT_NAME, KeptFile, renew_offers, with_dropped
-from ._extra_parts import DEPARTED, UNPLACED, key_records, mesh_of, unplaced_age
+from ._local_metadata import DEPARTED, UNPLACED, key_records, mesh_of, unplaced_age
 from ._restored_mesh import RestoredMesh
 
 T = TypeVar("T")

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from ._attached_kv import (
         AttachedKeyValues as AttachedKeyValues,
     )
-    from ._attachment import (
+    from ._attachment_state import (
         AttachedWatch as AttachedWatch,
     )
     from ._clients import (

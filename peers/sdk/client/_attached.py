@@ -42,7 +42,7 @@ from gossamer.peers.system.inputs import Credentials, EventStreamParser, Json, c
 from . import _requests as questions
 from ._attached_kv import AttachedKeyValues, AwaitedKeyValues
 from ._attached_services import AttachedServices
-from ._attachment import Attachment, request_method, seconds
+from ._attachment_state import Attachment, request_method, seconds
 from ._blocking_http import ConnectionSettings, why
 from ._failover import AccessDenied, PeerFailover, Unreachable, refusal
 from ._leases import running_loop

@@ -15,7 +15,7 @@ from gossamer.peers.model import (
 )
 
 from . import _kv_requests as key_questions
-from ._attachment import AttachedWatch, Attachment, is_name, request_method, seconds
+from ._attachment_state import AttachedWatch, Attachment, is_name, request_method, seconds
 from ._replica import Topic
 
 

@@ -37,7 +37,7 @@ from gossamer.peers.model import (
 from gossamer.peers.system.inputs import Json, routes
 
 from . import _requests as questions
-from ._attachment import AttachedWatch, Attachment, is_name, request_method, seconds
+from ._attachment_state import AttachedWatch, Attachment, is_name, request_method, seconds
 from ._failover import NoAnswer
 from ._leases import TTL, Lease, read_plan, registration
 from ._peer_connection import log

@@ -1,6 +1,6 @@
 """The services and keys that an attached program follows, in its own memory; free of I/O.
 
-`peers/fronts/native/_follow.py` describes topics and the lines that fill them.
+`peers/fronts/native/_attach_stream.py` describes topics and the lines that fill them.
 
 - The lines of a batch take effect together, at its end.
 - Lookups read `up` and `every` without a lock; all changes are made under `lock`, which nobody

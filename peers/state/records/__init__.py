@@ -75,7 +75,7 @@ from ._record_format import (
     renewed as renewed,
     report_key as report_key,
 )
-from ._replication import (
+from ._replication_protocol import (
     MemberFromDisk as MemberFromDisk,
     Replication as Replication,
     StateFromDisk as StateFromDisk,

@@ -46,7 +46,7 @@ from ._families import (
     read_items,
     read_whole,
 )
-from ._replication import Replication
+from ._replication_protocol import Replication
 from ._stamps import corrected_stamp, written_at
 
 _ITEMS = 3

@@ -16,28 +16,29 @@ From a received record to the lookup:
 From `register` to the wire:
 
     _registry             the methods for users and for the driver
-    _resolve              finds the instance that a call names
-    _registration         checks the values, and makes the record
-    _actions              decides what to publish, and with which stamp
+    _find_instance        finds the instance that a call names
+    _record_builder       checks the values, and makes the record
+    _write_api            decides what to publish, and with which stamp
     _own_records          publishes this peer's records within their quota, and renews _leases
     _remote_op_queue      publishes changes for other owners' instances, until these adopt them
 
 When other things change:
 
     _reconcile            keeps this peer's records in line with those of other peers
-    _permanent            takes over the instances that belong to no peer
+    _permanent_placement  takes over the instances that belong to no peer
     _self_preservation    keeps the instances of lost peers after a mass loss; _mass_loss ends that
     _recovery             restores this peer's instances after a restart
     _readiness            says whether lookups show all records that have arrived
     _tombstones           remembers removals, for other peers that restart with ended instances
-    _returning_owners     hides the instances of an owner that is back, until its changes are here
+    _hide_until_synced    hides the instances of an owner that is back, until its changes are here
     _quarantine           sets aside records on which this peer's code fails
     _statistics           lists the metrics
 """
 
 from ._change_notifier import InstanceChange as InstanceChange, Subscription as Subscription
+from ._find_instance import check_stamp as check_stamp
 from ._lookup_index import DegradedAnswers as DegradedAnswers, bare as bare
-from ._permanent import PermanentInstances as PermanentInstances
+from ._permanent_placement import PermanentInstances as PermanentInstances
 from ._reconcile import (
     Contested as Contested,
     Lapsed as Lapsed,
@@ -47,4 +48,3 @@ from ._reconcile import (
     Withdrawn as Withdrawn,
 )
 from ._registry import Registry as Registry
-from ._resolve import check_stamp as check_stamp

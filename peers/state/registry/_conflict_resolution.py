@@ -39,6 +39,7 @@ from gossamer.peers.state.records import (
 )
 
 from ._entry import Decision, Entry, Owner, OwnerStatus, Rank, Variants
+from ._hide_until_synced import ReturningOwners
 from ._lookup_index import LookupIndex
 from ._overrides import Expiries, Maintenances, show
 from ._quarantine import QuarantinedRecords
@@ -52,7 +53,6 @@ from ._record_reader import (
     RecordReader,
     RemoteOpRecords,
 )
-from ._returning_owners import ReturningOwners
 from ._tombstones import InstanceTombstones
 
 

@@ -39,10 +39,10 @@ from gossamer.peers.state.records import (
 )
 
 from ._change_notifier import Subscription
+from ._find_instance import check_stamp
 from ._lookup_index import Snapshot
 from ._reconcile import Notify
-from ._registration import read_override, read_registration
-from ._resolve import check_stamp
+from ._record_builder import read_override, read_registration
 from ._statistics import registry_metrics
 from ._wiring import RegistryObjects, handle_event, run_due, update_reasons
 

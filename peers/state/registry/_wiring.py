@@ -40,23 +40,23 @@ from gossamer.peers.state.records import (
     report_key,
 )
 
-from ._actions import InstanceActions
 from ._change_notifier import ChangeNotifier, Subscriptions
 from ._conflict_resolution import RegistryView
+from ._find_instance import InstanceFinder
 from ._leases import ForwardedHeartbeats
 from ._mass_loss import AcceptedLosses, PreservedInstances, SuspectedPartition
 from ._overrides import Maintenances
 from ._own_records import DefaultAddress, OwnRecords
-from ._permanent import PermanentInstances
+from ._permanent_placement import PermanentInstances
 from ._readiness import Readiness
 from ._reconcile import Notify, OwnRecordReconciler
 from ._record_reader import PropagationDelays
 from ._recovery import InstanceRecovery
 from ._remote_op_queue import RemoteOpQueue
-from ._resolve import InstanceFinder
 from ._self_preservation import SelfPreservation
 from ._statistics import HasCounters
 from ._tombstones import InstanceTombstones
+from ._write_api import InstanceActions
 
 
 class RegistryObjects:

@@ -12,7 +12,7 @@ from ._access_control import (
     current_caller_anew as current_caller_anew,
     require_reading as require_reading,
 )
-from ._handlers import (
+from ._handler_tools import (
     SECURING as SECURING,
     is_excluded as is_excluded,
     next_event as next_event,

@@ -1,7 +1,7 @@
 """The peer's log: its sentences, and the limits that keep it small."""
 
 from ._handlers import LOGGERS as LOGGERS, log_thread as log_thread
-from ._limits import (
+from ._rate_limits import (
     Line as Line,
     LineLimits as LineLimits,
     keep_log as keep_log,

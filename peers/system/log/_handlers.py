@@ -17,7 +17,7 @@ from queue import Full, Queue
 from threading import Event, Thread, local
 from typing import Any
 
-from ._limits import limit_lines, origin
+from ._rate_limits import limit_lines, origin
 
 # Trio itself logs why a listener of the HTTP interface cannot accept a connection.
 LOGGERS = (

@@ -20,7 +20,7 @@ from ._resource_shortage import (
     take_descriptors as take_descriptors,
     warn as warn,
 )
-from ._supervisor import (
+from ._task_supervisor import (
     Supervisor as Supervisor,
     describe_fault as describe_fault,
     ends_peer as ends_peer,

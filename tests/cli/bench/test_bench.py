@@ -6,7 +6,7 @@ import pytest
 from real.command_line import gossamer
 
 from gossamer.cli.bench.cost import _divide, _PhaseWork
-from gossamer.cli.bench.process import real_mesh
+from gossamer.cli.bench.peer_processes import real_mesh
 from gossamer.simulations import Costs
 
 

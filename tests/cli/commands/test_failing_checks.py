@@ -9,8 +9,8 @@ from virtual.canned_peer import canned_peer
 
 from gossamer.cli.common.client import PeerClient, read_peer
 from gossamer.cli.common.failures import NegativeAnswer
-from gossamer.cli.top._mesh import MeshView
 from gossamer.cli.top._screen import Screen
+from gossamer.cli.top._screen_data import MeshView
 
 SINCE = "2026-01-31T11:59:00.000Z"
 OUTPUT = "GET http://10.77.0.5:8080/health answered 500 Internal Server Error: the pool is empty"

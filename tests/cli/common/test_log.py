@@ -14,7 +14,7 @@ import trio.lowlevel
 from trio.testing import MockClock
 
 from gossamer.cli.common.log import LogSettings, configure_logging
-from gossamer.cli.common.streams import NonBlockingStream
+from gossamer.cli.common.standard_streams import NonBlockingStream
 from gossamer.gossip import Member, MemberFailed, MemberJoined, Status
 from gossamer.peers import ConfigError
 from gossamer.peers.system.log import keep_log, log_event

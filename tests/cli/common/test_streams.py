@@ -14,7 +14,7 @@ import pytest
 from real.command_line import LIMIT
 from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
 
-from gossamer.cli.common.streams import BUFFER_LIMIT, NonBlockingStream
+from gossamer.cli.common.standard_streams import BUFFER_LIMIT, NonBlockingStream
 
 pytestmark = pytest.mark.processes
 
@@ -141,7 +141,7 @@ def test_lines_that_nothing_reads_are_counted(stack: ExitStack) -> None:
 def test_a_warning_at_the_very_end_does_not_keep_the_process() -> None:
     """Python may warn while the interpreter ends, when no thread can start any more."""
     program = """
-from gossamer.cli.common.streams import never_wait
+from gossamer.cli.common.standard_streams import never_wait
 
 async def interrupted():
     pass

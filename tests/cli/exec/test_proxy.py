@@ -7,7 +7,7 @@ import pytest
 from real.command_line import gossamer
 from trio._core import _thread_cache
 
-from gossamer.cli.exec._proxy import run_envoy
+from gossamer.cli.exec._envoy_process import run_envoy
 
 
 @pytest.mark.processes

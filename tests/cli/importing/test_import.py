@@ -18,7 +18,6 @@ from trio.testing import MockClock
 from vendors.old_registry import ANSWERS, old_registry
 
 from gossamer.cli.importing._consul import Answer, ConsulRegistry
-from gossamer.cli.importing._entries import ForeignEntry
 from gossamer.cli.importing._eureka import (
     EurekaServers,
     ForeignRegistry,
@@ -27,6 +26,7 @@ from gossamer.cli.importing._eureka import (
 )
 from gossamer.cli.importing._eureka_listing import ForeignListing, Unreadable
 from gossamer.cli.importing._instance_copies import InstanceCopies
+from gossamer.cli.importing._listed_instances import ForeignEntry
 from gossamer.cli.importing._polling import UntimedCopies
 
 FIRST, SECOND, FOURTH = (f"192.0.2.{number}:orders:8080" for number in (1, 2, 4))

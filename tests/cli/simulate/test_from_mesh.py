@@ -9,7 +9,14 @@ import pytest
 from real.command_line import gossamer
 
 from gossamer import PeerConfig, run_in_thread
-from gossamer.cli.simulate._mesh_file import Mesh, Peer, RoundTrip, Service, left_out, mesh_file
+from gossamer.cli.simulate._scenario_writer import (
+    Mesh,
+    Peer,
+    RoundTrip,
+    Service,
+    left_out,
+    mesh_file,
+)
 from gossamer.simulations.scenario import SERVICE_LIMIT, Scenario, load_scenario, peer_zones
 
 MINUTE = ("--set", "duration=12", "--set", "lost_at=2", "--set", "lost_for=2")
@@ -91,7 +98,7 @@ def test_services_that_one_fault_ends_are_kept_first(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """They are kept however many instances the others have, and the rest is named."""
-    monkeypatch.setattr("gossamer.cli.simulate._mesh_file.SERVICE_LIMIT", 2)
+    monkeypatch.setattr("gossamer.cli.simulate._scenario_writer.SERVICE_LIMIT", 2)
     services = [
         Service("web", {"x": 1, "y": 1}, frozenset("ac"), 2),
         Service("one-zone", {"x": 9}, frozenset("ab"), 2),

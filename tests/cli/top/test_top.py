@@ -18,8 +18,8 @@ from real.processes import GOSSAMER, Peers, eventually
 from rich.console import Console
 
 from gossamer.cli.common.client import PeerClient, read_peer
-from gossamer.cli.top._mesh import MeshView
 from gossamer.cli.top._screen import Screen
+from gossamer.cli.top._screen_data import MeshView
 from gossamer.cli.top.command import split_keys
 
 

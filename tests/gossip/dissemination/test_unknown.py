@@ -109,7 +109,7 @@ def test_unknown_updates_leave_known_ones_their_share() -> None:
 
 def test_what_is_kept_of_unknown_updates_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """At the limit, the origin that was silent longest is dropped."""
-    monkeypatch.setattr("gossamer.gossip.dissemination._broadcast._ORIGINS_LIMIT", 3)
+    monkeypatch.setattr("gossamer.gossip.dissemination._tree_broadcast._ORIGINS_LIMIT", 3)
     core = gossip("me")
     unknown = UnknownUpdates(core.inside.context, core.inside.broadcaster)
     for number in range(5):

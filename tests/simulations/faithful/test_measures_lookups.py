@@ -4,7 +4,7 @@ import pytest
 
 from gossamer.peers import Registration
 from gossamer.simulations import ConstantLatency
-from gossamer.simulations.faithful._lookups import AnswerChecks
+from gossamer.simulations.faithful._lookup_accuracy import AnswerChecks
 from gossamer.simulations.faithful._truth import Provider
 from gossamer.simulations.faithful._world import World
 from gossamer.simulations.scenario import Scenario

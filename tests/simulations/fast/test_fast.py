@@ -16,13 +16,19 @@ from hypothesis import given
 from hypothesis.strategies import DataObject, binary, data, integers
 
 from gossamer.gossip import GossipConfig
-from gossamer.gossip.dissemination._broadcast import children
+from gossamer.gossip.dissemination._tree_broadcast import children
 from gossamer.simulations import MissingExtra, simulate
 from gossamer.simulations.fast import run_fast
 from gossamer.simulations.fast._detection import detect
+from gossamer.simulations.fast._rumor_spread import (
+    LatencyModel,
+    Wave,
+    registry_rule,
+    spread,
+    tree_children,
+)
 from gossamer.simulations.fast._run import ChangeTimes
-from gossamer.simulations.fast._sizes import measure_sizes
-from gossamer.simulations.fast._wave import LatencyModel, Wave, registry_rule, spread, tree_children
+from gossamer.simulations.fast._traffic_estimate import measure_sizes
 from gossamer.simulations.fast.compare import (
     Case,
     CurveRow,

@@ -14,8 +14,8 @@ from gossamer.simulations.report import (
     SimulationReport,
     style,
 )
-from gossamer.simulations.report._calls import MOST, call_bands
-from gossamer.simulations.report._events import place
+from gossamer.simulations.report._call_bands import MOST, call_bands
+from gossamer.simulations.report._event_markers import place
 from gossamer.simulations.report._plots import draw_calls
 
 SAMPLES = int(END / STEP)

@@ -10,7 +10,7 @@ from gossamer.gossip import Key, KeyRing, Observer
 from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.peers import GossamerError
 from gossamer.peers.runtime.encryption import Keys
-from gossamer.peers.runtime.encryption._key_decisions import KeyDecisions
+from gossamer.peers.runtime.encryption._signed_key_orders import KeyDecisions
 from gossamer.peers.state.records import KEYS_RECORD
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Mesh, SimulatedPeer

@@ -15,7 +15,7 @@ from envoy.service.discovery.v3.discovery_pb2 import (
 from google.protobuf.json_format import MessageToDict, ParseDict
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.xds._discovery import Discovery
+from gossamer.peers.fronts.xds._push import Discovery
 from gossamer.peers.runtime.access import Authenticator
 from gossamer.peers.system.grpc import GrpcCall, GrpcStream
 from gossamer.peers.system.http import HttpError, RemoteEnd

@@ -15,7 +15,7 @@ from envoy.service.discovery.v3.discovery_pb2 import DeltaDiscoveryRequest, Disc
 from google.protobuf.json_format import ParseDict
 from vendors import eureka, nacos_wire
 
-from gossamer.peers.fronts.xds._clients import KINDS
+from gossamer.peers.fronts.xds._client_streams import KINDS
 from gossamer.peers.fronts.xds._resources import CLUSTER
 from gossamer.peers.model import TRAFFIC_KEYS
 from gossamer.peers.system.http import HttpError, Route

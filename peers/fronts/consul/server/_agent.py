@@ -35,7 +35,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._catalog import check_joined
-from ._ids import OWN_MOST, IdIndex, may_change
+from ._local_id_index import OWN_MOST, IdIndex, may_change
 from ._mapping import (
     DATACENTER,
     Document,

@@ -7,7 +7,7 @@ import trio
 from gossamer.peers.model.api import Reading
 from gossamer.peers.system.http import Answer, Headers, HttpError, Pending, Query, Request, Response
 
-from ._lists import EncodedList, ListCache, ListQuery
+from ._catalog_json import EncodedList, ListCache, ListQuery
 from ._requests import read_flag, read_query, read_wait
 
 

@@ -43,9 +43,9 @@ from gossamer.peers.system.http import (
 
 from ._agent import Agent, Maintenance
 from ._catalog import CatalogHandlers, show_index
-from ._ids import IdIndex
+from ._catalog_json import ListCache
 from ._kv import WHY_NO_LOCKS, DeleteUnseen, KvHandlers
-from ._lists import ListCache
+from ._local_id_index import IdIndex
 from ._mapping import DATACENTER
 from ._nodes import Nodes
 from ._requests import in_slices, read_namespaces

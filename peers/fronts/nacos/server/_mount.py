@@ -24,9 +24,9 @@ from gossamer.peers.system.http import (
 
 from ._config_routes import ConfigurationRequests
 from ._config_store import ConfigStore
-from ._instances import InstanceRequests
 from ._login import NacosAccess
 from ._naming import Naming
+from ._naming_routes import InstanceRequests
 from ._protect_thresholds import ProtectThresholds
 from ._requests import (
     NAMESPACE,

@@ -27,7 +27,7 @@ from gossamer.peers.runtime.sources import (
 from gossamer.peers.system.inputs import at_home
 from gossamer.peers.system.log import logger
 
-from ._variables import Unclaimed, network_of, offers_of, share_ports
+from ._registrator_variables import Unclaimed, network_of, offers_of, share_ports
 
 # The oldest version with the fields used here, as in Docker 19.03 and Podman 3.
 _VERSION = 1, 40

@@ -11,8 +11,8 @@ from vendors.consul import Client, open_client
 from virtual.whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.fronts.consul.server._ids import IdIndex
-from gossamer.peers.fronts.consul.server._lists import ListCache, ListQuery
+from gossamer.peers.fronts.consul.server._catalog_json import ListCache, ListQuery
+from gossamer.peers.fronts.consul.server._local_id_index import IdIndex
 from gossamer.peers.fronts.consul.server._nodes import Nodes
 from gossamer.peers.model import Registration
 from gossamer.peers.runtime.access import Authenticator

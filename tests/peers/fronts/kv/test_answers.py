@@ -8,7 +8,7 @@ import trio
 from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer
-from gossamer.peers.fronts.kv._answers import SLICE_BYTES, EncodedList, ListCache, ListQuery
+from gossamer.peers.fronts.kv._json_cache import SLICE_BYTES, EncodedList, ListCache, ListQuery
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from samples.keys import key, ring
 from gossamer.gossip import PLAIN, KeyRing
 from gossamer.peers import BadInput, ConfigError, make_key, read_key_file, write_key_file
 from gossamer.peers.runtime.encryption import KeyFile
-from gossamer.peers.runtime.encryption._key_decisions import (
+from gossamer.peers.runtime.encryption._signed_key_orders import (
     PLAIN_NAMED,
     KeyDecision,
     KeyDecisions,

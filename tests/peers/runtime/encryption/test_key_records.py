@@ -6,14 +6,14 @@ import pytest
 from hypothesis import given, strategies as st
 
 from gossamer.gossip import PLAIN, RING_LIMIT, Key, Malformed, decode, encode
-from gossamer.peers.runtime.encryption._key_decisions import (
+from gossamer.peers.runtime.encryption._key_records import KeyRecord, decode_key_record
+from gossamer.peers.runtime.encryption._signed_key_orders import (
     PLAIN_NAMED,
     REMOVALS_LIMIT,
     KeyDecision,
     KeyDecisions,
     KeyVerb,
 )
-from gossamer.peers.runtime.encryption._key_records import KeyRecord, decode_key_record
 from gossamer.peers.state.records import RecordUnknown
 
 _named = st.one_of(

@@ -3,8 +3,8 @@
 from releases.recorded import recorded
 from samples.keys import key
 
-from gossamer.peers.runtime.encryption._key_decisions import KeyVerb
 from gossamer.peers.runtime.encryption._key_records import decode_key_record
+from gossamer.peers.runtime.encryption._signed_key_orders import KeyVerb
 
 
 def test_key_records_of_the_first_version_are_read() -> None:

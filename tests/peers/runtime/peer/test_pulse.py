@@ -37,7 +37,7 @@ async def peer(autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch) -> As
     """
     now = autojump_clock.current_time
     _present.set(LagWatch(now, time.thread_time, now))
-    monkeypatch.setattr("gossamer.peers.runtime.peer._lookups.time", now)
+    monkeypatch.setattr("gossamer.peers.runtime.peer._read_api.time", now)
     async with open_memory_network(random.Random(1)) as network:
         config = PeerConfig(name="a", bind="10.0.0.1:7940")
         async with open_peer(config, network=network.host("10.0.0.1"), wall=wall) as peer:

@@ -21,7 +21,7 @@ from gossamer.peers.runtime.storage import (
     WriteBatch,
 )
 from gossamer.peers.runtime.storage._downgrade_copy import KeptFile, with_dropped
-from gossamer.peers.runtime.storage._extra_parts import CHECKS, NOOPS, UNPLACED
+from gossamer.peers.runtime.storage._local_metadata import CHECKS, NOOPS, UNPLACED
 
 _LARGE = "x" * 10_000
 

@@ -26,7 +26,7 @@ from gossamer import (
 )
 from gossamer.balance import Balancer
 from gossamer.client import AccessDenied, AsyncAttachedPeer, Unreachable, attach
-from gossamer.peers.fronts.native import _follow
+from gossamer.peers.fronts.native import _attach_stream
 from gossamer.peers.model import Sample
 from gossamer.peers.sdk.client import _peer_connection, _replica
 
@@ -520,14 +520,14 @@ def test_a_forked_process_has_its_own_connection_and_instances(peer, program):
 
 
 def test_an_earlier_release_is_named(start, monkeypatch):
-    monkeypatch.setattr(_follow.FollowMount, "routes", lambda *_: [])
+    monkeypatch.setattr(_attach_stream.FollowMount, "routes", lambda *_: [])
     with pytest.raises(Unavailable, match="earlier release: upgrade it"):
         attach(http(start()), first_wait=20)
 
 
 def test_the_oldest_name_without_a_watch_is_dropped_at_the_limit(peer, program, monkeypatch):
     monkeypatch.setattr(_replica, "TOPICS_MOST", 2)
-    monkeypatch.setattr(_follow, "TOPICS_MOST", 2)
+    monkeypatch.setattr(_attach_stream, "TOPICS_MOST", 2)
     for name in "abc":
         peer.register(name, port=1)
     watches = [program.watch("a")]
@@ -539,14 +539,14 @@ def test_the_oldest_name_without_a_watch_is_dropped_at_the_limit(peer, program, 
 
 
 def test_a_peer_follows_a_limited_number_of_names(program, monkeypatch):
-    monkeypatch.setattr(_follow, "ALL_TOPICS_MOST", 1)
+    monkeypatch.setattr(_attach_stream, "ALL_TOPICS_MOST", 1)
     assert not program.lookup("a").degraded
     with pytest.raises(Unavailable, match="too many"):
         program.lookup("b")
 
 
 def test_it_works_where_the_stream_cannot_be_interrupted(start, stack, monkeypatch):
-    monkeypatch.setattr(_follow._Wake, "interrupt", lambda _: None)  # as behind a proxy
+    monkeypatch.setattr(_attach_stream._Wake, "interrupt", lambda _: None)  # as behind a proxy
     monkeypatch.setattr(_peer_connection, "_INTERRUPT", 0.01)
     program = stack.enter_context(attach(http(start()), first_wait=20))
     assert not program.lookup("orders").degraded
@@ -556,12 +556,12 @@ def test_it_works_where_the_stream_cannot_be_interrupted(start, stack, monkeypat
 
 def test_it_follows_all_again_if_the_peer_has_lost_its_session(peer, program, monkeypatch):
     def expire_once(mount):
-        monkeypatch.setattr(_follow.FollowMount, "_expire", lambda _: None)
+        monkeypatch.setattr(_attach_stream.FollowMount, "_expire", lambda _: None)
         for session in list(mount._paused.values()):
             mount.end(session)
 
     assert not program.lookup("a").degraded
-    monkeypatch.setattr(_follow.FollowMount, "_expire", expire_once)
+    monkeypatch.setattr(_attach_stream.FollowMount, "_expire", expire_once)
     program.register("a", port=1)
     assert len(program.lookup("a")) == 1
 

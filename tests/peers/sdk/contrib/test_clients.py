@@ -500,7 +500,9 @@ def test_an_attached_program_calls_as_a_peer_does(
     open_client: Open, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its first request has the instances and the rules, and later ones follow changes."""
-    monkeypatch.setattr("gossamer.peers.sdk.client._attachment._IN_LOOP", 30)  # for a busy machine
+    monkeypatch.setattr(
+        "gossamer.peers.sdk.client._attachment_state._IN_LOOP", 30
+    )  # for a busy machine
     config = PeerConfig(name="b", bind="127.0.0.1:0", http="127.0.0.1:0")
     with run_in_thread(config) as own, http_services("a-old", "b-new") as (old, new):
         Register(own)("orders", old)

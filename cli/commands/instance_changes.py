@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
-from gossamer.cli.common.command_classes import Command
 from gossamer.cli.common.completion import (
     suggest_every_member,
     suggest_files,

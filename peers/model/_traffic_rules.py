@@ -11,11 +11,11 @@ from typing import Any, Self
 from gossamer.gossip import late_dataclass, show_value
 from gossamer.peers.system.inputs import BadText, decode_text, read_duration
 
-from ._checks import check_seconds, check_text
 from ._errors import BadInput
 from ._instance import Instance
 from ._limits import TAG_LENGTH
 from ._toml import parse_toml
+from ._validation import check_seconds, check_text
 
 TRAFFIC_KEYS = "gossamer/traffic/"
 """The keys with the rules: each ends with the full name of a service."""

@@ -38,7 +38,7 @@ from ._conflict_resolution import RegistryView
 from ._entry import NO_DECISION, Decision, Entry
 from ._leases import ForwardedHeartbeats
 from ._own_records import OwnRecords
-from ._registration import with_portable_checks
+from ._record_builder import with_portable_checks
 from ._remote_op_format import RemoteOpKind, removal_tail, report_tail
 from ._remote_op_queue import RemoteOpQueue
 from ._tombstones import InstanceTombstones

@@ -17,7 +17,7 @@ from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Mesh, SimulatedPeer
 
 from ._detection import AccusationCounter, CrashTracker
-from ._lookups import AnswerChecks
+from ._lookup_accuracy import AnswerChecks
 from ._propagation import HealingTimer, Propagation
 from ._truth import DEAD, UNKNOWN, GroundTruth, MemberViews, Reachability
 

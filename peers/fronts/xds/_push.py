@@ -11,7 +11,7 @@ from gossamer.peers.model.api import Catalog, KeyValueAccess
 from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import HttpError, shorten
 
-from ._clients import DeltaXdsClient, Followers, XdsClient
+from ._client_streams import DeltaXdsClient, Followers, XdsClient
 from ._requests import no_request
 from ._resources import CLUSTER, ENDPOINTS, ROUTE, Resources
 from ._restart_grace import RestartGrace

@@ -8,7 +8,7 @@ from math import nan
 from typing import TYPE_CHECKING, Final
 
 from ._figure_layout import EDGE, Panel, Sign
-from ._report import CallSeries, Reach, SimulationReport
+from ._results import CallSeries, Reach, SimulationReport
 from ._style import AMBER, INK, QUIET, RED, SMALL, TEXT, shortened, width_of
 from ._verdict import is_outage
 from ._wording import digits, duration, percent

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import click
 
+from gossamer.cli.common.click_classes import Command, CommandGroup
 from gossamer.cli.common.client import PeerAt, PeerClient
-from gossamer.cli.common.command_classes import Command, CommandGroup
 from gossamer.cli.common.completion import suggest_files, suggest_key_ids
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import json_option, peer_options

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from ._report import SimulationReport, Spread
+from ._results import SimulationReport, Spread
 from ._wording import duration, listed, many
 
 # In a band: a peer that has just started is dead to the others until they hear of it.

@@ -19,7 +19,7 @@ from gossamer.gossip.dissemination import MEMBERSHIP, REGISTRY
 from gossamer.simulations import RETRANSMIT, RETRANSMIT_LIMIT
 from gossamer.simulations.scenario import Latency, NetworkSettings
 
-# A rumor's tree (gossip/dissemination/_broadcast.py), for all peers together.
+# A rumor's tree (gossip/dissemination/_tree_broadcast.py), for all peers together.
 #
 # A peer is given by its place in the sorted ring; every array has one element per peer.
 
@@ -130,7 +130,7 @@ def _draw(rng: np.random.Generator, latency: Latency, shape: tuple[int, ...]) ->
             assert_never(latency.kind)
 
 
-# From this many updates in one flush on there is no tree (gossip/dissemination/_broadcast.py).
+# From this many updates in one flush on there is no tree (gossip/dissemination/_tree_broadcast.py).
 _BURST = 16
 # Digests that have differed for this many times `settle` lead to anti-entropy even while they still
 # change (gossip/sync/_anti_entropy.py).

@@ -27,9 +27,9 @@ from gossamer.peers.model import IMPORT, GossamerError, KnownStatus, Registratio
 from gossamer.peers.system.http import HttpError
 from gossamer.peers.system.inputs import Json, routes
 
-from ._entries import ForeignEntry, Key, Listing
 from ._eureka import RegistryUnavailable
 from ._instance_copies import LEASE, InstanceCopies, is_copy
+from ._listed_instances import ForeignEntry, Key, Listing
 
 # Seconds between two renewals of a copy.
 _RENEWED = 30.0

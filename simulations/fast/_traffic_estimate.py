@@ -15,7 +15,7 @@ from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Address, host_address
 from gossamer.simulations.report import Traffic
 
-from ._wave import RumorRule
+from ._rumor_spread import RumorRule
 
 # 2026-01-01, in milliseconds.
 _EPOCH = 1_767_225_600_000

@@ -21,7 +21,7 @@ from gossamer.peers.model.api import Reading
 from gossamer.peers.system.http import HttpError, ResponseCache, encode_json
 
 from ._filter import CHECK, ENTRY, IN_CATALOG, NODE, SERVICE, Predicate, read_filter
-from ._ids import IdIndex
+from ._local_id_index import IdIndex
 from ._mapping import (
     Document,
     Node,

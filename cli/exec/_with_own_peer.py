@@ -28,7 +28,7 @@ async def open_own_peer(spec: CommandSpec, settings: PeerConfig) -> AsyncIterato
         if spec.proxy is None:
             yield OwnPeer(peer, spec)
         else:
-            from gossamer.cli.exec._proxy import open_proxy, through
+            from ._envoy_process import open_proxy, through
 
             async with open_proxy(peer, spec.proxy, spec.fields.get("namespace", "")) as inbound:
                 yield OwnPeer(peer, through(spec, inbound), spec.proxy.variables)

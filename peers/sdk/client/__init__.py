@@ -38,7 +38,7 @@ else:
     _HOMES = {
         "_attached": "AsyncAttachedPeer AttachedPeer attach",
         "_attached_kv": "AttachedKeyValues",
-        "_attachment": "AttachedWatch",
+        "_attachment_state": "AttachedWatch",
         "_failover": "AccessDenied NoAnswer Unreachable",
         "_clients": "AsyncClient AsyncClientKeyValues Client ClientKeyValues",
         "_watches": (

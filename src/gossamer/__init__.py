@@ -91,7 +91,9 @@ else:
 
         @staticmethod
         def find_spec(name, path=None, target=None):
-            if not name.startswith(("gossamer.peers.", "gossamer.gossip.")):
+            if not name.startswith(
+                ("gossamer.peers.", "gossamer.gossip.", "gossamer.simulations.")
+            ):
                 return None
             from gossamer._moved import earlier_spec
 

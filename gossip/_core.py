@@ -68,20 +68,24 @@ class Gossip:
         context = Context.create(config, me, own_seal, rng, now, wall_ms=wall_ms)
         earlier = earlier_mesh or EarlierMesh()
         mesh_ids = MeshIds(me, earlier.ids, earlier.parted)
-        self.inside = Components(context, mesh_ids, earlier_mesh, now)
-        """All components; for tests only."""
+        self._components = Components(context, mesh_ids, earlier_mesh, now)
         # If input arrives this late, the process was suspended.
         self._lag_limit = max(config.probe_timeout / 2, 0.1)
         self._lag_noticed = now
         self._bind_outputs()
 
     def _bind_outputs(self) -> None:
-        self._context = context = self.inside.context
+        self._context = context = self._components.context
         self.outbox = context.outbox.datagrams
         self.events: list[Event] = context.events
         self.calls: list[Exchange] = context.calls
 
     # Properties
+
+    @property
+    def inside(self) -> Components:
+        """All components; for tests only."""
+        return self._components
 
     @property
     def name(self) -> str:
@@ -136,7 +140,7 @@ class Gossip:
     @property
     def joined(self) -> bool:
         """Whether this peer has exchanged state with another one, or has founded a mesh."""
-        return self.inside.joining.joined and not self._context.me.aside
+        return self._components.joining.joined and not self._context.me.aside
 
     @property
     def is_alone(self) -> bool:
@@ -146,32 +150,32 @@ class Gossip:
     @property
     def mesh_ids(self) -> tuple[int, ...]:
         """All ids that this peer's mesh has had, the present one first; empty before it joins."""
-        return self.inside.mesh_ids.all
+        return self._components.mesh_ids.all
 
     @property
     def knows_mesh(self) -> bool:
         """Whether this peer is in a mesh, and not only remembers one from before its restart."""
-        return bool(self.mesh_ids) and not self.inside.mesh_ids.remembered
+        return bool(self.mesh_ids) and not self._components.mesh_ids.remembered
 
     @property
     def mesh_id(self) -> int | None:
         """The id of this peer's mesh; None before it joins."""
-        return self.inside.mesh_ids.present
+        return self._components.mesh_ids.present
 
     @property
     def splits(self) -> SplitCoordinator:
         """The orders of this peer's operators to move members into a new mesh."""
-        return self.inside.splits
+        return self._components.splits
 
     @property
     def seed_is_self(self) -> bool:
         """Whether all seeds turned out to be this peer itself."""
-        return self.inside.seeds.are_self
+        return self._components.seeds.are_self
 
     @property
     def rival(self) -> Address | None:
         """The address of another process with this peer's name; None if there was none lately."""
-        return self.inside.local_member.name_conflict.rival
+        return self._components.local_member.name_conflict.rival
 
     @property
     def aside(self) -> bool:
@@ -181,7 +185,7 @@ class Gossip:
     @property
     def served(self) -> bool:
         """Whether this peer was in the mesh for a while before it lost its name."""
-        return self.inside.local_member.name_conflict.served
+        return self._components.local_member.name_conflict.served
 
     @property
     def blocked_paths(self) -> Mapping[str, str]:
@@ -190,43 +194,43 @@ class Gossip:
         Members that others cannot reach at their announced address are `unreachable`.
         Members that share no IP version with this peer are included.
         """
-        unreached = dict.fromkeys(self.inside.membership.unreached.names, "unreachable")
-        faults = {name: fault.path for name, fault in self.inside.paths.faults.items()}
-        return unreached | faults | self.inside.out_of_reach.paths
+        unreached = dict.fromkeys(self._components.membership.unreached.names, "unreachable")
+        faults = {name: fault.path for name, fault in self._components.paths.faults.items()}
+        return unreached | faults | self._components.out_of_reach.paths
 
     @property
     def one_way_paths(self) -> Mapping[str, str]:
         """By member: `to` or `from` it, for path faults that affect only one direction."""
-        faults = self.inside.paths.faults
+        faults = self._components.paths.faults
         return {name: fault.way for name, fault in faults.items() if fault.way is not None}
 
     @property
     def seen_at(self) -> Address | None:
         """The address at which others see this peer, if it differs from the announced one."""
-        return self.inside.reach.source
+        return self._components.reach.source
 
     @property
     def reasons(self) -> tuple[Reason, ...]:
         """Why this peer's answers may be outdated or incomplete; empty if all is well."""
-        inside, isolation = self.inside, self._context.isolation
+        components, isolation = self._components, self._context.isolation
         found = (
-            inside.local_member.name_conflict.reason
-            or inside.join_refusal.reason
-            or inside.join_diagnosis.reason,
+            components.local_member.name_conflict.reason
+            or components.join_refusal.reason
+            or components.join_diagnosis.reason,
             isolation.reason or self._context.answers.reason,
-            inside.reach.reason,
-            inside.out_of_reach.reason,
-            inside.overload.reason,
-            *inside.paths.reasons,
-            inside.missing.reason,
-            inside.local_state.reason,
+            components.reach.reason,
+            components.out_of_reach.reason,
+            components.overload.reason,
+            *components.paths.reasons,
+            components.missing.reason,
+            components.local_state.reason,
         )
         return tuple(each for each in found if each is not None)
 
     @property
     def missing(self) -> tuple[MissingPart, ...]:
         """The parts that could not be fetched for 30 s or more, up to a limit."""
-        return self.inside.missing.overdue
+        return self._components.missing.overdue
 
     @property
     def clock(self) -> MeshClock:
@@ -240,7 +244,7 @@ class Gossip:
 
     def metrics(self) -> Iterator[Metric]:
         """Return all metrics of the protocol."""
-        return self.inside.metrics()
+        return self._components.metrics()
 
     def statistics(self) -> Mapping[str, int]:
         """Return the numeric metrics, by their keys in `info`."""
@@ -259,8 +263,8 @@ class Gossip:
         if wall is not None:
             self._context.clock.read(wall, now)
         self._notice_lag(now)
-        self.inside.inbound.receive(datagram, sender, now)
-        self.inside.broadcaster.flush_if_due(now)
+        self._components.inbound.receive(datagram, sender, now)
+        self._components.broadcaster.flush_if_due(now)
 
     def unreachable(self, address: Address, now: float) -> None:
         """Handle an ICMP "port unreachable" from the host at `address`.
@@ -268,10 +272,10 @@ class Gossip:
         It is never enough to declare a member dead.
         """
         self._notice_lag(now)
-        self.inside.relays.on_unreachable(address)
-        self.inside.name_claims.on_unreachable(address, now)
-        self.inside.prober.on_unreachable(address, now)
-        self.inside.broadcaster.flush_if_due(now)
+        self._components.relays.on_unreachable(address)
+        self._components.name_claims.on_unreachable(address, now)
+        self._components.prober.on_unreachable(address, now)
+        self._components.broadcaster.flush_if_due(now)
 
     def tick(self, now: float, wall: float | None = None) -> None:
         """Do everything that is due; `wall` is as in `receive`."""
@@ -279,7 +283,7 @@ class Gossip:
             self._context.clock.read(wall, now)
         self._notice_lag(now)
         self._context.timers.run(now)
-        self.inside.broadcaster.flush_if_due(now)
+        self._components.broadcaster.flush_if_due(now)
 
     def join(
         self,
@@ -294,8 +298,8 @@ class Gossip:
         `joined` are the seeds through which an operator joins another mesh: that mesh and this
         peer's own then merge.
         """
-        self.inside.joining.join(as_given(seeds), joined, now)
-        self.inside.join_diagnosis.start_reporting(now)
+        self._components.joining.join(as_given(seeds), joined, now)
+        self._components.join_diagnosis.start_reporting(now)
 
     def acquaint(self, members: Iterable[bytes], now: float) -> None:
         """Start with these living members, given by their `own_update`, without any announcement.
@@ -306,20 +310,20 @@ class Gossip:
         own = self.own_update
         table = self._context.table
         table.fill((update for update in members if update != own), now)
-        self.inside.probe_order.fill(table.rows)
+        self._components.probe_order.fill(table.rows)
         # They are all in one mesh, so all of them must derive the same id: from the first member.
         first = table.rows.get(table.ring[0])
-        self.inside.mesh_ids.share([self._context.me.nonce if first is None else first.nonce])
-        self.inside.joining.acquainted()
-        self.inside.local_member.name_conflict.joined(now)
+        self._components.mesh_ids.share([self._context.me.nonce if first is None else first.nonce])
+        self._components.joining.acquainted()
+        self._components.local_member.name_conflict.joined(now)
 
     def move(self, address: Address, now: float, *, second: Address | None = None) -> None:
         """Announce another address of this peer.
 
         `second` is its address in the other IP version.
         """
-        self.inside.local_member.move(address, second, now)
-        self.inside.broadcaster.flush_if_due(now)
+        self._components.local_member.move(address, second, now)
+        self._components.broadcaster.flush_if_due(now)
 
     def lose_address(self, present: Address | None, now: float) -> None:
         """Announce that others cannot reach this peer, because its host has lost the address.
@@ -327,12 +331,12 @@ class Gossip:
         `present` is the address that the host has instead.
         The others then do not accuse this peer.
         """
-        self.inside.reach.lose(present, now)
-        self.inside.broadcaster.flush_if_due(now)
+        self._components.reach.lose(present, now)
+        self._components.broadcaster.flush_if_due(now)
 
     def leave(self, now: float) -> None:
         """Leave the mesh; `LeaveCompleted` follows after enough acknowledgements or a timeout."""
-        self.inside.graceful_leave.announce_leave(now)
+        self._components.graceful_leave.announce_leave(now)
 
     def remove(self, name: str, now: float) -> bool:
         """Remove a member that is gone from the whole mesh; return False if that is not permitted.
@@ -340,8 +344,8 @@ class Gossip:
         A living member cannot be removed, unless this peer has never heard from it.
         Such a member is pinged first, and removed if it does not answer.
         """
-        permitted = self.inside.membership.removals.ask(name, now)
-        self.inside.broadcaster.flush_if_due(now)
+        permitted = self._components.membership.removals.ask(name, now)
+        self._components.broadcaster.flush_if_due(now)
         return permitted
 
     def begin_apart(self, order: PartingOrdered, now: float) -> None:
@@ -350,7 +354,7 @@ class Gossip:
         Store the new id on disk before you call this, so that no restart returns to the old mesh.
         """
         if self.mesh_ids != (order.mesh_id,):  # the order may arrive twice
-            self.inside = enter_new_mesh(self.inside, order, now)
+            self._components = enter_new_mesh(self._components, order, now)
             self._bind_outputs()
 
     def recall(self, epoch: int, version: int, *, is_new: bool = False) -> bool:
@@ -360,15 +364,15 @@ class Gossip:
         `is_new` means that no earlier process of this mesh has used the disk.
         Returns False if the mesh has already returned one.
         """
-        return self.inside.local_state.recall(epoch, version, is_new=is_new)
+        return self._components.local_state.recall(epoch, version, is_new=is_new)
 
     def publish(self, key: str, value: bytes, now: float) -> int:
         """Write a record; return the new version of this peer's part.
 
         Raises `RecordTooLarge`, with nothing changed.
         """
-        version = self.inside.local_state.publish(key, value, now)
-        self.inside.broadcaster.flush_if_due(now)
+        version = self._components.local_state.publish(key, value, now)
+        self._components.broadcaster.flush_if_due(now)
         return version
 
     def publish_all(self, records: Mapping[str, bytes | None], now: float) -> None:
@@ -376,28 +380,28 @@ class Gossip:
 
         Raises `RecordTooLarge`, with nothing changed.
         """
-        self.inside.local_state.publish_all(records, now)
-        self.inside.broadcaster.flush_if_due(now)
+        self._components.local_state.publish_all(records, now)
+        self._components.broadcaster.flush_if_due(now)
 
     def make_room_with(self, spare: Callable[[Capacity, float], object]) -> None:
         """Have `spare` remove reminders, such as tombstones, before a record is refused."""
-        self.inside.local_state.spare = spare
+        self._components.local_state.spare = spare
 
     def doubt_keys(self, reason: Reason | None) -> None:
         """Set the reason why keys would be lost if this peer stopped; None if they are safe."""
-        self.inside.local_state.doubt(reason)
+        self._components.local_state.doubt(reason)
 
     def warn_newcomers(self, lost: int, names: Collection[str]) -> None:
         """Set how many members this peer has lost, in case it is cut off, and their names.
 
         Peers that join through it get with `Joined` how many are still lost after they have come.
         """
-        self.inside.admission.lost, self.inside.admission.lost_names = lost, names
+        self._components.admission.lost, self._components.admission.lost_names = lost, names
 
     def withdraw(self, key: str, now: float) -> bool:
         """Remove a record; return whether it existed."""
-        found = self.inside.local_state.withdraw(key, now)
-        self.inside.broadcaster.flush_if_due(now)
+        found = self._components.local_state.withdraw(key, now)
+        self._components.broadcaster.flush_if_due(now)
         return found
 
     def renew(self, owner: str, mark: bytes, within: float, now: float) -> None:
@@ -405,24 +409,26 @@ class Gossip:
 
         `RenewalsHeard` follows if the owner acknowledges it.
         """
-        self.inside.heartbeat_forwarder.pass_on(owner, mark, within, now)
+        self._components.heartbeat_forwarder.pass_on(owner, mark, within, now)
 
     def confirm(self, wanted: int, now: float) -> WriteAck:
         """Ask for confirmations that `wanted` other peers have all records published so far.
 
         The write ack fills as they answer, without events; set `cancelled` to stop asking.
         """
-        return self.inside.write_acks.ask(self.inside.local_state.part.version, wanted, now)
+        return self._components.write_acks.ask(
+            self._components.local_state.part.version, wanted, now
+        )
 
     def accept(self, sender: Address, now: float) -> Exchange:
         """Return the exchange for a stream that `sender` has opened."""
         self._notice_lag(now)
-        return self.inside.exchanges.accept(sender, now)
+        return self._components.exchanges.accept(sender, now)
 
     def lagged(self, seconds: float, now: float) -> None:
         """Note that the driver was blocked for some seconds; members are informed if it is long."""
-        self.inside.overload.note(seconds, now)
-        self.inside.broadcaster.flush_if_due(now)
+        self._components.overload.note(seconds, now)
+        self._components.broadcaster.flush_if_due(now)
 
     # Suspension
 
@@ -435,8 +441,8 @@ class Gossip:
             self._lag_noticed = now
             self._context.counters.add("lags")
             self._context.health.note(1)
-            self.inside.local_member.name_conflict.absences.suspended(lag, now)
-            self.inside.name_claims.abandon()
-            self.inside.relays.abandon()
-            self.inside.prober.abandon(now)
-            self.inside.membership.suspicions.postpone(lag, now)
+            self._components.local_member.name_conflict.absences.suspended(lag, now)
+            self._components.name_claims.abandon()
+            self._components.relays.abandon()
+            self._components.prober.abandon(now)
+            self._components.membership.suspicions.postpone(lag, now)

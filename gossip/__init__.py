@@ -1,4 +1,8 @@
-"""The protocol without I/O: SWIM membership, dissemination, replication and anti-entropy."""
+"""The protocol without I/O: SWIM membership, dissemination, replication and anti-entropy.
+
+`Gossip` takes all inputs, and has one output: `take_output` returns the datagrams, events, calls
+and the deadline. `Runner` carries that out, in the same order for every driver.
+"""
 
 from typing import TYPE_CHECKING
 
@@ -108,7 +112,7 @@ from .util import (
 )
 
 if TYPE_CHECKING:
-    from ._core import Gossip as Gossip
+    from ._core import Gossip as Gossip, Output as Output
     from ._runner import Follower as Follower, Observer as Observer, Runner as Runner
     from .admission import Absence as Absence, EarlierMesh as EarlierMesh, Resolved as Resolved
     from .context import (
@@ -138,7 +142,7 @@ if TYPE_CHECKING:
 else:
     # Imported on use: a program that only asks a peer needs the types above, and no protocol.
     _HOMES = {
-        "_core": "Gossip",
+        "_core": "Gossip Output",
         "_runner": "Follower Observer Runner",
         "admission": "Absence EarlierMesh Resolved",
         "context": "EPOCH_REACH FRAME_LIMIT REFUSAL Exchange is_mass_loss",

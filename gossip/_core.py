@@ -1,4 +1,8 @@
-"""The core: one peer's protocol, sans-IO. Bytes and `now` in; bytes, events and a deadline out."""
+"""The core: one peer's protocol, sans-IO. Bytes and `now` in; one `Output` out.
+
+The output follows `Ready` of etcd's raft: inputs only change state and collect requests, and the
+driver takes all of them together. Unlike there, the driver reports nothing back (no `Advance`).
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from random import Random
@@ -25,12 +29,29 @@ from .state import (
 from .util import GossipConfig, Metric, by_key
 
 
+class Output:
+    """What the core asks of its driver, in the order in which to do it."""
+
+    # Without a constructor, which would cost as much as the rest of `take_output`.
+    __slots__ = ("calls", "datagrams", "deadline", "events")
+
+    datagrams: Sequence[tuple[Address, bytes]]
+    """Send each one to its address."""
+    events: Sequence[Event]
+    """Hand them to the followers."""
+    calls: Sequence[Exchange]
+    """Open a stream for each one."""
+    deadline: float
+    """Call `tick` then, unless a later output says otherwise."""
+
+
 class Gossip:
     """The protocol of one peer. It is driven by `peers` (on sockets) and by `simulations`.
 
     Every input takes `now`, in seconds of one monotonic clock.
-    After each input, send everything in `outbox`, handle all `events`, and start all `calls`.
-    Call `tick` at `deadline`; an early or late tick does no harm.
+    After an input, or several at the same moment, call `take_output` and do what it says.
+    A frame or a failure that you give to an exchange is an input too.
+    An early or late tick does no harm.
     All randomness comes from `rng`, so the same seed and inputs give the same bytes.
     """
 
@@ -68,17 +89,43 @@ class Gossip:
         context = Context.create(config, me, own_seal, rng, now, wall_ms=wall_ms)
         earlier = earlier_mesh or EarlierMesh()
         mesh_ids = MeshIds(me, earlier.ids, earlier.parted)
+        self._context = context
         self._components = Components(context, mesh_ids, earlier_mesh, now)
         # If input arrives this late, the process was suspended.
         self._lag_limit = max(config.probe_timeout / 2, 0.1)
         self._lag_noticed = now
-        self._bind_outputs()
 
-    def _bind_outputs(self) -> None:
-        self._context = context = self._components.context
-        self.outbox = context.outbox.datagrams
-        self.events: list[Event] = context.events
-        self.calls: list[Exchange] = context.calls
+    # The output
+
+    def take_output(self, now: float) -> Output:
+        """Return what the inputs since the last call have caused; each item is returned once.
+
+        New updates become datagrams here, so those of several inputs travel together.
+        """
+        # This runs for each datagram, so it calls and copies as little as it can.
+        context, broadcaster = self._context, self._components.broadcaster
+        if broadcaster.flush_at <= now:
+            broadcaster.flush(now)
+        output, outbox = Output(), context.outbox
+        output.datagrams = output.events = output.calls = ()
+        if outbox.datagrams:
+            output.datagrams, outbox.datagrams = outbox.datagrams, []
+        # Components hold the other two lists themselves.
+        if context.events:
+            output.events = context.events.copy()
+            context.events.clear()
+        if context.calls:
+            output.calls = context.calls.copy()
+            context.calls.clear()
+        output.deadline = context.timers.deadline
+        return output
+
+    def has_output(self, now: float) -> bool:
+        """Return whether anything waits for `take_output`."""
+        context = self._context
+        if context.outbox.datagrams or context.events or context.calls:
+            return True
+        return self._components.broadcaster.flush_at <= now
 
     # Properties
 
@@ -239,7 +286,7 @@ class Gossip:
 
     @property
     def deadline(self) -> float:
-        """When to call `tick` next."""
+        """When to call `tick` next, as in `Output`."""
         return self._context.timers.deadline
 
     def metrics(self) -> Iterator[Metric]:
@@ -264,7 +311,6 @@ class Gossip:
             self._context.clock.read(wall, now)
         self._notice_lag(now)
         self._components.inbound.receive(datagram, sender, now)
-        self._components.broadcaster.flush_if_due(now)
 
     def unreachable(self, address: Address, now: float) -> None:
         """Handle an ICMP "port unreachable" from the host at `address`.
@@ -275,7 +321,6 @@ class Gossip:
         self._components.relays.on_unreachable(address)
         self._components.name_claims.on_unreachable(address, now)
         self._components.prober.on_unreachable(address, now)
-        self._components.broadcaster.flush_if_due(now)
 
     def tick(self, now: float, wall: float | None = None) -> None:
         """Do everything that is due; `wall` is as in `receive`."""
@@ -283,7 +328,6 @@ class Gossip:
             self._context.clock.read(wall, now)
         self._notice_lag(now)
         self._context.timers.run(now)
-        self._components.broadcaster.flush_if_due(now)
 
     def join(
         self,
@@ -323,7 +367,6 @@ class Gossip:
         `second` is its address in the other IP version.
         """
         self._components.local_member.move(address, second, now)
-        self._components.broadcaster.flush_if_due(now)
 
     def lose_address(self, present: Address | None, now: float) -> None:
         """Announce that others cannot reach this peer, because its host has lost the address.
@@ -332,7 +375,6 @@ class Gossip:
         The others then do not accuse this peer.
         """
         self._components.reach.lose(present, now)
-        self._components.broadcaster.flush_if_due(now)
 
     def leave(self, now: float) -> None:
         """Leave the mesh; `LeaveCompleted` follows after enough acknowledgements or a timeout."""
@@ -344,9 +386,7 @@ class Gossip:
         A living member cannot be removed, unless this peer has never heard from it.
         Such a member is pinged first, and removed if it does not answer.
         """
-        permitted = self._components.membership.removals.ask(name, now)
-        self._components.broadcaster.flush_if_due(now)
-        return permitted
+        return self._components.membership.removals.ask(name, now)
 
     def begin_apart(self, order: PartingOrdered, now: float) -> None:
         """Leave the mesh, and found a new one with the other members of the order.
@@ -355,7 +395,7 @@ class Gossip:
         """
         if self.mesh_ids != (order.mesh_id,):  # the order may arrive twice
             self._components = enter_new_mesh(self._components, order, now)
-            self._bind_outputs()
+            self._context = self._components.context
 
     def recall(self, epoch: int, version: int, *, is_new: bool = False) -> bool:
         """Note that the driver has an earlier process's part on disk, as of this version.
@@ -371,9 +411,7 @@ class Gossip:
 
         Raises `RecordTooLarge`, with nothing changed.
         """
-        version = self._components.local_state.publish(key, value, now)
-        self._components.broadcaster.flush_if_due(now)
-        return version
+        return self._components.local_state.publish(key, value, now)
 
     def publish_all(self, records: Mapping[str, bytes | None], now: float) -> None:
         """Write many records as one change, and remove those that are None.
@@ -381,7 +419,6 @@ class Gossip:
         Raises `RecordTooLarge`, with nothing changed.
         """
         self._components.local_state.publish_all(records, now)
-        self._components.broadcaster.flush_if_due(now)
 
     def make_room_with(self, spare: Callable[[Capacity, float], object]) -> None:
         """Have `spare` remove reminders, such as tombstones, before a record is refused."""
@@ -400,9 +437,7 @@ class Gossip:
 
     def withdraw(self, key: str, now: float) -> bool:
         """Remove a record; return whether it existed."""
-        found = self._components.local_state.withdraw(key, now)
-        self._components.broadcaster.flush_if_due(now)
-        return found
+        return self._components.local_state.withdraw(key, now)
 
     def renew(self, owner: str, mark: bytes, within: float, now: float) -> None:
         """Forward a heartbeat to the owner of a lease, within the given number of seconds.
@@ -428,7 +463,10 @@ class Gossip:
     def lagged(self, seconds: float, now: float) -> None:
         """Note that the driver was blocked for some seconds; members are informed if it is long."""
         self._components.overload.note(seconds, now)
-        self._components.broadcaster.flush_if_due(now)
+
+    def add_event(self, event: Event) -> None:
+        """Add an event of the driver to the output, so that all followers get it in order."""
+        self._context.events.append(event)
 
     # Suspension
 

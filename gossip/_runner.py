@@ -2,9 +2,9 @@
 
 A driver provides bytes and the time; there is one for sockets (`peers/runtime/peer`), one for
 simulations, and some for tests.
-After each input, the runner
+After each input, the runner takes the core's output, and
 
-1. sends the outbox,
+1. sends the datagrams,
 2. hands all events to the first follower, then to the second, and so on, and
 3. starts the calls,
 
@@ -177,6 +177,7 @@ class Runner:
     """A core with its followers. The given list of followers may grow later.
 
     `send` and `call` carry out the core's requests.
+    If `send` gives a datagram to this very core, drain again while the core `has_output`.
     `clock` returns the core's monotonic time, and `wall` the Unix time.
 
     Errors of followers go to `quarantine`.
@@ -186,8 +187,8 @@ class Runner:
     """
 
     __slots__ = (
-        "_awaited", "_call", "_clock", "_draining", "_followers", "_gossip", "_guard", "_send",
-        "_wall",
+        "_ask_followers", "_awaited", "_call", "_clock", "_draining", "_followers", "_gossip",
+        "_guard", "_send", "_wall",
     )  # fmt: skip
 
     def __init__(
@@ -209,13 +210,17 @@ class Runner:
         self._clock = clock
         self._wall = wall
         self._draining = False
+        # Whether the followers' deadlines may have changed since `_awaited` was computed.
+        self._ask_followers = False
         self._awaited = self._earliest()
 
     @property
     def deadline(self) -> float:
         """When to call `tick` next, for the core or a follower."""
         core = self._gossip.deadline
-        return min(self._awaited, core)
+        if self._awaited < core:  # cheaper than `min`
+            return self._awaited
+        return core
 
     def tick(self, now: float) -> float:
         """Run what is due in the core, then in the followers; return the next deadline."""
@@ -234,50 +239,41 @@ class Runner:
         During a turn it does nothing, because the turn itself carries out new requests before it
         ends.
         """
-        if not self._draining:
-            asks_later = bool(self._gossip.events)
-            self.drain_input()
-            if not asks_later:
-                self._awaited = self._earliest()
-        return self.deadline
+        self._ask_followers = True
+        return self.drain_input()
 
     def drain_input(self) -> float:
         """Like `drain`, after an input to the core alone, such as a datagram.
 
         It asks the followers for new deadlines only if they received events.
         """
-        gossip = self._gossip
+        if self._draining:
+            return self.deadline
+        self._draining = True
         # One long function, because a simulated mesh calls it for each datagram.
-        if not self._draining and (gossip.outbox or gossip.events or gossip.calls):
-            self._draining = True
-            had_events = False
-            try:
-                while gossip.outbox or gossip.events or gossip.calls:
-                    if outbox := gossip.outbox:
-                        send = self._send
-                        # If delivery is immediate, `send` can append to this list. The loop then
-                        # also sends the new items, so `clear` drops nothing.
-                        for to, data in outbox:
-                            send(to, data)
-                        outbox.clear()
-                    if gossip.events:
-                        had_events = True
-                        events = _EventBatch(gossip.events)
-                        gossip.events.clear()
-                        now = self._clock()
-                        for follower in self._followers:
-                            self._guard.hand(follower, events, now)
-                    if gossip.calls:
-                        calls = gossip.calls.copy()
-                        gossip.calls.clear()
-                        for exchange in calls:
-                            self._call(exchange)
-            finally:
-                self._draining = False
-            if had_events:
-                self._awaited = self._earliest()
-        core = gossip.deadline
-        return min(self._awaited, core)
+        try:
+            while True:
+                now = self._clock()
+                output = self._gossip.take_output(now)
+                for to, data in output.datagrams:
+                    self._send(to, data)
+                if output.events:
+                    self._ask_followers = True
+                    events = _EventBatch(output.events)
+                    for follower in self._followers:
+                        self._guard.hand(follower, events, now)
+                for exchange in output.calls:
+                    self._call(exchange)
+                if not (output.events or output.calls):
+                    break  # otherwise a follower, or a call that failed, may have acted on the core
+        finally:
+            self._draining = False
+        if self._ask_followers:
+            self._ask_followers = False
+            self._awaited = self._earliest()
+        if self._awaited < output.deadline:  # cheaper than `min`
+            return self._awaited
+        return output.deadline
 
     def _earliest(self) -> float:
         return min(map(self._guard.deadline, self._followers), default=inf)

@@ -1,6 +1,6 @@
 """Exchanges: conversations over a stream, sans-IO. Frames in, frames out.
 
-The core lists the conversations that it wants to begin (`Gossip.calls`), and accepts those of other
+The core lists the conversations that it wants to begin (`Output.calls`), and accepts those of other
 peers (`Gossip.accept`). The driver opens the stream, puts a length of 4 bytes before each frame,
 and reports if the stream ends early.
 

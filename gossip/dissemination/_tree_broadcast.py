@@ -5,7 +5,7 @@ Plumtree (Leitao, Pereira, Rodrigues 2007) also backs a tree with gossip, but bu
 messages. Here each peer computes an update's tree from its list of members.
 
 A peer that learns of an update sends it to its children in the update's tree.
-It does so immediately, or, if it has just sent others, after at most `gather` seconds.
+It does so with its next output, or, if it has just sent others, after at most `gather` seconds.
 
 A burst of updates would need a datagram per update and child.
 So the peer sends the whole burst to a few random members instead, in full datagrams.
@@ -132,7 +132,8 @@ class Broadcaster(Component):
         self.muted = False
         self._fresh: dict[object, tuple[Lane, Rumor]] = {}
         self._fresh_unknown = 0
-        self._flush_at: float | None = None
+        self.flush_at = inf
+        """From when on `Gossip.take_output` sends the new updates; infinity if there are none."""
         self.flushed_at = float("-inf")
         """When new updates were last sent."""
         self._pause = context.config.gather
@@ -216,26 +217,21 @@ class Broadcaster(Component):
             self._fresh_unknown += 1
         if len(self._fresh) < _FRESH_LIMIT or key in self._fresh:
             self._fresh[key] = (lane, rumor)
-        if self._flush_at is None:
+        if self.flush_at == inf:
             gather = self._config.gather
-            self._flush_at = max(now, self.flushed_at + self._pause)
-            if self._flush_at > now:
+            self.flush_at = max(now, self.flushed_at + self._pause)
+            if self.flush_at > now:
                 # Updates keep arriving, so double the pause; a quiet moment resets it.
                 self._pause = min(2 * self._pause, _LONGEST_PAUSE * gather)
-                self._timers.at(self._flush_at, self.flush)
+                self._timers.at(self.flush_at, self.flush)
             else:
                 self._pause = gather
 
-    def flush_if_due(self, now: float) -> None:
-        """Send new updates if their time has come; called after every input."""
-        if self._flush_at is not None and self._flush_at <= now:
-            self.flush(now)
-
     def flush(self, now: float) -> None:
         """Send all new updates: each along its tree, or a burst together."""
-        if self._flush_at is None:
+        if self.flush_at == inf:
             return
-        self._flush_at = None
+        self.flush_at = inf
         self.flushed_at = now
         fresh = list(self._fresh.values())
         self._fresh.clear()

@@ -198,11 +198,6 @@ class SyncExchange(Exchange):
             greeting = self._admission.greet(self, self.expected, now)
             self._put(Open(self._me.update().encode(), greeting))
 
-    def receive(self, frame: bytes, now: float) -> None:
-        """Handle one frame, and pass its updates on at once."""
-        super().receive(frame, now)
-        self._sync_context.broadcaster.flush_if_due(now)
-
     def _handle(self, frame: Frame, now: float) -> None:
         step = _STEPS[self.state].get(type(frame))
         if step is None:

@@ -40,20 +40,19 @@ def measure_sizes(config: GossipConfig, zone: str, peers: int) -> Sizes:
     for core, other in ((first, second), (second, first)):
         core.acquaint([other.own_update], _BEGIN)
         core.join([other.address], _BEGIN)
-    ping = _next(first)
+    ping = _next(first, _BEGIN)
     second.receive(ping, first.address, _BEGIN + config.probe_interval)
-    ack = second.outbox[0][1]
+    ack = _next(second, _BEGIN + config.probe_interval)
     registry = Registry(
         second,
         wall=lambda: _EPOCH / 1000,
         zone=zone,
         default_address=second.address[0],
     )
-    second.outbox.clear()
     registry.register(
         Registration(service="service-10", id="service-10-1000", port=20_000), _BEGIN + 2
     )
-    datagram = _next(second)
+    datagram = _next(second, _BEGIN + 2)
     _, body = ChecksumSeal(config.cluster).open(datagram)
     rumor = sum(len(update) + 2 for update in decode_body(body).updates)
     return Sizes(ping=len(ping), ack=len(ack), rumor=rumor, bare=len(datagram) - rumor)
@@ -71,11 +70,12 @@ def _core(config: GossipConfig, zone: str, number: int) -> Gossip:
     )
 
 
-def _next(core: Gossip) -> bytes:
-    """Return the next datagram that a core sends."""
-    while not core.outbox:
-        core.tick(core.deadline)
-    return core.outbox.pop(0)[1]
+def _next(core: Gossip, now: float) -> bytes:
+    """Return the next datagram that a core sends, and drop the rest of that output."""
+    while not (output := core.take_output(now)).datagrams:
+        now = output.deadline
+        core.tick(now)
+    return output.datagrams[0][1]
 
 
 def traffic(

@@ -12,7 +12,7 @@ import pytest
 from campaigns.captured import SEAL, TARGET, capture, record
 from campaigns.mutations import bytes_changed, value_changed
 from hypothesis import HealthCheck, Phase, given, note, settings, strategies as st
-from virtual.cores import without_notices
+from virtual.cores import last_call, without_notices
 
 from gossamer.gossip import Address, Exchange, Gossip, Status, decode
 from gossamer.gossip.messages import Ask, Denied, PartEntries, decode_body
@@ -94,13 +94,11 @@ def check_whole(core: Gossip, before: Heights) -> None:
     assert all(len(row.tail) <= TAIL_LIMIT for row in core.members.values())
     assert kept["waiting_deltas"] <= 256 * 16
     assert len(core.members) <= config.member_limit
-    assert len(core.calls) <= 6 + 32  # exchanges, and stream probes
-    for address, data in core.outbox:
+    output = core.take_output(CAPTURED.now + 0.1)
+    assert len(output.calls) <= 6 + 32  # exchanges, and stream probes
+    for address, data in output.datagrams:
         assert len(data) <= config.packet_limit
         assert 0 < address[1] < 65_536
-    core.outbox.clear()
-    core.events.clear()
-    core.calls.clear()
 
 
 def refusals(core: Gossip) -> int:
@@ -124,7 +122,7 @@ def test_damaged_datagrams_change_nothing(seed: int) -> None:
         refused = refusals(core)
         core.receive(damaged, STRANGER, CAPTURED.now + 0.1)
         assert refusals(core) == refused + 1
-        assert (without_notices(core), core.calls) == (([], []), [])
+        assert without_notices(core, CAPTURED.now + 0.1) == []
 
     each_case(seed, damage)
     assert state(core) == before
@@ -146,8 +144,7 @@ def test_damaged_frames_change_nothing(seed: int) -> None:
         exchange = conversation(core, rng)
         exchange.receive(damaged, CAPTURED.now + 0.1)
         assert exchange.finished
-        core.events.clear()
-        core.calls.clear()
+        core.take_output(CAPTURED.now + 0.1)
 
     each_case(seed, damage)
     assert state(core) == before
@@ -195,8 +192,8 @@ SENDERS: tuple[Address, ...] = (STRANGER, ("10.0.0.2", 7940), ("::1", 1))
 
 def conversation(core: Gossip, rng: Random) -> Exchange:
     """Return an exchange that another peer began, or one that the core began itself."""
-    core.calls.clear()
     now = CAPTURED.now + 0.1
+    core.inside.context.calls.clear()
     if rng.random() < 0.5:
         return core.accept(STRANGER, now)
     exchanges = core.inside.exchanges
@@ -206,7 +203,7 @@ def conversation(core: Gossip, rng: Random) -> Exchange:
     for call in list(exchanges.under_way.values()):
         call.fail("given up", now)
     assert exchanges.start_sync(purpose, address, now, owners=owners)  # type: ignore[arg-type]
-    return core.calls.pop()
+    return last_call(core)
 
 
 @pytest.mark.long

@@ -111,8 +111,7 @@ def test_a_changed_datagram_is_refused(sample: bytes, data: st.DataObject) -> No
     core.receive(bytes(damaged), ("10.66.6.6", 66), VICTIM.now)
     assert _state(core) == before
     assert _refusals(core) == refused + 1
-    assert without_notices(core) == ([], [])
-    assert not core.calls
+    assert without_notices(core, VICTIM.now) == []
 
 
 @pytest.mark.parametrize(

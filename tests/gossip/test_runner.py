@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from math import inf
 
 import pytest
+from virtual.cores import ScriptedCore
 
 from gossamer.gossip import (
     STRICT,
@@ -21,14 +22,11 @@ HERE = ("10.0.0.1", 7940)
 THERE = ("10.0.0.2", 7940)
 
 
-class Core:
+class Core(ScriptedCore):
     """A core whose output is set by the test."""
 
     def __init__(self) -> None:
-        self.deadline = inf
-        self.outbox: list[tuple[Address, bytes]] = []
-        self.events: list[Event] = []
-        self.calls: list[str] = []
+        super().__init__()
         self.ticks: list[float] = []
 
     def tick(self, now: float, wall: float | None) -> None:
@@ -87,18 +85,18 @@ def bench() -> Bench:
     return Bench()
 
 
-def test_the_outbox_goes_first_then_events_then_calls(bench: Bench) -> None:
+def test_datagrams_go_first_then_events_then_calls(bench: Bench) -> None:
     """Each follower gets all events of a turn together, in the order of the followers."""
     bench.ticked("one")
     bench.ticked("two")
     bench.core.calls.append("c")
     bench.core.events += [Joined(), Joined()]
-    bench.core.outbox += [(THERE, b"a"), (THERE, b"b")]
+    bench.core.datagrams += [(THERE, b"a"), (THERE, b"b")]
 
     bench.runner.drain()
 
     assert bench.done == ["a", "b", "one hears 2 at 7", "two hears 2 at 7", "call c"]
-    assert (bench.core.outbox, bench.core.events, bench.core.calls) == ([], [], [])
+    assert (bench.core.datagrams, bench.core.events, bench.core.calls) == ([], [], [])
 
 
 def test_what_is_said_while_a_follower_hears_is_carried_out_in_the_same_turn(bench: Bench) -> None:
@@ -107,7 +105,7 @@ def test_what_is_said_while_a_follower_hears_is_carried_out_in_the_same_turn(ben
     def act(events: Sequence[Event], now: float) -> None:
         if len(bench.done) < 3:
             bench.core.events.append(Joined())
-            bench.core.outbox.append((THERE, b"more"))
+            bench.core.datagrams.append((THERE, b"more"))
             bench.runner.drain()
         bench.done.append("heard")
 
@@ -117,17 +115,25 @@ def test_what_is_said_while_a_follower_hears_is_carried_out_in_the_same_turn(ben
     assert bench.done == ["heard", "more", "heard", "more", "heard"]
 
 
+def test_a_deadline_that_a_follower_gives_the_core_is_returned(bench: Bench) -> None:
+    """A follower may start a timer of the core without causing any other output."""
+    bench.followers.append(Observer(lambda events, now: setattr(bench.core, "deadline", 8.0)))
+    bench.core.events.append(Joined())
+    assert bench.runner.drain_input() == 8.0
+
+
 def test_a_core_that_sends_to_itself_loses_nothing(bench: Bench) -> None:
-    """If delivery takes no time, the outbox grows while it is sent, and nothing is lost."""
+    """If delivery takes no time, new datagrams arise while others are sent, and nothing is lost."""
     left = [b"2", b"3"]
 
     def deliver(to: Address) -> None:
         if left:
-            bench.core.outbox.append((HERE, left.pop(0)))
+            bench.core.datagrams.append((HERE, left.pop(0)))
 
     bench.on_send = deliver
-    bench.core.outbox.append((HERE, b"1"))
-    bench.runner.drain()
+    bench.core.datagrams.append((HERE, b"1"))
+    while bench.core.has_output(7.0):
+        bench.runner.drain()
     assert bench.done == ["1", "2", "3"]
 
 
@@ -146,7 +152,7 @@ def test_a_follower_that_heard_events_is_asked_for_its_deadline(bench: Bench) ->
     """After input, only followers that received events are asked for new deadlines."""
     follower = bench.ticked("one")
     follower.deadline = 5.0
-    bench.core.outbox.append((THERE, b"a"))
+    bench.core.datagrams.append((THERE, b"a"))
     assert bench.runner.drain_input() == inf
     bench.core.events.append(Joined())
     assert bench.runner.drain_input() == 5.0

@@ -104,7 +104,7 @@ def test_forged_datagrams_never_raise(bodies: list[tuple[object, ...]], to_epoch
     assert dict(core.parts["me"].records) == {"orders": b"here"}
     assert "me" not in core.members
     assert len(core.members) <= 10
-    for address, data in core.outbox:
+    for address, data in core.take_output(NOW + 50).datagrams:
         assert len(data) <= 1400
         assert 0 < address[1] < 65_536
 
@@ -142,7 +142,7 @@ def test_forged_conversations_never_raise(frames: list[list[object]]) -> None:
     """Frames of valid kinds with invalid content do no harm, even after a valid greeting."""
     core, other = _core(), _core("other")
     other.join([("10.0.0.1", 7940)], NOW)
-    call = other.calls[0]
+    call = other.take_output(NOW).calls[0]
     exchange = core.accept(STRANGER, NOW)
     for frame in call.outbox:
         exchange.receive(frame, NOW)

@@ -73,7 +73,7 @@ def _offer(data: bytes) -> None:
 
     assert _state(peer) == before
     assert _refused(peer) == refused + 1
-    assert (peer.gossip.outbox, peer.gossip.events, peer.gossip.calls) == ([], [], [])
+    assert not peer.gossip.has_output(MESH.now)
 
 
 @given(st.binary(max_size=1500))
@@ -176,10 +176,10 @@ def test_garbage_on_a_stream(data: st.DataObject) -> None:
     assert exchange.finished
     assert _state(peer) == before
     assert _refused(peer) == refused + 1
+    output = peer.gossip.take_output(MESH.now)
     # Random bytes can look like a later version's envelope, which is reported to the operator.
-    assert all(isinstance(each, VersionRefused) for each in peer.gossip.events)
-    assert not peer.gossip.calls
-    peer.gossip.events.clear()
+    assert all(isinstance(each, VersionRefused) for each in output.events)
+    assert not output.calls
 
 
 class _Shouter:

@@ -3,7 +3,7 @@
 from collections import Counter
 
 import pytest
-from virtual.cores import EPOCH, NOW, SEAL, address_of, datagram, gossip, held
+from virtual.cores import EPOCH, NOW, SEAL, address_of, datagram, gossip, held, last_call
 
 from gossamer.gossip import VALUE_LIMIT, Exchange, Gossip, encode
 from gossamer.gossip.messages import Ping, encode_delta
@@ -47,7 +47,7 @@ class Storm:
             if due <= self.now:
                 del self.waiting[name]
                 assert core.inside.exchanges.start_sync("heal", self.one.address, self.now)
-                call = core.calls.pop()
+                call = last_call(core)
                 host = f"10.7.{len(name)}.{name}"
                 self.talks[name] = call, self.one.accept((host, 50_000), self.now)
                 self.cores[name] = core
@@ -55,7 +55,6 @@ class Storm:
             self._carry(name, call, answer)
         self.most = max(self.most, self.one.inside.exchanges.served)
         self._ping()
-        self.one.events.clear()
         self.now += STEP
 
     def _carry(self, name: str, call: Exchange, answer: Exchange) -> None:
@@ -75,9 +74,9 @@ class Storm:
             self.served[name] = self.now
 
     def _ping(self) -> None:
-        self.one.outbox.clear()
+        self.one.take_output(self.now)
         self.one.receive(datagram("c0", [Ping(1, "one")]), address_of("c0"), self.now)
-        assert any(address == address_of("c0") for address, _ in self.one.outbox)
+        assert address_of("c0") in dict(self.one.take_output(self.now).datagrams)
 
 
 @pytest.mark.long
@@ -187,7 +186,7 @@ def _slow(frames_apart: float, *, stalls_after: int = 1 << 30) -> tuple[Gossip, 
         owner.publish(f"k{number}", bytes(VALUE_LIMIT - 100), NOW)
     now = NOW
     assert other.inside.exchanges.start_sync("heal", owner.address, now)
-    call, answer = other.calls.pop(), owner.accept(other.address, now)
+    call, answer = last_call(other), owner.accept(other.address, now)
     moved = 0
     while not call.finished:
         for sender, receiver in ((call, answer), (answer, call)):

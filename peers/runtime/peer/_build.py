@@ -145,7 +145,7 @@ async def build_peer(
             families=None if keys is None else {KEYS_RECORD: keys},
             quarantine=quarantine,
             notify=WithdrawalLog(config.name),
-            readiness_changed=lambda: gossip.events.append(ConditionChanged()),
+            readiness_changed=lambda: gossip.add_event(ConditionChanged()),
             conflicts_dropped=dropped_conflicts(config.name),
             nearly_full=nearly_full(config.name),
             kv_started=follow_keys,

@@ -334,7 +334,7 @@ class Lifecycle:
         await self._seeds.serve(lambda: self._gossip.is_alone, self.join_seeds)
 
     def _note_disk(self) -> None:
-        self._gossip.events.append(ConditionChanged())
+        self._gossip.add_event(ConditionChanged())
         self._driver.drain()
 
     def _note_stop(self, seconds: float) -> None:

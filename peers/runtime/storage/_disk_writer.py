@@ -338,7 +338,7 @@ class DiskWriter:
         self._head = None
         if earlier is not None and (known := earlier.kept.head(gossip.name)) > head:
             if gossip.recall(*known):
-                gossip.events.append(earlier.life(gossip.name))
+                gossip.add_event(earlier.life(gossip.name))
                 self.changed()
             self.definitions.restore(earlier.kept)
             self.noops.restore(earlier.kept, trio.current_time())

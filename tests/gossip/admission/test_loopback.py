@@ -1,7 +1,7 @@
 """Peers that advertise a loopback address form a mesh of their own, on one host."""
 
 import pytest
-from virtual.cores import NOW, Bench, about, converse, exchange, gossip
+from virtual.cores import NOW, Bench, about, converse, exchange, gossip, last_call
 
 from gossamer.gossip import AddressShared, Gossip, LoopbackMet
 
@@ -13,7 +13,7 @@ def _pair(one: str, other: str) -> tuple[Gossip, Gossip]:
     cores = gossip("a"), gossip("b")
     for core, host in zip(cores, (one, other), strict=True):
         core.move((host, 7940), NOW)
-        core.events.clear()
+        core.take_output(NOW)
     return cores
 
 
@@ -33,9 +33,9 @@ def test_loopback_meets_loopback_alone(one: str, other: str, fits: bool) -> None
     caller, called = _pair(one, other)
     exchange(caller, called, NOW)
     assert bool(caller.members) == bool(called.members) == fits
-    met = [event for event in caller.events if isinstance(event, LoopbackMet)]
+    met = [event for event in caller.take_output(NOW).events if isinstance(event, LoopbackMet)]
     assert [event.told for event in met] == ([] if fits else [called.address])
-    met = [event for event in called.events if isinstance(event, LoopbackMet)]
+    met = [event for event in called.take_output(NOW).events if isinstance(event, LoopbackMet)]
     assert [event.told for event in met] == ([] if fits else [caller.address])
 
 
@@ -44,9 +44,9 @@ def test_two_peers_that_tell_one_address_are_told_so(host: str) -> None:
     """Containers on two hosts often share an address, and meet through their hosts' addresses."""
     caller, called = _pair(host, host)
     assert caller.inside.exchanges.start_sync("heal", ("10.0.0.7", 7940), NOW)
-    converse(caller.calls.pop(), called.accept(("10.0.0.8", 50_000), NOW), NOW)
+    converse(last_call(caller), called.accept(("10.0.0.8", 50_000), NOW), NOW)
     for core, other in ((caller, "b"), (called, "a")):
-        met = [event for event in core.events if isinstance(event, AddressShared)]
+        met = [event for event in core.take_output(NOW).events if isinstance(event, AddressShared)]
         assert met == [AddressShared(other, (host, 7940))]
 
 

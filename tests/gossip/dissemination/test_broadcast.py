@@ -137,7 +137,6 @@ def test_updates_of_later_kinds_delay_no_others() -> None:
         payload = encode([200, "p1", 1, number, bytes(1100)])
         spread.broadcast(UNKNOWN, ("later", number), payload, "p1", "", bench.now)
     _fill(bench, REGISTRY, 1)
-    spread.flush_if_due(bench.now)
     carried = [update for sent in bench.sent() for update in sent.packet.updates]
     later = {update for update in carried if update[1] == 0x18}
     assert any(update[1] == 1 for update in carried)
@@ -363,7 +362,6 @@ def test_updates_that_pour_in_are_gathered_longer_each_time() -> None:
     flushes: dict[float, None] = {}
     for number in range(300):
         spread.broadcast(REGISTRY, number, _records_rumor(number), "p1", "", bench.now)
-        spread.flush_if_due(bench.now)
         bench.run(0.001)
         flushes[spread.flushed_at] = None
     gaps = [round((later - sooner) * 1000) for sooner, later in pairwise(flushes)]

@@ -14,6 +14,7 @@ from virtual.cores import (
     converse,
     exchange,
     gossip,
+    last_call,
 )
 
 from gossamer.gossip import (
@@ -320,10 +321,12 @@ def test_a_seed_with_another_key_has_one_reason(
     """The reason for not joining has the same text as the log line about the refused frame."""
     newcomer, seed = gossip("me", seal=own), gossip("s", seal=of_seed)
     newcomer.join([seed.address], NOW)
-    converse(newcomer.calls.pop(), seed.accept(newcomer.address, NOW), NOW)
+    converse(last_call(newcomer), seed.accept(newcomer.address, NOW), NOW)
     [reason] = newcomer.reasons
     assert reason.text.endswith(f" {said}")
-    [refused] = [event for event in newcomer.events if isinstance(event, KeyRefused)]
+    [refused] = [
+        event for event in newcomer.take_output(NOW).events if isinstance(event, KeyRefused)
+    ]
     told = describe_event("me", refused)
     assert told is not None
     assert said in told.text

@@ -400,8 +400,8 @@ def test_after_many_joins_and_leaves_the_state_is_bounded() -> None:
         if number % 500 == 0:
             bench.run(1)
             bench.inside.membership.reap(bench.now)
-            bench.core.outbox.clear()
-            bench.core.events.clear()
+            bench.sent()
+            bench.events()
     bench.run(5)
     bench.inside.membership.reap(bench.now)
     assert len(bench.core.members) <= 1

@@ -18,7 +18,7 @@ def _bench() -> Bench:
     bench.meet("a", "b")
     bench.run(3)
     bench.sent()
-    bench.core.events.clear()
+    bench.events()
     return bench
 
 
@@ -39,10 +39,10 @@ def test_heartbeats_for_one_owner_travel_together() -> None:
     assert to_b.told(Renew).marks == (_mark(3),)
 
     bench.hear("b", Ack(to_a.told(Renew).sequence, ROOT))
-    assert not bench.core.events
+    assert not bench.events()
     for _ in range(2):
         bench.hear("a", Ack(to_a.told(Renew).sequence, ROOT))
-    assert bench.core.events == [RenewalsHeard("a", (_mark(1), _mark(2)))]
+    assert bench.events() == [RenewalsHeard("a", (_mark(1), _mark(2)))]
 
 
 def test_a_renewal_without_an_answer_is_sent_three_times() -> None:
@@ -99,9 +99,8 @@ def test_an_owner_hears_and_answers_members_alone() -> None:
     message = Renew(5, (_mark(1),))
     for _ in range(2):
         bench.hear("a", message)
-    assert bench.core.events == [LeasesRenewed("a", (_mark(1),))] * 2
+    assert bench.events() == [LeasesRenewed("a", (_mark(1),))] * 2
     assert [each.told(Ack).sequence for each in bench.sent(Ack)] == [5, 5]
-    bench.core.events.clear()
     bench.hear("stranger", message)
-    assert not bench.core.events
+    assert not bench.events()
     assert not bench.sent(Ack)

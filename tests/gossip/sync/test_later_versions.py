@@ -14,6 +14,7 @@ from virtual.cores import (
     converse,
     gossip,
     held,
+    last_call,
     open_exchange,
 )
 
@@ -75,9 +76,8 @@ def test_longer_frames_and_entries_say_what_they_said(owners: int) -> None:
         entry = encode([1, f"o{number}", EPOCH, 0, ["k", b"v"]])
         _say(called := open_exchange(bench, "c", ("10.1.1.1", 1)), PartEntries.KIND, [entry])
         called.fail("enough", NOW)
-    one.calls.clear()
     assert one.inside.exchanges.start_sync("heal", two.address, NOW)
-    call, answer = one.calls.pop(), two.accept(one.address, NOW)
+    call, answer = last_call(one), two.accept(one.address, NOW)
     converse(call, answer, NOW, spoil=_resealed(_longer))
 
     assert one.root == two.root

@@ -43,7 +43,7 @@ def test_inbound_exchanges_are_bounded() -> None:
     for number in range(5):
         caller = gossip(f"c{number}")
         caller.inside.exchanges.start_sync("heal", bench.core.address, NOW)
-        [call] = caller.calls
+        [call] = caller.take_output(NOW).calls
         exchange = bench.core.accept(caller.address, bench.now)
         exchange.receive(call.outbox.pop(), bench.now)
         call.receive(exchange.outbox.pop(), NOW)

@@ -17,6 +17,7 @@ from virtual.cores import (
     exchange,
     gossip,
     held,
+    last_call,
     open_exchange,
 )
 
@@ -171,7 +172,7 @@ def test_equal_peers_exchange_no_parts() -> None:
         return frame
 
     a.inside.exchanges.start_sync("repair", b.address, NOW)
-    converse(a.calls.pop(), b.accept(a.address, NOW), NOW, spoil=note)
+    converse(last_call(a), b.accept(a.address, NOW), NOW, spoil=note)
     assert kinds == [Open.KIND, Hello.KIND, Ask.KIND, Done.KIND, Done.KIND]
 
 
@@ -189,7 +190,7 @@ def test_no_frame_exceeds_the_limit() -> None:
 
     for _ in range(6):
         a.inside.exchanges.start_sync("repair", b.address, NOW)
-        converse(a.calls.pop(), b.accept(a.address, NOW), NOW, spoil=measure)
+        converse(last_call(a), b.accept(a.address, NOW), NOW, spoil=measure)
     assert max(sizes) <= FRAME_LIMIT
     assert a.statistics()["refused_oversize"] == b.statistics()["refused_oversize"] == 0
     assert held(a) == held(b)
@@ -234,7 +235,7 @@ def test_what_an_exchange_brings_is_passed_on_at_once() -> None:
     other.publish("k", b"v", NOW)
     call = bench.core.accept(other.address, bench.now)
     other.join([bench.core.address], NOW)
-    converse(other.calls.pop(), call, bench.now)
+    converse(last_call(other), call, bench.now)
     told = {item.address for item in bench.sent() if item.packet.updates}
     assert told >= {bench.core.members[name].address for name in "cd"}
 
@@ -341,7 +342,7 @@ def test_a_broken_stream_leaves_no_half_snapshot(data: st.DataObject) -> None:
                 return rng.randbytes(rng.randrange(200))
 
     a.inside.exchanges.start_sync("heal", b.address, NOW)
-    call, answer = a.calls.pop(), b.accept(a.address, NOW)
+    call, answer = last_call(a), b.accept(a.address, NOW)
     converse(call, answer, NOW, spoil=spoil)
     for core in (a, b):
         part = core.parts.get(owner)
@@ -386,8 +387,8 @@ def test_a_newcomer_repeats_nothing_of_what_it_learns() -> None:
     link.run(2)
     late = Bench("late")
     late.core.join([a.address], NOW)
-    converse(late.core.calls.pop(), a.accept(late.core.address, link.now), NOW)
-    assert [type(e) for e in late.core.events if isinstance(e, Joined | PartChanged)] == [
+    converse(last_call(late.core), a.accept(late.core.address, link.now), NOW)
+    assert [type(e) for e in late.events() if isinstance(e, Joined | PartChanged)] == [
         PartChanged, Joined,
     ]  # fmt: skip
     assert late.counts("rumors_membership", "rumors_registry") == (0, 0)
@@ -416,7 +417,7 @@ def test_a_recorded_conversation_fits_into_no_other() -> None:
     two.publish("k", b"v", NOW)
     said: dict[str, list[bytes]] = {"one": [], "two": []}
     one.join([two.address], NOW)
-    call, answer = one.calls.pop(), two.accept(one.address, NOW)
+    call, answer = last_call(one), two.accept(one.address, NOW)
     while call.outbox or answer.outbox:
         for name, sender, receiver in (("one", call, answer), ("two", answer, call)):
             for frame in sender.outbox:
@@ -438,7 +439,7 @@ def test_a_recorded_conversation_fits_into_no_other() -> None:
     for core in (one, _keyed("one", 5), _keyed("three", 6)):
         known, root = set(core.members), core.root
         core.inside.exchanges.start_sync("heal", ("10.5.5.5", 1), NOW)
-        called = core.calls.pop()
+        called = last_call(core)
         for frame in said["two"]:
             called.receive(frame, NOW)
         assert called.finished

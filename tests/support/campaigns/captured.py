@@ -63,8 +63,7 @@ class Captured:
         for body in self.told:
             core.receive(SEAL.seal(body, self.epoch), ("10.0.0.2", 7940), self.now)
         core.tick(self.now + 0.1)
-        for output in (core.outbox, core.events, core.calls):
-            output.clear()
+        core.take_output(self.now + 0.1)
         return core
 
 

@@ -4,6 +4,7 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 from typing import Any, TypeVar
 
 from gossamer.gossip import (
@@ -15,6 +16,7 @@ from gossamer.gossip import (
     GossipConfig,
     KeyRefused,
     Observer,
+    Output,
     Runner,
     Seal,
     Status,
@@ -147,6 +149,18 @@ class Bench:
         self.inside = self.core.inside
         self.context = self.inside.context
         self.now = NOW
+        # Output that was taken from the core, and that the test has not read yet.
+        self._datagrams: list[tuple[Address, bytes]] = []
+        self._events: list[Event] = []
+        self._calls: list[Exchange] = []
+
+    def _collect(self) -> float:
+        """Take the core's output, as a driver does after each input; return the deadline."""
+        output = self.core.take_output(self.now)
+        self._datagrams += output.datagrams
+        self._events += output.events
+        self._calls += output.calls
+        return output.deadline
 
     def meet(self, *names: str) -> None:
         """Introduce live members, and discard the core's reaction."""
@@ -167,23 +181,26 @@ class Bench:
     ) -> None:
         """Deliver a datagram from `source` to the core."""
         data = datagram(source, messages, updates, epoch=epoch, to_epoch=to_epoch)
+        self._collect()
         self.core.receive(data, sender or address_of(source), self.now)
+        self._collect()
 
     def run(self, seconds: float) -> None:
         """Advance the clock, and tick the core at each of its deadlines."""
         until = self.now + seconds
-        while self.core.deadline <= until:
-            self.now = max(self.now, self.core.deadline)
+        while (deadline := self._collect()) <= until:
+            self.now = max(self.now, deadline)
             self.core.tick(self.now)
         self.now = until
 
     def sent(self, *kinds: type[Message]) -> list[Sent]:
         """Return and drain the datagrams sent, or only those with messages of all these kinds."""
+        self._collect()
         opened = []
-        for address, data in self.core.outbox:
+        for address, data in self._datagrams:
             to_epoch, body = self._opener.open(data)
             opened.append(Sent(address, to_epoch, decode_body(body), len(data)))
-        self.core.outbox.clear()
+        self._datagrams.clear()
         return [item for item in opened if not kinds or set(kinds) & set(item.kinds())]
 
     def updates(self) -> list[bytes]:
@@ -192,14 +209,16 @@ class Bench:
 
     def events(self, kind: type[T] | None = None) -> list[Any]:
         """Return and drain the events, or only the events of this kind."""
-        taken = [event for event in self.core.events if kind is None or isinstance(event, kind)]
-        self.core.events.clear()
+        self._collect()
+        taken = [event for event in self._events if kind is None or isinstance(event, kind)]
+        self._events.clear()
         return taken
 
     def calls(self, *purposes: str) -> list[Exchange]:
         """Return and drain the streams that the core wants, or only those with these purposes."""
-        taken = [call for call in self.core.calls if not purposes or call.purpose in purposes]
-        self.core.calls.clear()
+        self._collect()
+        taken = [call for call in self._calls if not purposes or call.purpose in purposes]
+        self._calls.clear()
         return taken
 
     def counts(self, *names: str) -> tuple[int, ...]:
@@ -224,7 +243,7 @@ class Link:
 
     def settle(self) -> None:
         """Deliver everything until no core has anything left to send."""
-        while any(core.outbox or core.events or core.calls for core in self.cores.values()):
+        while any(core.has_output(self.now) for core in self.cores.values()):
             for core in list(self.cores.values()):
                 if core not in self._runners:
                     self._runners[core] = self._runner(core)
@@ -321,11 +340,35 @@ def open_exchange(
     return called
 
 
+def last_call(core: Gossip) -> Exchange:
+    """Take the newest call out of a core's output, and leave the rest there."""
+    return core.inside.context.calls.pop()
+
+
 def exchange(caller: Gossip, callee: Gossip, now: float, purpose: Any = "heal") -> int:
     """Have one core exchange state with another; return the number of bytes carried."""
     assert caller.inside.exchanges.start_sync(purpose, callee.address, now)
-    call = caller.calls.pop()
-    return converse(call, callee.accept(caller.address, now), now)
+    return converse(last_call(caller), callee.accept(caller.address, now), now)
+
+
+class ScriptedCore:
+    """Stands for a core in tests of drivers: the test sets its output."""
+
+    def __init__(self) -> None:
+        self.datagrams: list[tuple[Address, bytes]] = []
+        self.events: list[Event] = []
+        self.calls: list[Any] = []
+        self.deadline = inf
+
+    def has_output(self, now: float) -> bool:
+        return bool(self.datagrams or self.events or self.calls)
+
+    def take_output(self, now: float) -> Output:
+        output = Output()
+        output.datagrams, output.events, output.calls = self.datagrams, self.events, self.calls
+        output.deadline = self.deadline
+        self.datagrams, self.events, self.calls = [], [], []
+        return output
 
 
 def declare_dead(bench: Bench, names: list[str]) -> None:
@@ -336,18 +379,14 @@ def declare_dead(bench: Bench, names: list[str]) -> None:
     bench.calls()
 
 
-def without_notices(core: Gossip) -> tuple[list[bytes], list[Event]]:
-    """Return and drain a core's datagrams and events, without notices of refused keys or versions.
+def without_notices(core: Gossip, now: float) -> list[object]:
+    """Take a core's datagrams, events and calls, without notices of refused keys or versions.
 
     A damaged datagram can look like one that is sealed with another key, or by another version.
     """
-    said = [data for _, data in core.outbox]
-    told: list[Event] = [
-        each for each in core.events if not isinstance(each, KeyRefused | VersionRefused)
-    ]
-    core.outbox.clear()
-    core.events.clear()
-    return said, told
+    output = core.take_output(now)
+    events = [each for each in output.events if not isinstance(each, KeyRefused | VersionRefused)]
+    return [*output.datagrams, *events, *output.calls]
 
 
 def held(core: Gossip) -> dict[str, tuple[int, int, dict[str, bytes]]]:

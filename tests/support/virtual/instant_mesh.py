@@ -74,9 +74,7 @@ class InstantPeer:
 
     @property
     def busy(self) -> bool:
-        gossip = self.gossip
-        said = gossip.outbox or gossip.events or gossip.calls
-        return self.alive and not self.stopped and bool(said)
+        return self.alive and not self.stopped and self.gossip.has_output(self.mesh.now)
 
     def ids(self, service: str = "orders", *, all: bool = False) -> list[str]:
         return [each.id for each in self.registry.lookup(service, all=all)]

@@ -8,6 +8,7 @@ from math import inf
 import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
+from virtual.cores import ScriptedCore
 
 from gossamer.gossip import Address, Event, Joined, Observer, by_key
 from gossamer.gossip.context import MeshClock
@@ -17,15 +18,12 @@ from gossamer.peers.runtime.peer._driver import CALL_LIMIT, Driver
 STRANGER = ("10.0.0.9", 7940)
 
 
-class Core:
+class Core(ScriptedCore):
     """A core that records its inputs in order. Tests set its outputs."""
 
     def __init__(self, inputs: list[str]) -> None:
+        super().__init__()
         self.inputs = inputs
-        self.deadline = inf
-        self.outbox: list[tuple[Address, bytes]] = []
-        self.events: list[Event] = []
-        self.calls: list[Call] = []
         self.period = inf
         self.on_receive: Callable[[], None] = lambda: None
 
@@ -72,7 +70,7 @@ class Follower:
             self.heard += 1
             if self.heard < 3:
                 self._core.events.append(Joined())
-                self._core.outbox.append((STRANGER, b"said while handling"))
+                self._core.datagrams.append((STRANGER, b"said while handling"))
 
 
 class Wire:
@@ -196,14 +194,14 @@ async def test_a_deadline_that_stays_in_the_past_does_not_stop_the_clock(
 
 async def test_all_outputs_are_drained_in_the_same_turn(bench: Bench) -> None:
     """Datagrams that a follower adds while it handles an event are sent before the call returns."""
-    bench.core.outbox.append((STRANGER, b"first"))
+    bench.core.datagrams.append((STRANGER, b"first"))
     bench.core.events.append(Joined())
 
     bench.driver.drain()
 
     assert [data for _, data in bench.wire.sent] == [b"first"] + 2 * [b"said while handling"]
     assert len(bench.observed) == bench.follower.heard == 3
-    assert not bench.core.outbox
+    assert not bench.core.datagrams
     assert not bench.core.events
 
 
@@ -232,7 +230,7 @@ async def test_calls_are_bounded_and_each_failure_is_told(
 async def test_a_stopped_driver_says_nothing_more(bench: Bench) -> None:
     """After a crash not a single datagram is sent."""
     bench.driver.stop()
-    bench.core.outbox.append((STRANGER, b"late"))
+    bench.core.datagrams.append((STRANGER, b"late"))
     bench.driver.drain()
     assert not bench.wire.sent
 
@@ -256,7 +254,7 @@ async def test_a_driver_needs_no_followers(nursery: trio.Nursery) -> None:
     core, wire = Core(inputs), Wire()
     driver = Driver(core, wire)  # type: ignore[arg-type]
     await nursery.start(driver.serve)
-    core.outbox.append((STRANGER, b"alone"))
+    core.datagrams.append((STRANGER, b"alone"))
     core.events.append(Joined())
 
     driver.drain()

@@ -47,8 +47,8 @@ class Life:
         await self._disk.secured()
 
     def _hear(self) -> None:
-        self._disk.handle_all(self._core.events, trio.current_time())
-        self._core.events.clear()
+        now = trio.current_time()
+        self._disk.handle_all(self._core.take_output(now).events, now)
 
 
 @asynccontextmanager

@@ -110,8 +110,7 @@ def _publish(
 ) -> None:
     entry = decode_entry(encode([SNAPSHOT, owner, EPOCH, version, 0, records]))
     bench.inside.replicas.merge_snapshot(owner, EPOCH, version, entry.records, bench.now)  # type: ignore[union-attr]
-    registry.handle_all(list(bench.core.events), bench.now)
-    bench.core.events.clear()
+    registry.handle_all(bench.events(), bench.now)
 
 
 def _shown(registry: Registry) -> list[tuple[str, int]]:

@@ -9,9 +9,9 @@ from ._inbound_datagrams import InboundDatagrams
 from .admission import (
     EarlierMesh,
     Handshake,
-    Invitations,
     MeshAdmission,
     MeshIds,
+    MeshVisits,
     Seeds,
     SplitOrders,
 )
@@ -110,13 +110,14 @@ class Components:
         self.handshake = Handshake(context, self.name_claims)
         self.mesh_ids = mesh_ids
         self.seeds = Seeds(context, earlier_mesh)
-        self.admission = MeshAdmission(context, self.handshake, self.mesh_ids, self.seeds)
-        self.invitations = Invitations(context, self.mesh_ids, self.seeds, now)
+        self.visits = MeshVisits(context, mesh_ids, self.seeds)
+        self.admission = MeshAdmission(
+            context, self.handshake, mesh_ids, self.seeds, self.visits, now
+        )
         self.orders = SplitOrders(context, mesh_ids, self.seeds)
         sync_context = SyncContext(
             self.handshake,
             self.admission,
-            self.invitations,
             self.broadcaster,
             self.membership,
             self.local_state,
@@ -138,7 +139,7 @@ class Components:
             self.exchanges,
             self.seeds,
             self.mesh_ids,
-            self.invitations,
+            self.visits,
             now,
             restarted=earlier_mesh is not None,
         )

@@ -1,12 +1,8 @@
 """Admission: which peers and meshes may meet, by their seeds and mesh ids."""
 
-from ._handshake import (
-    Handshake as Handshake,
-    MeshAdmission as MeshAdmission,
-    Refusal as Refusal,
-    may_read as may_read,
-)
-from ._invitations import SEEDS_FIRST as SEEDS_FIRST, Invitations as Invitations
+from ._decision import Step as Step
+from ._handshake import Handshake as Handshake, Refusal as Refusal, may_read as may_read
+from ._mesh_admission import SEEDS_FIRST as SEEDS_FIRST, MeshAdmission as MeshAdmission
 from ._mesh_ids import MeshIds as MeshIds, are_strange as are_strange
 from ._seeds import (
     Absence as Absence,
@@ -17,3 +13,4 @@ from ._seeds import (
     as_given as as_given,
 )
 from ._split_orders import SplitOrders as SplitOrders
+from ._visits import MeshVisits as MeshVisits

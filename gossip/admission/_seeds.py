@@ -29,6 +29,8 @@ from gossamer.gossip.state import (
 )
 from gossamer.gossip.util import BoundedMap, Signal, frozen, slotted
 
+from ._decision import SeedRole
+
 # In seconds.
 _RETRY_FIRST = 0.5
 _RETRY_LAST = 10.0
@@ -82,16 +84,23 @@ class EarlierMesh:
     """The addresses of members that had died or left, as text."""
 
 
+class _Invitation(Enum):
+    """Why the two meshes merge when this peer meets the one at a seed's address."""
+
+    NONE = "they do not merge"
+    AT_START = "the operator gave the seed when this peer started"
+    BY_JOIN = "the operator joined the two later"
+    # That member may be gone, and another mesh may have the address.
+    BY_JOIN_OF_MEMBER = "the operator joined the two while this peer listed a member there"
+
+
+_BY_JOIN = (_Invitation.BY_JOIN, _Invitation.BY_JOIN_OF_MEMBER)
+
+
 @slotted
 class _SeedState:
     address: Address
-    # Whether the two meshes merge when this peer meets the one at this address: the operator gave
-    # the seed when this peer started, or merged the two later.
-    invites: bool = False
-    is_joined: bool = False
-    # Whether this peer already listed a member there when the operator joined the two. That member
-    # may be gone, and another mesh may have the address.
-    was_listed: bool = False
+    invitation: _Invitation = _Invitation.NONE
     # Whether an attempt to join through it has ended.
     was_tried: bool = False
     retry: float = _RETRY_FIRST
@@ -201,9 +210,13 @@ class Seeds(Component):
             for address in found.addresses:
                 seed = before.get(address)
                 if seed is None or (seed.is_apart and text in joined):
-                    seed = _SeedState(address, invites=text in self._inviting)
-                if text in joined:
-                    seed.is_joined, seed.was_listed = True, self._table.lives_at(address)
+                    seed = _SeedState(address)
+                    if text in self._inviting:
+                        seed.invitation = _Invitation.AT_START
+                if text in joined and self._table.lives_at(address):
+                    seed.invitation = _Invitation.BY_JOIN_OF_MEMBER
+                elif text in joined:
+                    seed.invitation = _Invitation.BY_JOIN
                 self._seeds[address] = seed
         self.met_self(self._me.address, now)
         return bool(further)
@@ -211,16 +224,18 @@ class Seeds(Component):
     def invites(self, address: Address) -> bool:
         """Whether this peer's mesh and the mesh at an address are to merge."""
         seed = self._seeds.get(address)
-        return seed is not None and (seed.invites or seed.is_joined)
+        return seed is not None and seed.invitation is not _Invitation.NONE
 
     def is_joined(self, address: Address) -> bool:
         """Whether an operator merges the mesh at an address, which this peer has not met."""
         seed = self._seeds.get(address)
-        return seed is not None and seed.is_joined
+        return seed is not None and seed.invitation in _BY_JOIN
 
-    def decides(self, address: Address) -> bool:
-        """Whether the mesh at an address is the one that this peer has to join."""
-        return address in self._seeds or address in self._accepted
+    def role(self, address: Address) -> SeedRole:
+        """Return what an address is to this peer."""
+        if address in self._seeds:
+            return SeedRole.INVITING if self.invites(address) else SeedRole.SEED
+        return SeedRole.VIA_SEED if address in self._accepted else SeedRole.NO_SEED
 
     def accept(self, address: Address) -> None:
         """Treat a peer as a seed, because a seed is a member of its mesh."""
@@ -258,7 +273,8 @@ class Seeds(Component):
         self.contradicting.clear()
         self._inviting = {*self._given}
         for seed in self._seeds.values():
-            seed.invites = True
+            if seed.invitation is _Invitation.NONE:
+                seed.invitation = _Invitation.AT_START
 
     def due(self) -> list[Address]:
         """Return the seeds that can be tried at the moment."""
@@ -269,19 +285,27 @@ class Seeds(Component):
         # An address that is also a seed has the backoff of that seed.
         return [at for at, seed in self._remembered.items() if not self._seeds.get(at, seed).waits]
 
-    def strange(self) -> list[Address]:
+    def without_member(self) -> list[Address]:
         """Return the seeds at which this peer knows no living member, without itself.
 
         A seed that an operator wants to merge is included until the two meshes have merged.
         """
-        found: list[Address] = []
+        return [
+            address
+            for address, seed in self._seeds.items()
+            if not self._has_member(seed) and not ((seed.is_self or seed.is_apart) and seed.waits)
+        ]
+
+    def end_fulfilled_invitations(self) -> None:
+        """Let no seed invite any more at which this peer knows a living member."""
         for address, seed in self._seeds.items():
-            if self._table.lives_at(address) and not (seed.is_joined and seed.was_listed):
-                seed.invites = seed.is_joined = False
+            if self._has_member(seed):
+                seed.invitation = _Invitation.NONE
                 self.companions.discard(address)
-            elif not ((seed.is_self or seed.is_apart) and seed.waits):
-                found.append(address)
-        return found
+
+    def _has_member(self, seed: _SeedState) -> bool:
+        is_doubted = seed.invitation is _Invitation.BY_JOIN_OF_MEMBER
+        return self._table.lives_at(seed.address) and not is_doubted
 
     def failed(self, address: Address, why: str, after: float | None, now: float) -> None:
         """Delay the next attempt with a seed after a failure, by `after` seconds if it is given."""
@@ -318,7 +342,7 @@ class Seeds(Component):
         self.companions.discard(address)
         seed = self._seeds.get(address)
         # An operator may have asked for the merge after the refused exchange began.
-        if seed is not None and not seed.is_joined:
+        if seed is not None and seed.invitation not in _BY_JOIN:
             seed.is_apart = True
             if not seed.waits:
                 self._wait(seed, seconds, now)
@@ -327,14 +351,16 @@ class Seeds(Component):
         """Treat the addresses of all members, past ones included, as part of this peer's mesh."""
         known = {row.address for row in self._table}
         for address, seed in self._seeds.items():
-            seed.invites = seed.invites and not (address in known or self._had_departed(address))
+            is_ours = address in known or self._had_departed(address)
+            if is_ours and seed.invitation is _Invitation.AT_START:
+                seed.invitation = _Invitation.NONE
 
     def united(self, address: Address) -> None:
         """Note that the peer at an address is in this peer's mesh."""
         self.companions.discard(address)
         seed = self._seeds.get(address)
         if seed is not None:
-            seed.invites = seed.is_joined = seed.is_apart = False
+            seed.invitation, seed.is_apart = _Invitation.NONE, False
 
     def failures(self) -> Iterator[tuple[str, Address | None, str]]:
         """Yield the text of each seed, its address, and why this peer has met no other one there.

@@ -15,7 +15,7 @@ The second half of this file handles a refusal by the mesh.
 
 from collections.abc import Collection
 
-from gossamer.gossip.admission import SEEDS_FIRST, Given, Invitations, MeshIds, Seeds
+from gossamer.gossip.admission import SEEDS_FIRST, Given, MeshIds, MeshVisits, Seeds
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.membership import LocalMember
 from gossamer.gossip.messages import Denial, Denied, EpochRefused
@@ -44,7 +44,7 @@ class Joining(Component):
         exchanges: Exchanges,
         seeds: Seeds,
         mesh_ids: MeshIds,
-        invitations: Invitations,
+        visits: MeshVisits,
         now: float,
         *,
         restarted: bool,
@@ -69,7 +69,7 @@ class Joining(Component):
         # When a seed first was in another mesh than the one that this peer remembers.
         self._contradicted_at: float | None = None
         seeds.due_again.listen(self._join_more)
-        invitations.accepted.listen(self._accepted)
+        visits.accepted.listen(self._accepted)
         exchanges.ended.listen(self._exchange_ended)
         context.signals.met_self.listen(self._met_self)
 

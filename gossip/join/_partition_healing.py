@@ -61,7 +61,10 @@ class PartitionHealing(Component):
         self._arm(now)
         table = self._table
         names = self._admission.ours(table.dead, now)
-        strangers = self._seeds.strange() if self._joining.exchanged else []
+        strangers: list[Address] = []
+        if self._joining.exchanged:
+            self._seeds.end_fulfilled_invitations()
+            strangers = self._seeds.without_member()
         absent = len(names) + len(strangers)
         if self._me.left:
             return

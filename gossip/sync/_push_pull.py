@@ -26,10 +26,10 @@ from typing import Any, TypeVar
 
 from gossamer.gossip.admission import (
     Handshake,
-    Invitations,
     MeshAdmission,
     Refusal,
     SplitOrders,
+    Step,
     may_read,
 )
 from gossamer.gossip.context import FRAME_LIMIT, Context, Exchange, Purpose
@@ -83,7 +83,6 @@ class SyncContext:
 
     handshake: Handshake
     admission: MeshAdmission
-    invitations: Invitations
     broadcaster: Broadcaster
     membership: Membership
     own: LocalState
@@ -233,8 +232,8 @@ class SyncExchange(Exchange):
         self.greeting = frame.greeting
         update = decode_member_update(self._opener)
         self._to_epoch = update.epoch
-        refusal = self._handshake.check_epoch(update, now) or self._sync_context.invitations.answer(
-            update, frame.greeting, now
+        refusal = self._handshake.check_epoch(update, now) or self._admission.check(
+            Step.OPEN, self, update, now
         )
         if refusal is not None:
             self._reject(refusal, now)
@@ -253,7 +252,8 @@ class SyncExchange(Exchange):
     def _on_refusal(self, frame: Refusal, now: float) -> None:
         self.refusal = frame
         self._counters.add("refused_by_others")
-        if self._admission.may_read(self, frame, now) and self.state is not ExchangeState.OPENED:
+        still_reads = self._admission.handle_refusal(self, frame, now)
+        if still_reads and self.state is not ExchangeState.OPENED:
             self._reads_only = True
             self._members.sends = self._parts.sends = False
         else:
@@ -266,11 +266,8 @@ class SyncExchange(Exchange):
             self._handshake.compare_clocks(
                 frame.greeting, update.name, now, newcomer=self._newcomer
             )
-            refusal = (
-                self._admission.compare_memory(self, update)
-                or self._admission.check(self, update, now)
-                or self._handshake.check_peer(update, self.address, now)
-            )
+            by_mesh = self._admission.check(Step.HELLO, self, update, now)
+            refusal = by_mesh or self._handshake.check_peer(update, self.address, now)
             if isinstance(refusal, Busy):
                 self._on_busy(refusal, now)
                 return
@@ -322,9 +319,8 @@ class SyncExchange(Exchange):
 
     def _on_ask(self, frame: Ask, now: float) -> None:
         update = decode_member_update(self._opener)
-        refusal = self._admission.check(self, update, now) or self._handshake.check_peer(
-            update, self.address, now
-        )
+        by_mesh = self._admission.check(Step.ASK, self, update, now)
+        refusal = by_mesh or self._handshake.check_peer(update, self.address, now)
         if refusal is not None and not may_read(refusal):
             self._reject(refusal, now)
             return

@@ -7,6 +7,7 @@ import pytest
 from virtual.seeds import trial_seeds
 
 from gossamer.gossip import MeshesMerged, Status
+from gossamer.gossip.admission._seeds import _Invitation
 from gossamer.gossip.messages import Greeting, Meeting
 from gossamer.simulations import Mesh, SimulatedPeer, host_address
 
@@ -41,7 +42,7 @@ def _as_earlier_version(peer: SimulatedPeer) -> None:
 
     border.greet = greet_all  # type: ignore[method-assign]
     for seed in seeds._seeds.values():
-        seed.is_joined = True
+        seed.invitation = _Invitation.BY_JOIN
 
 
 @pytest.mark.parametrize("seed", trial_seeds(3))

@@ -137,7 +137,8 @@ class Player:
                 subject = body.get("serviceInfo", body)
                 title = f"push {name} {subject.get('name', subject.get('dataId', ''))}".strip()
                 ends = time.monotonic() + PUSHED + line["t"] - self._last
-                return title, list(self._await(number, name, body, ends))
+                # Real servers send this member; the recorder has left it out.
+                return title, list(self._await(number, name, {"headers": {}, **body}, ends))
             case {"event": "closed by client", "conn": number}:
                 return "push", list(self._end(number))
         return "", []

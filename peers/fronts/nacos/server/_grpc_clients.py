@@ -19,7 +19,7 @@ import trio
 
 from gossamer.peers.model import BadInput, GossamerError
 from gossamer.peers.system.grpc import GrpcCall, GrpcStream
-from gossamer.peers.system.http import EVERYTHING, HttpError, Scopes
+from gossamer.peers.system.http import EVERYTHING, HttpError, Scopes, encode_json
 
 from ._grpc_payload import SMALL_BYTES, Malformed, Oversized, Payload, read_payload, write_payload
 from ._naming import Naming
@@ -193,8 +193,10 @@ class Client:
             self.send(one.kind, b'{"requestId":"%b",%b' % (one.number.encode(), fields[1:]))
 
     def send(self, kind: str, fields: Mapping[str, object] | bytes) -> None:
-        """Send a message."""
-        self._stream.send(write_payload(kind, fields))
+        """Send a message, which has at least one field."""
+        body = fields if isinstance(fields, bytes) else encode_json(fields)
+        # The SDK for Rust drops a message without this member, and says nothing.
+        self._stream.send(write_payload(kind, b'{"headers":{},' + body[1:]))
 
     def unanswered(self) -> Iterator[Followed]:
         """Yield what was pushed a while ago, and not answered."""

@@ -150,6 +150,26 @@ async def test_clients_are_sent_elsewhere_when_the_peer_stops(
 # Pushes
 
 
+async def test_all_messages_of_a_peer_have_headers(peer: Peer, autojump_clock: MockClock) -> None:
+    """The SDK for Rust cannot read them otherwise."""
+    async with serving(peer) as connect:
+        client = connect()
+        await client.connect(abilityTable=ABILITIES)
+        await client.subscribe("web")
+        place = {"dataId": "a", "group": "g"}
+        await client.ask("ConfigBatchListenRequest", listen=True, configListenContexts=[place])
+        await client.register("web", "10.0.0.1")
+        await client.ask("ConfigPublishRequest", content="x", **place)
+        await trio.sleep(16)
+    assert {each.type: each.body.get("headers") for each in client.heard()} == {
+        "SetupAckRequest": {},
+        "NotifySubscriberRequest": {},
+        "ConfigChangeNotifyRequest": {},
+        "ClientDetectionRequest": {},
+        "ConnectResetRequest": {},
+    }
+
+
 async def test_several_changes_are_one_push(
     clients: list[GrpcClient], autojump_clock: MockClock
 ) -> None:

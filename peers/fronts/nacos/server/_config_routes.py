@@ -6,6 +6,7 @@ from contextlib import suppress
 from email.utils import formatdate
 from fnmatch import translate
 from functools import partial
+from hashlib import blake2b
 from typing import NamedTuple, TypeVar
 
 import trio
@@ -246,8 +247,10 @@ def _page(fields: Fields, items: Sequence[T]) -> tuple[dict[str, int], Sequence[
 
 def _describe(place: Place, found: NacosConfig) -> dict[str, object]:
     tenant, group, data_id = place
+    digest = blake2b(setting_key(*place).encode(), digest_size=6).digest()
     return {
-        "id": setting_key(*place),
+        # Nacos writes the number of a row as a text, and the SDK for Go reads it as a number.
+        "id": str(int.from_bytes(digest)),
         "dataId": data_id,
         "group": group,
         "content": found.content,

@@ -115,6 +115,14 @@ async def test_configurations_are_found_by_a_pattern(
     assert [each["dataId"] for each in found["pageItems"]] == ["b.json"]
 
 
+async def test_each_configuration_has_a_number(client: Client, autojump_clock: MockClock) -> None:
+    """The search of the SDK for Go fails for any other id."""
+    for name in ("a.yaml", "b.yaml"):
+        await client.done("POST", "v1/cs/configs", dataId=name, group="shop", content="x")
+    found = await client.read("v1/cs/configs", search="blur", dataId="", group="")
+    assert len({int(each["id"]) for each in found["pageItems"]}) == 2
+
+
 async def test_both_texts_of_a_partition_are_there_after_it(
     town: Town, autojump_clock: MockClock
 ) -> None:

@@ -48,6 +48,7 @@ from gossamer.peers.model import (
     EventLine,
     Instance,
     KeyValue,
+    Maintenance,
     Override,
     holds_rules,
     shorten,
@@ -301,6 +302,15 @@ def describe_member(event: Event, line: EventLine) -> dict[str, Any]:
     return fields
 
 
+def describe_maintenance(member: str, found: Maintenance | None) -> dict[str, Any]:
+    """Return the fields of an event for the beginning or the end of a member's maintenance."""
+    fields = {"kind": "member", "change": "maintenance", "member": member}
+    if found is None:
+        return {**fields, "why": "ended", "text": f"the maintenance of {member} has ended"}
+    reason = f" ({found.reason})" if found.reason else ""
+    return {**fields, "why": "began", "by": found.by, "text": f"{member} is in maintenance{reason}"}
+
+
 # In seconds: the least time between two events of `OTHERS` for one member, so that a hostile peer
 # cannot flood the history.
 _PAUSE = 10.0
@@ -336,6 +346,7 @@ class HistoryRecorder:
         self._rules: set[str] = set()  # the keys that have traffic rules
         self._others: list[dict[str, Any]] = []
         registry.follow(self._instances.extend)
+        registry.maintenances.notify = self._note_maintenance
 
     def follow_keys(self, kv: "KeyValueStore") -> None:
         """Write the changes of the key-value store too, from its start on."""
@@ -404,6 +415,9 @@ class HistoryRecorder:
                 # The text without the remedy.
                 cause = reason.text.partition(": ")[0].partition("; ")[0]
                 yield _describe_reason("recovered", code, f"this has ended: {cause}", level="info")
+
+    def _note_maintenance(self, member: str, found: Maintenance | None) -> None:
+        self._others.append(describe_maintenance(member, found))
 
     def _note_key(self, key: str) -> None:
         self._keys[key] = None

@@ -1,6 +1,6 @@
 """Overrides and maintenance: applies them to a record, to make the instance that lookups show."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import lru_cache
 from types import MappingProxyType
@@ -116,6 +116,8 @@ class Maintenances:
         self._mesh = mesh
         self._of: dict[str, tuple[Maintenance, Decision]] = {}
         self._changed: dict[str, None] = {}
+        self.notify: Callable[[str, Maintenance | None], object] = lambda _, __: None
+        """Called with an owner and its maintenance, when that begins, changes or ends."""
         # Whether an operator has decided in this life; else `_resumed` is the record of an earlier
         # life that this one continues.
         self._is_decided = False
@@ -159,10 +161,13 @@ class Maintenances:
 
     def apply(self, owner: str, _key: str, value: bytes | None, _now: float) -> None:
         """Handle the record of an owner; None if it is in service again."""
+        before = self[owner]
         if self._of.pop(owner, None) is not None or value is not None:
             self._changed[owner] = None
         if value is not None:
             self._of[owner] = _read(owner, value)
+        if self[owner] != before:
+            self.notify(owner, self[owner])
 
     def changed(self) -> list[str]:
         """Return the owners whose maintenance changed since the last call."""

@@ -1,0 +1,33 @@
+"""The ids that Consul's services have in the registry.
+
+Consul knows a service by its node and its id. The usual id in the registry is `ID@ADDRESS`, so a
+service that registers again at another peer is still the same instance. If another service has
+that id already, as with two hosts that both say `localhost`, the later one gets a longer id.
+"""
+
+import re
+from hashlib import sha256
+
+from gossamer.peers.model import is_loopback
+
+_PLAIN = re.compile(r"[\w.-]+", re.ASCII)
+# Characters; with a hash, it is still an id that all versions accept.
+_READABLE = 200
+
+
+def longer_id(usual: str, node: str, id: str) -> str:
+    """Return the id of a service whose `usual` one is taken; no other node and id lead to it."""
+    longer = f"{usual}@{node.lower()}"
+    if _PLAIN.fullmatch(node) and "/" not in id and len(longer) <= _READABLE:
+        return longer
+    return hashed_id(usual, node.lower(), id)
+
+
+def hashed_id(readable: str, *names: str) -> str:
+    """Return an id that begins with a text, and differs for all other names."""
+    return f"{readable[:_READABLE]}~{sha256(ascii(names).encode()).hexdigest()[:12]}"
+
+
+def is_local(address: str) -> bool:
+    """Whether an address means another service on each host."""
+    return f".{address.lower().rstrip('.')}".endswith(".localhost") or is_loopback(address)

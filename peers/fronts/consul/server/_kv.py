@@ -1,13 +1,23 @@
-"""Consul's key-value store, with the values of the mesh's own."""
+"""Consul's key-value store, with the values of the mesh's own.
+
+The index of an answer about one key is its `ModifyIndex`, since clients use either for `cas`.
+
+A key of the store cannot end with a slash, so the folder `a/` is stored as `a/.consul-folder`.
+All interfaces, exports and earlier versions can read and delete such a key.
+"""
 
 from base64 import b64encode
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
+from itertools import takewhile
+from typing import NamedTuple
+from zlib import crc32
 
 import trio
 
 from gossamer.peers.fronts.consul.codec import flags_of, value_type
-from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, KeyValue
+from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, KeyValue, one_name
 from gossamer.peers.model.api import Catalog, KeyValueAccess
 from gossamer.peers.system.http import (
     Answer,
@@ -23,6 +33,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._catalog import check_joined, show_index
+from ._indexes import UNWRITTEN, Indexes, Version, modify_index
 from ._requests import Steps, read_flag, read_query, read_wait
 
 WHY_NO_LOCKS = (
@@ -39,9 +50,19 @@ _INERT: Headers = (
 # Bytes of values that are encoded in one slice, which takes 1 to 3 ms.
 _SLICE_BYTES = 512 * 1024
 _EACH = 4096
+_FOLDER = ".consul-folder"
 
 DeleteUnseen = Callable[[str, str | None], object]
 """Deletes the earlier values under a prefix that arrive later, by an author; checks no rights."""
+
+
+class _Values(NamedTuple):
+    """The values that a request asks for."""
+
+    values: Sequence[KeyValue]
+    version: Version
+    seen: int
+    """The index of the store before they were read."""
 
 
 class KvHandlers:
@@ -53,6 +74,7 @@ class KvHandlers:
         self._catalog = catalog
         self._kv = kv
         self._delete_unseen = delete_unseen
+        self._indexes = Indexes(lambda: catalog.condition().time)
 
     def read(self, request: Request) -> Answer:
         """Return a value, or all that begin with the key; with `index`, after the next change."""
@@ -61,46 +83,91 @@ class KvHandlers:
         is_list = read_flag(query, "recurse") or read_flag(query, "keys")
         if not key and not is_list:
             raise HttpError(400, "Missing key name", "key")
-        index, wait = read_wait(query)
-        if index is None or index > self._kv.index:
-            return self._answer(key, query, self._kv.index)
-        return Pending(partial(self._wait, key, query, index, wait, not is_list), abandoned=True)
+        given, wait = read_wait(query)
+        if not is_list:
+            found = self._find(_stored(key))
+            if (index := self._indexes.at_once(found.version, given)) is not None:
+                return self._show_one(found, query, index)
+        answer = self._list if is_list else self._wait
+        return Pending(partial(answer, key, query, given, wait), abandoned=True)
 
-    async def _wait(self, key: str, query: Query, index: int, wait: float, exact: bool) -> Response:
-        # An unchanged answer has the same index, also if other keys have changed.
-        present = index
-        with trio.move_on_after(wait):
-            present = await self._kv.changed(key, index, exact=exact)
-        found = self._answer(key, query, present)
-        return await found.wait() if isinstance(found, Pending) else found
+    def _find(self, name: str) -> _Values:
+        seen, found = self._kv.index, self._kv.get(name)
+        if found is not None:
+            return _Values((found,), Version(modify_index(found.stamp)), seen)
+        # A value that has expired has no deletion, and needs another index too.
+        ended = [modify_index(each.stamp) + 1 for each in self._kv.history(name)[:1]]
+        return _Values((), Version(max(ended, default=UNWRITTEN)), seen)
 
-    def _answer(self, key: str, query: Query, index: int) -> Response | Pending:
-        headers = show_index(max(index, 1))
-        if read_flag(query, "keys"):
-            names = _fold(self._kv.keys(key), key, query.get("separator", ""))
-            if not names:
-                return _missing(headers)
-            return json_response(list(dict.fromkeys(names)), headers=headers)
-        if read_flag(query, "recurse"):
-            return Pending(partial(self._list, key, headers), abandoned=True)
-        found = self._kv.get(key)
-        if found is None:
+    async def _wait(self, key: str, query: Query, given: int | None, wait: float) -> Response:
+        name = _stored(key)
+
+        async def read() -> _Values:
+            return self._find(name)
+
+        found, index = await self._indexes.wait(
+            read, lambda known: self._kv.changed(name, known.seen, exact=True), given, wait
+        )
+        return self._show_one(found, query, index)
+
+    def _show_one(self, found: _Values, query: Query, index: int) -> Response:
+        headers = show_index(index)
+        if not found.values:
             return _missing(headers)
         if read_flag(query, "raw"):
-            return Response(200, found.value, TEXT_TYPE.encode(), (*headers, *_INERT))
-        return json_response([_show(found)], headers=headers)
+            return Response(200, found.values[0].value, TEXT_TYPE.encode(), (*headers, *_INERT))
+        return json_response([self._show(found.values[0])], headers=headers)
 
-    async def _list(self, prefix: str, headers: Headers) -> Response:
-        pieces, effort = [], 0
+    async def _find_all(self, prefix: str, *, names_only: bool) -> _Values:
+        seen, values, checksum, effort = self._kv.index, [], 0, 0
         for each in self._kv.each(prefix):
-            pieces.append(encode_json(_show(each)))
+            if _is_below(each.key, prefix):
+                checksum = crc32(f"{each.stamp}{each.key}".encode("utf-8", "replace"), checksum)
+                is_large = names_only and len(each.value) > _EACH
+                values.append(replace(each, value=b"") if is_large else each)
             effort += len(each.value) + _EACH
             if effort > _SLICE_BYTES:
                 effort = 0
                 await trio.lowlevel.checkpoint()
-        if not pieces:
+        values.sort(key=lambda each: _shown(each.key))
+        return _Values(values, self._indexes.of_list(prefix, checksum), seen)
+
+    async def _list(self, prefix: str, query: Query, given: int | None, wait: float) -> Response:
+        read = partial(self._find_all, prefix, names_only=read_flag(query, "keys"))
+        found, index = await self._indexes.wait(
+            read, lambda known: self._kv.changed(prefix, known.seen), given, wait
+        )
+        headers = show_index(index)
+        if not found.values:
             return _missing(headers)
+        if read_flag(query, "keys"):
+            names = [_shown(each.key) for each in found.values]
+            folded = _fold(names, prefix, query.get("separator", ""))
+            return json_response(list(dict.fromkeys(folded)), headers=headers)
+        pieces, effort = [], 0
+        for each in found.values:
+            pieces.append(encode_json(self._show(each)))
+            effort += len(each.value) + _EACH
+            if effort > _SLICE_BYTES:
+                effort = 0
+                await trio.lowlevel.checkpoint()
         return Response(200, b"[%b]" % b",".join(pieces), headers=headers)
+
+    def _show(self, found: KeyValue) -> dict[str, object]:
+        return {
+            "LockIndex": 0,
+            "Key": _shown(found.key),
+            "Flags": flags_of(found.content_type),
+            "Value": b64encode(found.value).decode() if found.value else None,
+            "CreateIndex": modify_index(self._first_stamp(found)),
+            "ModifyIndex": modify_index(found.stamp),
+        }
+
+    def _first_stamp(self, found: KeyValue) -> str:
+        """Return the stamp of the earliest write that is kept since the key was last deleted."""
+        earlier = (each for each in self._kv.history(found.key) if each.stamp < found.stamp)
+        living = takewhile(lambda each: not each.is_deleted, earlier)
+        return min((each.stamp for each in living), default=found.stamp)
 
     def write(self, request: Request) -> Response:
         """Write a value."""
@@ -118,7 +185,8 @@ class KvHandlers:
             self._kv.delete(key)
             return json_response(True)
         check_joined(self._catalog)  # else keys that it has not received yet would stay
-        names, caller = self._kv.keys(key), current_caller()
+        names = [each for each in self._kv.keys(key) if _is_below(each, key)]
+        caller = current_caller()
         for name in names:  # a refusal must come before the first change
             found = self._kv.get(name) if name.startswith(TRAFFIC_KEYS) else None
             if found is None:
@@ -142,23 +210,28 @@ def _read_change(request: Request) -> tuple[Query, str]:
     lock = next((each for each in _LOCKS if each in query), None)
     if lock is not None:
         raise HttpError(501, f"There is no {lock} here. {WHY_NO_LOCKS}", lock)
-    return query, key
+    return query, key if read_flag(query, "recurse") and request.method == "DELETE" else _stored(
+        key
+    )
+
+
+def _stored(key: str) -> str:
+    """Return the name in the store for a key of Consul."""
+    return key + _FOLDER if key.endswith("/") else key
+
+
+def _shown(name: str) -> str:
+    """Return the key of Consul for a name in the store."""
+    return name.removesuffix(_FOLDER) if name.endswith(f"/{_FOLDER}") else name
+
+
+def _is_below(name: str, prefix: str) -> bool:
+    """Whether a name below a prefix is there for Consul too: the prefix `a/.` lacks `a/`."""
+    return name == _shown(name) or one_name(_shown(name)).startswith(one_name(prefix))
 
 
 def _missing(headers: Headers) -> Response:
     return Response(404, b"", b"text/plain; charset=utf-8", headers)
-
-
-def _show(found: KeyValue) -> dict[str, object]:
-    written = round(found.written_at * 1000)
-    return {
-        "LockIndex": 0,
-        "Key": found.key,
-        "Flags": flags_of(found.content_type),
-        "Value": b64encode(found.value).decode() if found.value else None,
-        "CreateIndex": written,
-        "ModifyIndex": written,
-    }
 
 
 def _fold(names: Sequence[str], prefix: str, separator: str) -> Sequence[str]:

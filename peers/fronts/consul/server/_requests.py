@@ -71,7 +71,7 @@ def read_flag(query: Query, name: str) -> bool:
 def read_wait(query: Query) -> tuple[int | None, float]:
     """Return the index that the client knows, and for how many seconds it waits for another one.
 
-    Without an index it does not wait.
+    Without an index it does not wait. A time of 0 means the default one, as at an agent.
     """
     index = query.get("index", "")
     if index and not (index.isascii() and index.isdigit() and int(index[:21]) <= _INDEX_MOST):
@@ -79,7 +79,7 @@ def read_wait(query: Query) -> tuple[int | None, float]:
     wait = read_duration(query.get("wait") or _WAIT)
     if not isinstance(wait, float) or wait < 0:
         raise HttpError(400, "Invalid wait time", "wait")
-    return (int(index) if index.strip("0") else None), min(wait, _WAIT_MOST)
+    return (int(index) if index.strip("0") else None), min(wait or _WAIT, _WAIT_MOST)
 
 
 def read_body(request: Request, objects: type | None = None) -> object:

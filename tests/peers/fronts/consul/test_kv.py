@@ -74,3 +74,32 @@ async def test_locks_are_refused_with_the_reason(
     assert b"would give a lock to both sides" in reply.body
     assert (await client.get("kv/a")).status == 404
     assert (await client.put("session/create")).status == 501
+
+
+async def test_a_folder_is_a_key_that_comes_before_its_content(
+    client: Client, autojump_clock: MockClock
+) -> None:
+    for key in ("a/-b", "a/", "a/c/"):
+        await client.done(f"kv/{key}?flags=3")
+    assert await client.read("kv/a?keys") == ["a/", "a/-b", "a/c/"]
+    (found,) = await client.read("kv/a/")
+    assert (found["Key"], found["Value"], found["Flags"]) == ("a/", None, 3)
+    assert (await client.get("kv/a/.?keys")).status == 404
+    await client.wire.ask("DELETE", "/v1/kv/a/c/")
+    assert await client.read("kv/a?keys") == ["a/", "a/-b"]
+    await client.wire.ask("DELETE", "/v1/kv/a/?recurse")
+    assert (await client.get("kv/?keys")).status == 404
+
+
+async def test_a_key_keeps_its_create_index_until_it_is_deleted(
+    client: Client, autojump_clock: MockClock
+) -> None:
+    found = []
+    for value in (b"1", b"2", b"3"):
+        if value == b"3":
+            await client.wire.ask("DELETE", "/v1/kv/a")
+        await client.done("kv/a", value)
+        found += await client.read("kv/a")
+    first, second, third = found
+    assert first["CreateIndex"] == second["CreateIndex"] < second["ModifyIndex"]
+    assert second["ModifyIndex"] < third["CreateIndex"] == third["ModifyIndex"] < 2**53

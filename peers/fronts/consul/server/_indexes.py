@@ -1,0 +1,176 @@
+"""The indexes of blocking queries, which a client may use at any peer.
+
+Peers share no log, so an index cannot be a position in one. It is a time, so that it grows, also
+over restarts; its low bits identify the answer. All indexes are below 2**53, as JavaScript needs.
+
+- The index of a key follows from the stamp of its write alone, and is the same at all peers.
+- The index of a list ends with a digest of its content. A request waits as long as this peer's
+  answer has the digest of the request's index, whichever peer made that index.
+- The digest leaves out what peers see differently, such as the output of a check. An answer with
+  such parts never repeats the index of another peer, since it may have changed.
+- Two peers may disagree for long, as in a partition, and an index may be of an earlier version. A
+  request with an unknown index that is ahead, or that comes again, is therefore delayed for a
+  second, unless the answer changes. So no client's loop spins.
+"""
+
+from collections.abc import Awaitable, Callable
+from hashlib import blake2b
+from typing import NamedTuple, Protocol, TypeVar
+
+import trio
+
+from gossamer.peers.model.api import BoundedMap
+
+# The time in an index starts again at 0 every 17 years, next in 2039; clients then read once more.
+_LIMIT = 1 << 53
+_PER_MS = 1 << 14
+# The digest of a list takes the place of 64 ms.
+_DIGESTS = 1 << 20
+# A higher index than that of a minute from now is of no peer.
+_AHEAD = 60_000 * _PER_MS
+_REMEMBERED = 8192
+# In seconds.
+_DELAY = 1.0
+
+UNWRITTEN = 1
+"""The index of a key of which no write is known."""
+
+
+def modify_index(stamp: str) -> int:
+    """Return the `ModifyIndex` of the write with a stamp.
+
+    Of two writes that two peers make in one millisecond, one pair in 256 has the same.
+    """
+    ms, counter, digest = int(stamp[:12], 16), int(stamp[12:16], 16), int(stamp[16:18], 16)
+    return (ms * _PER_MS + (counter << 8) + digest) % _LIMIT
+
+
+class Version(NamedTuple):
+    """The state of an answer."""
+
+    index: int
+    content: int = 0
+    """A digest of a whole list; 0 for a key, whose index says all."""
+    is_shared: bool = True
+    """Whether the answer is the same at each peer whose index has the same digest."""
+
+
+class Versioned(Protocol):
+    """An answer to a blocking query."""
+
+    @property
+    def version(self) -> Version:
+        """Its state."""
+
+
+Found = TypeVar("Found", bound=Versioned)
+
+
+class Indexes:
+    """Makes the indexes of lists, and decides for how long a request waits."""
+
+    def __init__(self, time: Callable[[], float]) -> None:
+        """`time` returns the mesh's time in Unix seconds."""
+        self._time = time
+        # The latest version of each list, by a digest of its question.
+        self._latest = BoundedMap[bytes, Version](_REMEMBERED)
+        # The content of each index that this peer has given to clients.
+        self._issued = BoundedMap[int, int](_REMEMBERED)
+        self._unknown = BoundedMap[int, None](_REMEMBERED)
+
+    def of_list(self, question: object, shared: int, local: int | None = None) -> Version:
+        """Return the version of a list.
+
+        `shared` is a checksum of what all peers show alike; `local` is one of the whole list, if
+        it has other parts.
+        """
+        name = _digest(repr(question))
+        digest = int.from_bytes(_digest(f"{name.hex()} {shared}"))
+        content = digest ^ (local or 0)
+        last = self._latest.get(name)
+        if last is None or last.content != content:
+            index = _above(0 if last is None else last.index, self._now(), digest)
+            last = Version(index, content, local is None)
+        self._latest.keep(name, last)
+        return last
+
+    def at_once(self, found: Version, given: int | None) -> int | None:
+        """Return the index for a request that need not wait; None if it must."""
+        if given is not None and (self._is_same(found, given) or self._is_early(found, given)):
+            return None
+        return self._issue(found, given)
+
+    async def wait(
+        self,
+        read: Callable[[], Awaitable[Found]],
+        changed: Callable[[Found], Awaitable[object]],
+        given: int | None,
+        seconds: float,
+    ) -> tuple[Found, int]:
+        """Return an answer and its index, as soon as it is not the one of the given index.
+
+        `changed` returns when an answer may be out of date.
+        """
+        found = await read()
+        if (index := self.at_once(found.version, given)) is not None:
+            return found, index
+        assert given is not None
+        began = trio.current_time()
+        while True:
+            before = found.version
+            most = seconds if self._is_same(before, given) else min(seconds, _DELAY)
+            with trio.move_on_at(began + most) as waiting:
+                await changed(found)
+                found = await read()
+            after = found.version
+            if waiting.cancelled_caught:
+                return found, self._issue(after, given)
+            # This peer may only have caught up with the one that the client asked before.
+            has_caught_up = self._is_same(after, given) and not self._is_same(before, given)
+            if _identity(after) != _identity(before) and not has_caught_up:
+                return found, self._issue(after, given)
+
+    def _is_same(self, found: Version, given: int) -> bool:
+        if not found.content:
+            return given == found.index
+        if given in self._issued:
+            return self._issued[given] == found.content
+        return given % _DIGESTS == found.index % _DIGESTS
+
+    def _is_early(self, found: Version, given: int) -> bool:
+        """Whether a request with the index of another answer is to be delayed."""
+        if given in self._issued or given == UNWRITTEN:
+            return False
+        if given in self._unknown:
+            return True
+        return found.index // _DIGESTS < given // _DIGESTS and given < self._now() + _AHEAD
+
+    def _issue(self, found: Version, given: int | None) -> int:
+        index = found.index
+        if given is not None:
+            is_same, is_own = self._is_same(found, given), given in self._issued
+            if is_same and (is_own or found.is_shared):
+                index = given
+            elif found.content and index <= given < self._now() + _AHEAD:
+                index = _above(given, 0, index)  # some clients discard a lower one
+            if not (is_same or is_own):
+                self._unknown.keep(given, None)
+        self._issued.keep(index, found.content)
+        return index
+
+    def _now(self) -> int:
+        return int(self._time() * 1000) * _PER_MS % _LIMIT
+
+
+def _identity(version: Version) -> int:
+    return version.content or version.index
+
+
+def _above(last: int, now: int, digest: int) -> int:
+    """Return the index with a digest that is above the last one, and not before now."""
+    step = max(last // _DIGESTS + 1, now // _DIGESTS)
+    return (step * _DIGESTS + digest % _DIGESTS) % _LIMIT
+
+
+def _digest(text: str) -> bytes:
+    return blake2b(text.encode("utf-8", "replace"), digest_size=8).digest()

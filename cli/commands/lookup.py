@@ -51,6 +51,7 @@ from gossamer.peers.system.inputs import Json, routes
     help="Show the instances in this zone first.",
 )
 @click.option("--all", is_flag=True, help="Include instances that are not UP.")
+@click.option("--portless", is_flag=True, help="Include instances without a port.")
 @click.option("--one", is_flag=True, help="Choose one instance by weight, and print its HOST:PORT.")
 @peer_options
 @namespace_option
@@ -61,6 +62,7 @@ def lookup(
     zone: str | None,
     near: str | None,
     all: bool,
+    portless: bool,
     one: bool,
     peer: PeerAt,
     as_json: bool,
@@ -77,10 +79,12 @@ def lookup(
     """
     if one and all:
         raise click.UsageError("--one chooses only instances that are UP; leave out --all.")
-    line = routes.lookup(service, metadata=metadata, tags=tags, zone=zone, near=near, all=all)
+    if one and portless:
+        raise click.UsageError("--one chooses only instances with a port; leave out --portless.")
+    asked = partial(routes.lookup, service, metadata=metadata, tags=tags, zone=zone, near=near)
     client = PeerClient(peer)
     try:
-        found = client.ask(line)
+        found = client.ask(asked(all=all, portless=portless))
     except NegativeAnswer as answer:
         # The peer may lack records: programs find the reasons in the document.
         is_degraded = answer.document.get("degraded")
@@ -96,9 +100,21 @@ def lookup(
         found["instances"] = choose(found.get("instances", []), near)
     _print(found, one=one, near=near, as_json=as_json)
     if not found.get("instances"):
+        if not portless and _finds(client, asked(all=all, portless=True)):
+            raise NegativeAnswer(
+                f"The instances of {service} have no port, so you cannot call them;"
+                " 'gossamer lookup --portless' shows them."
+            )
         filters = {"--tag": tags, "--meta": [f"{k}={v}" for k, v in metadata.items()]}
         filters["--zone"] = [zone] if zone else []
         raise NegativeAnswer(_nothing(service, filters, near, all=all))
+
+
+def _finds(client: PeerClient, line: routes.RequestLine) -> bool:
+    try:
+        return bool(client.ask(line).get("instances"))
+    except click.ClickException:  # it is only for a hint, and earlier versions refuse it
+        return False
 
 
 def _print(found: Json, *, one: bool, near: str | None, as_json: bool) -> None:
@@ -157,8 +173,10 @@ def _nothing(
 
 
 def address(row: Row) -> str:
-    """Return `HOST:PORT` of an instance, with an IPv6 host in brackets."""
+    """Return `HOST:PORT` of an instance, with an IPv6 host in brackets; or only its host."""
     host = str(row.get("address", ""))
+    if row.get("port") == 0:
+        return host
     return f"[{host}]:{row.get('port')}" if ":" in host else f"{host}:{row.get('port')}"
 
 

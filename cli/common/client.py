@@ -32,7 +32,7 @@ from gossamer.peers.system.inputs import (
     query_of,
     read_server,
 )
-from gossamer.peers.system.inputs.routes import RequestLine
+from gossamer.peers.system.inputs.routes import RequestLine, lookup
 
 from .failures import NegativeAnswer, NoPeer, UserError
 from .output import note
@@ -109,6 +109,14 @@ class PeerClient:
             if response.status >= 400:
                 self._refused(response.status, data)
             return self._document(data) if data else {}
+
+    def every_instance(self, service: str) -> list[Json]:
+        """Return the instances of a service with any status, with or without a port."""
+        try:
+            found = self.ask(lookup(service, all=True, portless=True))
+        except UserError:  # earlier versions have no such instances, and refuse the parameter
+            found = self.ask(lookup(service, all=True))
+        return list(found.get("instances", ()))
 
     def read(self, line: RequestLine) -> bytes:
         """Return the body of an answer as it is."""

@@ -83,7 +83,9 @@ def suggest_instances(ctx: click.Context, _param: click.Parameter, incomplete: s
     service = ctx.params.get("service")
     if not service:
         return []
-    found = _ask(ctx, routes.lookup(service, all=True)).get("instances", [])
+    # Earlier versions refuse `portless`.
+    answers = (_ask(ctx, routes.lookup(service, all=True, portless=each)) for each in (True, False))
+    found = next(filter(None, answers), {}).get("instances", [])
     return plain_names([instance.get("id") for instance in found], incomplete)
 
 

@@ -96,8 +96,7 @@ class MeshView:
         if service is not None:
             try:
                 # The list has full names, and `*` is no namespace of one service.
-                found = client.within("").ask(routes.lookup(service, all=True))
-                instances = _in_order(found["instances"], "id")
+                instances = _in_order(client.within("").every_instance(service), "id")
             except ClickException:
                 instances = ()  # its last instance has ended
         with self._lock:

@@ -137,6 +137,7 @@ from ._lookup import (
     FilterFields as FilterFields,
     KeyTuple as KeyTuple,
     Lookup as Lookup,
+    LookupFields as LookupFields,
     MemberList as MemberList,
     MemberTuple as MemberTuple,
     ServiceList as ServiceList,

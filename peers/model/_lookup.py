@@ -40,6 +40,12 @@ class FilterFields(TypedDict, total=False):
     ]
 
 
+class LookupFields(FilterFields, total=False):
+    """The keyword arguments of `lookup`, which alone can show instances that nobody can call."""
+
+    portless: Annotated[bool | None, "Return instances without a port too; their `port` is 0."]
+
+
 class Filter(NamedTuple):
     """The conditions of one lookup, after their check.
 

@@ -125,7 +125,7 @@ class Directory:
                     table.zones.add(member.zone.lower())
             yield
         for service in self._catalog.services(ALL_NAMESPACES):
-            for instance in self._catalog.lookup(service.name):
+            for instance in self._catalog.lookup(service.name, portless=True):
                 if instance.ip is not None:
                     table.note(instance.ip, instance.service, "service")
                 if instance.zone:
@@ -334,15 +334,17 @@ class DnsAnswers:
         """Return the instances of the service in a name, and the tag that they must have."""
         *dotted, (name, tag) = asked.readings()
         within = f"{asked.namespace}/" if asked.namespace else ""
+        # As in Consul, an instance without a port has its address, and an SRV record with port 0.
+        look_up = partial(self._catalog.lookup, portless=True)
         for longer, before in dotted:
             if "/" not in longer and self._catalog.knows(within + longer):
-                return self._catalog.lookup(within + longer), before
-        found = self._catalog.lookup(within + name)
+                return look_up(within + longer), before
+        found = look_up(within + name)
         if not found and not name.isascii():  # the service may be registered as browsers ask for it
-            found = self._catalog.lookup(within + for_browsers(name)) or found
+            found = look_up(within + for_browsers(name)) or found
         # DNS ignores case, but the registry does not.
         if not found and found.meant is not None and found.meant.lower() == within + name:
-            found = self._catalog.lookup(found.meant)
+            found = look_up(found.meant)
         return found, tag
 
     def _make(

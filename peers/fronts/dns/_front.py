@@ -4,6 +4,7 @@ import errno
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import trio
@@ -78,7 +79,7 @@ class DnsFront:
         if self._responder is None:
             answers = DnsAnswers(catalog, self._config, zone=self._zone, own=self._own)
             recursors = Recursors(self._config.recursors, self._counts)
-            ready = ReadyAnswers(catalog.lookup)
+            ready = ReadyAnswers(partial(catalog.lookup, portless=True))
             self._responder = DnsResponder(answers, ready, recursors, self._sources, self._counts)
         return self._responder
 

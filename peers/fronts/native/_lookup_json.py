@@ -17,8 +17,8 @@ from gossamer.peers.model import Filter, Instance, InstanceJson, Lookup, Reason,
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import ResponseCache, Send, encode_json, next_event
 
-LookupQuery = tuple[str, Filter, bool]
-"""Service, filter, and whether to include instances that are not `UP`."""
+LookupQuery = tuple[str, Filter, bool, bool]
+"""Service, filter, and whether to include instances that are not `UP`, and those without a port."""
 
 # Instances that are encoded in one slice, which takes 2 to 3 ms.
 SLICE = 200

@@ -13,10 +13,10 @@ from gossamer.peers.model import (
     BadInput,
     DoubtJson,
     Filter,
-    FilterFields,
     InfoJson,
     Instance,
     Lookup,
+    LookupFields,
     LookupJson,
     MemberInfo,
     MemberJson,
@@ -66,6 +66,7 @@ _FILTERS = (
     Parameter("near", "The zone whose instances come first."),
 )
 _ALL = Parameter("all", "Whether to include instances that are not UP.", bool)
+_PORTLESS = Parameter("portless", "Whether to include instances without a port.", bool)
 _INDEX = Parameter(
     "index",
     "The X-Gossamer-Index of an earlier answer: wait until the state differs from it.",
@@ -143,7 +144,7 @@ class ReadRoutes:
                 "/v1/services/{service}",
                 self._lookup,
                 Contract(
-                    query=(*_FILTERS, _ALL, wait_parameter(self._limits.wait), _INDEX),
+                    query=(*_FILTERS, _ALL, _PORTLESS, wait_parameter(self._limits.wait), _INDEX),
                     answer=LookupJson,
                     refusals={404: "The service has no instance."},
                 ),
@@ -153,7 +154,12 @@ class ReadRoutes:
                 "/v1/watch",
                 self._watch,
                 Contract(
-                    query=(Parameter("service", "The only service to follow."), _ALL, NAMESPACE),
+                    query=(
+                        Parameter("service", "The only service to follow."),
+                        _ALL,
+                        _PORTLESS,
+                        NAMESPACE,
+                    ),
                     answer=str,
                     content_type="text/event-stream",
                 ),
@@ -243,12 +249,14 @@ class ReadRoutes:
         """
         query = request.arguments
         service = request.parameters["service"]
-        every = read_flag(query, "all")
-        look_up = partial(self._catalog.lookup, service, all=every, **_read_filters(query))
+        every, filters = read_flag(query, "all"), _read_filters(query)
+        if portless := "portless" in query and read_flag(query, "portless"):
+            filters["portless"] = True
+        look_up = partial(self._catalog.lookup, service, all=every, **filters)
         index = _read_index(query)
         wait = read_wait(query, self._limits.wait)
         found = look_up()  # also before a wait: the registry checks the filters
-        key = (service, found.filter, every)
+        key = (service, found.filter, every, portless)
 
         async def encode() -> Response:
             self._check_known(look_up())
@@ -280,7 +288,11 @@ class ReadRoutes:
             raise HttpError(400, "service must not be empty; leave it out for all.", "service")
         if request.namespace and "/" not in (service or ""):
             service = full_name(service, request.namespace) if service else f"{request.namespace}/"
-        encode = partial(self._encode, read_flag(request.arguments, "all"))
+        encode = partial(
+            self._encode,
+            read_flag(request.arguments, "all"),
+            read_flag(request.arguments, "portless"),
+        )
         write = partial(
             send_events, self._catalog, service, self._limits.keep_alive, encode, self._pace
         )
@@ -288,19 +300,19 @@ class ReadRoutes:
         headers = ((b"Cache-Control", b"no-store"), (b"X-Accel-Buffering", b"no"))
         return Streamed(b"text/event-stream; charset=utf-8", write, headers)
 
-    async def _encode(self, every: bool, found: Lookup) -> tuple[int, bytes]:
+    async def _encode(self, every: bool, portless: bool, found: Lookup) -> tuple[int, bytes]:
         """Return the event for a state, or for a later one, with its index."""
-        look_up = partial(self._catalog.lookup, found.service, all=every)
-        answer = await self._answers.wait((found.service, found.filter, every), look_up)
+        look_up = partial(self._catalog.lookup, found.service, all=every, portless=portless)
+        answer = await self._answers.wait((found.service, found.filter, every, portless), look_up)
         return answer.index, answer.event
 
 
-def _read_filters(query: Query) -> FilterFields:
+def _read_filters(query: Query) -> LookupFields:
     """Return the filters of a query; forms in browsers send empty values for unused ones.
 
     An empty value of the metadata is a filter, however.
     """
-    filters: FilterFields = {}
+    filters: LookupFields = {}
     if tags := [tag for tag in query.every("tag") if tag]:
         filters["tag"] = tags
     if zone := query.get("zone"):

@@ -14,7 +14,6 @@ from gossamer.peers.model import (
     EventFilter,
     FailingComponent,
     Filter,
-    FilterFields,
     HistoryEvent,
     Instance,
     KeyName,
@@ -22,6 +21,7 @@ from gossamer.peers.model import (
     KeyValue,
     KnownStatus,
     Lookup,
+    LookupFields,
     MemberInfo,
     PartedMember,
     PeerInfo,
@@ -125,10 +125,10 @@ class Reading(Protocol):
     """
 
     @spelled_out(Filter.read)
-    def lookup(self, service: str, *, all: bool = False, **filters: Unpack[FilterFields]) -> Lookup:
+    def lookup(self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]) -> Lookup:
         """Return the instances of a service that are `UP`; empty for an unknown service.
 
-        With `all`, return the others too.
+        With `all`, return the others too; those without a port only with `portless`.
         `tag`, `metadata`, `zone` and `near` narrow and order the answer, as in
         `lookup("orders", tag=["v2", "!canary"], metadata={"team": "a"}, near="z1")`.
         Raises `BadInput` for a filter that makes no sense, and nothing else.

@@ -34,7 +34,7 @@ class CheckedInstances:
 
     def lookup(self, service: str) -> Lookup:
         """Return the instances of a service that are `UP`."""
-        return self._registry.lookup(service)
+        return self._registry.lookup(service, portless=True)
 
     def look_at(self, service: str, id: str) -> Instance | None:
         """Return a known instance of any peer and status; otherwise None."""

@@ -20,6 +20,7 @@ from gossamer.peers.model import (
     HistoryEvent,
     Instance,
     Lookup,
+    LookupFields,
     MemberInfo,
     NoInstanceError,
     ServiceList,
@@ -99,15 +100,17 @@ class Lookups(Reading):
         return reasons if time() < self._pulse.due else (*reasons, _STALLED)
 
     @spelled_out(Filter.read)
-    def lookup(self, service: str, *, all: bool = False, **filters: Unpack[FilterFields]) -> Lookup:
+    def lookup(self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]) -> Lookup:
         self._lookups += 1
         if "namespace" in filters:
             service = full_name(service, filters.pop("namespace"))
-        if not filters:
+        if not filters or (len(filters) == 1 and "portless" in filters):
             # As the registry would do it, in half the time.
             snapshots = self._snapshots if time() < self._pulse.due else self._doubted
             snapshot = snapshots.get(service)
             if snapshot is not None:
+                if filters and filters["portless"]:
+                    snapshot = snapshot.with_portless or snapshot
                 return snapshot.every if all else snapshot.up
         if one_name(service) not in self._snapshots:
             self._unknown += 1
@@ -177,6 +180,7 @@ class Lookups(Reading):
         if filters:
             # Earlier versions took it, and then chose what was not UP.
             filters.pop("all", None)  # type: ignore[typeddict-item]
+            filters.pop("portless", None)  # type: ignore[typeddict-item]
         found = self.lookup(service, **filters) if filters else self.lookup(service)
         try:
             return self._chooser.choose(found, policy)

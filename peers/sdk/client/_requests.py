@@ -17,11 +17,11 @@ from gossamer.peers.model import (
     EventFields,
     EventFilter,
     Filter,
-    FilterFields,
     HistoryEvent,
     Instance,
     KnownStatus,
     Lookup,
+    LookupFields,
     MemberInfo,
     MemberTuple,
     PartedMember,
@@ -71,8 +71,9 @@ class ApiRequest(Generic[Result_co]):
 
 @spelled_out(Filter.read)
 def lookup(
-    service: str, *, all: bool = False, **filters: Unpack[FilterFields]
+    service: str, *, all: bool = False, **filters: Unpack[LookupFields]
 ) -> ApiRequest[Lookup]:
+    portless = bool(filters.pop("portless", False))
     asked = Filter.read(**filters)
     line = routes.lookup(
         service,
@@ -82,6 +83,7 @@ def lookup(
         near=asked.near,
         namespace=None if "/" in service else filters.get("namespace"),  # a full name wins
         all=all,
+        portless=portless,
     )
 
     def read(reply: Reply) -> Lookup:

@@ -18,6 +18,7 @@ from gossamer.peers.model import (
     FilterFields,
     Instance,
     Lookup,
+    LookupFields,
     Registration,
     ServiceFields,
     spelled_out,
@@ -92,7 +93,7 @@ class PeerMethods(ThreadProxy[Peer], Finder):
     if TYPE_CHECKING:
         # Pyright loses filters on the way through `ProxiedMethod`.
         def lookup(
-            self, service: str, *, all: bool = False, **filters: Unpack[FilterFields]
+            self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]
         ) -> Lookup: ...
         def choose(
             self,

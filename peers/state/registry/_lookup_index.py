@@ -1,4 +1,8 @@
-"""The lookup index: precomputed answers for each service, and suggestions for unknown names."""
+"""The lookup index: precomputed answers for each service, and suggestions for unknown names.
+
+Instances without a port are only in answers that ask for them, also among "all" instances: clients
+and gateways of every version follow all instances, and call those that are `UP`.
+"""
 
 from bisect import bisect_left, insort
 from collections import Counter
@@ -11,6 +15,7 @@ from gossamer.peers.model import (
     Instance,
     InstanceStatus,
     Lookup,
+    ServiceSummary,
     left_out,
     one_name,
 )
@@ -59,6 +64,8 @@ class Snapshot:
 
     every: Lookup
     up: Lookup
+    with_portless: "Snapshot | None" = None
+    """The same answers with the instances that have no port; None if there are none."""
     _statuses: dict[InstanceStatus, int] = field(default_factory=dict, compare=False)
 
     @property
@@ -77,6 +84,15 @@ class Snapshot:
         if not self.up or self.up[-1].verified:
             return 0
         return len(self.up) - bisect_left(self.up, True, key=_is_unverified)
+
+    def summary(self, name: str) -> ServiceSummary:
+        """Return the numbers of its instances."""
+        return ServiceSummary(name, len(self.every), len(self.up), self.statuses, self.unverified)
+
+
+def _with_port(found: Lookup) -> Lookup:
+    instances = [each for each in found if each.port]
+    return Lookup(found.service, instances, reasons=found.reasons, index=found.index)
 
 
 class DegradedAnswers(Mapping[str, Snapshot]):
@@ -121,7 +137,11 @@ class DegradedAnswers(Mapping[str, Snapshot]):
         if not self._verified:
             every = [replace(each, verified=False) for each in every]
         up = [each for each in every if each.status == "UP"]
-        return Snapshot(every=self._answer(snapshot.every, every), up=self._answer(snapshot.up, up))
+        return Snapshot(
+            every=self._answer(snapshot.every, every),
+            up=self._answer(snapshot.up, up),
+            with_portless=snapshot.with_portless and self._degrade(snapshot.with_portless),
+        )
 
     def _answer(self, answer: Lookup, instances: Iterable[Instance]) -> Lookup:
         reasons = (*answer.reasons, self._reason)
@@ -196,7 +216,7 @@ _UNVERIFIED = Reason(
 
 
 class _ServiceInstances:
-    __slots__ = ("every", "hidden", "shown", "unverified", "up")
+    __slots__ = ("every", "hidden", "portless", "shown", "unverified", "up")
 
     def __init__(self) -> None:
         self.shown: dict[str, Instance] = {}
@@ -204,6 +224,7 @@ class _ServiceInstances:
         # The same object as `every` if all instances are `UP`, as is usual.
         self.up = self.every
         self.hidden = 0
+        self.portless = 0
         self.unverified = 0
 
     def show(self, id: str, instance: Instance | None) -> None:
@@ -211,6 +232,7 @@ class _ServiceInstances:
         if old is not None:
             self.every.remove(old)
             self.unverified -= not old.verified
+            self.portless -= not old.port
             if old.status != "UP":
                 self.hidden -= 1
             elif self.up is not self.every:
@@ -219,6 +241,7 @@ class _ServiceInstances:
             self.shown[id] = instance
             self.every.add(instance)
             self.unverified += not instance.verified
+            self.portless += not instance.port
             if instance.status != "UP":
                 self.hidden += 1
             elif self.up is not self.every:
@@ -244,6 +267,7 @@ class _ServiceInstances:
         """Show exactly these instances."""
         self.every, self.shown = Listing(shown.values()), shown
         self.unverified = sum(not each.verified for each in shown.values())
+        self.portless = sum(not each.port for each in shown.values())
         self._list_up()
 
 
@@ -327,7 +351,7 @@ class LookupIndex:
         # Indices are unique, so any index that was never this service's means "empty".
         return self._emptied.get(service, self._unknown_index)
 
-    def lookup(self, service: str, all: bool) -> Lookup:
+    def lookup(self, service: str, all: bool, *, portless: bool = False) -> Lookup:
         """Return the instances of a service that are `UP`, or all; none if it is unknown."""
         snapshot = self.snapshots.get(service)
         if snapshot is None:
@@ -337,6 +361,8 @@ class LookupIndex:
             if snapshot is None:
                 index, meant = self.index_of(service), self.spellings.find(service)
                 return Lookup(service, (), reasons=reasons, index=index, meant=meant)
+        if portless:
+            snapshot = snapshot.with_portless or snapshot
         return snapshot.every if all else snapshot.up
 
     @property
@@ -415,7 +441,10 @@ class LookupIndex:
             up = every
             if service.hidden:
                 up = Lookup(name, service.up.freeze(), reasons=reasons, index=self.index)
-            self._snapshots[name] = Snapshot(every=every, up=up)
+            snapshot = Snapshot(every=every, up=up)
+            if service.portless:
+                snapshot = Snapshot(_with_port(every), _with_port(up), with_portless=snapshot)
+            self._snapshots[name] = snapshot
             return
         self._services.pop(name, None)
         if self._snapshots.pop(name, None) is not None:

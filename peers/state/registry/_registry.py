@@ -15,9 +15,9 @@ from gossamer.peers.model import (
     ALL_NAMESPACES,
     CheckState,
     Filter,
-    FilterFields,
     Instance,
     Lookup,
+    LookupFields,
     Override,
     Preserved,
     Registration,
@@ -111,13 +111,13 @@ class Registry:
         service: str,
         *,
         all: bool = False,
-        **filters: Unpack[FilterFields],
+        **filters: Unpack[LookupFields],
     ) -> Lookup:
         """Return the instances of a service that are `UP`, or all; none if it is unknown.
 
         Raises `BadInput` for an invalid filter.
         """
-        found = self._services.lookup(service, all)
+        found = self._services.lookup(service, all, portless=bool(filters.pop("portless", False)))
         if not filters:
             return found
         wanted = Filter.read(**filters)
@@ -152,13 +152,7 @@ class Registry:
         every = namespace == ALL_NAMESPACES
         wanted = check_namespace(namespace) if namespace and not every else ""
         return (
-            ServiceSummary(
-                name,
-                len(snapshot.every),
-                len(snapshot.up),
-                snapshot.statuses,
-                snapshot.unverified,
-            )
+            (snapshot.with_portless or snapshot).summary(name)
             for name, snapshot in sorted(self._services.snapshots.items())
             if every or split_name(name)[0] == wanted
         )

@@ -52,7 +52,7 @@ function useService(name) {
           continue;
         }
         try {
-          const query = index === undefined ? "?all" : `?all&wait=${WAIT}&index=${index}`;
+          const query = index === undefined ? "?all&portless" : `?all&portless&wait=${WAIT}&index=${index}`;
           const response = await send("GET", pathOf("services", name) + query, { signal, waits: WAIT * 1000 });
           const text = await response.text();
           const next = response.headers.get("X-Gossamer-Index");
@@ -146,6 +146,7 @@ function fits(instance, { text, status, zone }) {
 }
 
 function addressOf({ address, port }) {
+  if (!port) return address;
   return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 

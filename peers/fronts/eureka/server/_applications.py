@@ -100,6 +100,8 @@ class Applications:
         self.registered: deque[tuple[float, Subject]] = deque(maxlen=LAST)
         self.cancelled: deque[tuple[float, Subject]] = deque(maxlen=LAST)
         for at, instance in catalog.ended():
+            if not instance.port:
+                continue
             shown = CachedInstance(instance, "DELETED", time.time() + at - clock())
             self._keep((instance.service.upper(), instance.id), shown, at)
 
@@ -159,10 +161,10 @@ class Applications:
         """Return an instance of an application; raises `NotFound`."""
         usual = app.lower()
         for service in (usual, *sorted(self._names.get(app.upper(), set()) - {usual})):
-            try:
-                return self._guarded.find(service, id)
-            except NotFound:
-                continue
+            with suppress(NotFound):
+                # Eureka cannot show that an instance has no port.
+                if (found := self._guarded.find(service, id)).port:
+                    return found
         raise NotFound(f"application {app.upper()} has no instance {id!r}", field="id")
 
     def show(self, app: str, id: str) -> CachedInstance:

@@ -44,7 +44,7 @@ def lookup(
 
 
 def question(number: int) -> LookupQuery:
-    return ("orders", Filter.read(tag=f"tag-{number}"), False)
+    return ("orders", Filter.read(tag=f"tag-{number}"), False, False)
 
 
 def take(answers: AnswerCache, number: int, found: Lookup) -> EncodedLookup:

@@ -78,6 +78,8 @@ class ServiceFields(RegistrationFields, CheckFields, total=False):
 _SECONDS_LEAST = 0.01
 SECONDS_MOST = 86_400.0
 _ROW_MOST = 100
+# Consul's times are nanoseconds in 63 bits; this is also enough for its numbers of results.
+_CONSUL_MOST = 10**10
 # The name of the check that a program passes to `register` as `check`.
 UNNAMED = "check"
 
@@ -96,14 +98,17 @@ class CheckPlan:
     """The number of bad results in a row that give a warning, if it is below `fall`."""
     deregister_after: float | None = None
     """The seconds of `critical` without a break after which the instance ends; None for never."""
+    consul: bool = False
+    """Whether results count as at an agent of Consul: without any backoff."""
 
     def __post_init__(self) -> None:
+        seconds, row = (_CONSUL_MOST, _CONSUL_MOST) if self.consul else (SECONDS_MOST, _ROW_MOST)
         for field in ("every", "timeout"):
-            check_seconds(field, getattr(self, field), _SECONDS_LEAST, SECONDS_MOST)
+            check_seconds(field, getattr(self, field), _SECONDS_LEAST, seconds)
         for field in ("rise", "fall"):
-            check_whole(field, getattr(self, field), 1, _ROW_MOST)
+            check_whole(field, getattr(self, field), 1, row)
         if self.warn is not None:
-            check_whole("warn", self.warn, 1, _ROW_MOST)
+            check_whole("warn", self.warn, 1, row)
 
 
 def without_check(fields: ServiceFields) -> RegistrationFields:

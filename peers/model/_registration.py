@@ -49,6 +49,7 @@ class CheckDefinition(TypedDict, total=False):
     tcp: Annotated[bool | int | str, "`true` for the instance's port, a port, or HOST:PORT."]
     udp: Annotated[bool | int | str, "As `tcp`."]
     grpc: Annotated[bool | str, "`true`, the name of a service, or HOST:PORT/SERVICE."]
+    h2ping: Annotated[bool | int | str, "As `tcp`; the instance must answer a ping of HTTP/2."]
     script: Annotated[
         str | Sequence[str], "A command for the shell, or a list of words without a shell."
     ]
@@ -68,6 +69,9 @@ class CheckDefinition(TypedDict, total=False):
     send: str
     tls: bool
     verify: bool
+    server_name: Annotated[str, "The name that the certificate must have, in place of the host."]
+    redirects: Annotated[str, "`host` follows redirects within the host, and `any` all."]
+    consul: Annotated[bool, "Whether the check runs by the rules of Consul's agents."]
 
 
 class CheckState(NamedTuple):

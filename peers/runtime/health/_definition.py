@@ -3,6 +3,7 @@
     {"name": "web", "http": "/health", "interval": "10s", "fall": 3, "deregister_after": "1h"}
 
 One field names the kind of the check and its target; all others are optional.
+With `consul`, all times are allowed, and a wrong target gives a check that fails, as at an agent.
 """
 
 import json
@@ -32,8 +33,9 @@ from gossamer.peers.model import (
 from gossamer.peers.system.inputs import nearest
 
 from ._base import CheckAddress
+from ._consul_kinds import BrokenCheck, ExtendedCheck
 from ._function import FunctionCheck, is_generator
-from ._grpc import GrpcCheck
+from ._grpc import GrpcCheck, PingCheck
 from ._http import HttpCheck
 from ._kinds import AliasCheck, CommandCheck, ProcessCheck, TcpCheck, TtlCheck, UdpCheck
 
@@ -93,8 +95,12 @@ def stays_at(plan: CheckPlan, address: str | None, ip: str | None) -> bool:
     None means the address of the peer; `ip` counts if the address is a host name.
     """
     check: object = plan.check
-    if isinstance(check, TtlCheck | AliasCheck):
+    if isinstance(check, TtlCheck | AliasCheck | BrokenCheck):
         return True
+    if isinstance(check, ExtendedCheck):
+        if check.redirects == "any":
+            return False
+        check = check.check
     if not isinstance(check, CheckAddress) or check.address not in (None, address):
         return False
     literal = None if address is None else numeric(address) or numeric(ip or "")
@@ -106,6 +112,8 @@ def stays_at(plan: CheckPlan, address: str | None, ip: str | None) -> bool:
 # In seconds. A check from another program must not keep this peer busy.
 INTERVAL_LEAST = 1.0
 _TTL_LEAST = 1.0
+_HOST_LENGTH = 253
+_CONSUL_TIMES = (0.01, 1e10)
 # The exit code for a warning in Consul and Nagios, for which thousands of scripts exist.
 _WARNING = 1
 _SCRIPT_TIMEOUT = 30.0
@@ -177,12 +185,28 @@ def read_check(given: object) -> CheckPlan:
     for name in fields:
         if name not in {kind, *known.options}:
             raise BadInput(name, f"{name} is not for checks of the kind {kind}: leave it out")
+    is_consul = _is("consul", fields.get("consul", False))
     try:
         check = known.read(fields[kind], fields)
     except BadInput as error:
-        field = error.field if error.field in fields else kind
-        raise BadInput(field or kind, str(error)) from None
-    return _plan(kind, known, check, fields)
+        # The error of `grpc` says that this peer lacks a package.
+        is_target = kind in _TARGETS and isinstance(fields[kind], str) and error.field != "grpc"
+        if not (is_consul and is_target):
+            field = error.field if error.field in fields else kind
+            raise BadInput(field or kind, str(error)) from None
+        check = BrokenCheck(str(error))
+    return _plan(kind, known, _extend(check, fields), fields)
+
+
+def _extend(check: Check, fields: _Options) -> Check:
+    name, redirects = fields.get("server_name"), fields.get("redirects")
+    if redirects not in (None, "host", "any"):
+        raise BadInput("redirects", "redirects must be host or any")
+    if name is not None:
+        check_text("server_name", name, _HOST_LENGTH)
+    if (name or redirects) and isinstance(check, CheckAddress):
+        return ExtendedCheck(check, name, redirects)
+    return check
 
 
 def _plan(kind: str, known: "_CheckKind", check: Check, fields: _Options) -> CheckPlan:
@@ -192,17 +216,20 @@ def _plan(kind: str, known: "_CheckKind", check: Check, fields: _Options) -> Che
     for name, key in (("interval", "every"), ("timeout", "timeout")):
         if name in fields:
             least = INTERVAL_LEAST if name == "interval" else 0.001
-            times[key] = _seconds(name, fields[name], least)
+            times[key] = _seconds(name, fields, least)
     if "deregister_after" in fields:
-        times["deregister_after"] = _seconds("deregister_after", fields["deregister_after"], 1.0)
-    times |= {name: fields[name] for name in ("rise", "fall", "warn") if name in fields}
+        times["deregister_after"] = _seconds("deregister_after", fields, 1.0)
+    times |= {name: fields[name] for name in ("rise", "fall", "warn", "consul") if name in fields}
     name = check_text("name", fields.get("name", kind), CHECK_NAME_LENGTH)
     check_visible("name", name)
     return CheckPlan(check=check, name=name, **times)
 
 
-def _seconds(field: str, value: object, least: float) -> float:
-    return check_seconds(field, read_duration(value), least, SECONDS_MOST) / 1000
+def _seconds(field: str, fields: _Options, least: float) -> float:
+    most = SECONDS_MOST
+    if fields.get("consul"):
+        least, most = least if field == "interval" else _CONSUL_TIMES[0], _CONSUL_TIMES[1]
+    return check_seconds(field, read_duration(fields[field]), least, most) / 1000
 
 
 def _unknown(name: str) -> BadInput:
@@ -252,6 +279,10 @@ def _tcp(value: object, options: _Options) -> Check:
     return TcpCheck(**_place("tcp", value), **_read_options(options, "tls", "verify"))
 
 
+def _h2ping(value: object, options: _Options) -> Check:
+    return PingCheck(**_place("h2ping", value), **_read_options(options, "tls", "verify"))
+
+
 def _udp(value: object, options: _Options) -> Check:
     return UdpCheck(**_place("udp", value), **_read_options(options, "send"))
 
@@ -276,7 +307,7 @@ def _script(value: object, options: _Options) -> Check:
 
 
 def _ttl(value: object, options: _Options) -> Check:
-    return TtlCheck(_seconds("ttl", value, _TTL_LEAST))
+    return TtlCheck(_seconds("ttl", options, _TTL_LEAST))
 
 
 def _alias(value: object, options: _Options) -> Check:
@@ -309,7 +340,8 @@ def _read_options(options: _Options, *names: str) -> dict[str, Any]:
             _is(name, options[name])
     for name in ("method", "body", "send"):
         if name in names and name in options:
-            check_text(name, options[name], 4096, least=0, layout=True)
+            most = 65_536 if options.get("consul") else 4096
+            check_text(name, options[name], most, least=0, layout=True)
     return {name: options[name] for name in names if name in options}
 
 
@@ -325,15 +357,18 @@ class _CheckKind(NamedTuple):
     times: Mapping[str, float] = {}
 
 
-_ALL = ("name", "deregister_after")
+_TARGETS = ("http", "tcp", "udp", "grpc", "h2ping")
+_ALL = ("name", "deregister_after", "consul")
 _TIMED = (*_ALL, "interval", "timeout", "rise", "fall", "warn")
+_TLS = (*_TIMED, "tls", "verify", "server_name")
 # Checks that read memory alone; their first result counts.
 _AT_ONCE = {"rise": 1, "fall": 1}
 _KINDS: Mapping[str, _CheckKind] = {
-    "http": _CheckKind(_http, (*_TIMED, "method", "headers", "body", "tls", "verify")),
-    "tcp": _CheckKind(_tcp, (*_TIMED, "tls", "verify")),
+    "http": _CheckKind(_http, (*_TLS, "method", "headers", "body", "redirects")),
+    "tcp": _CheckKind(_tcp, _TLS),
     "udp": _CheckKind(_udp, (*_TIMED, "send")),
-    "grpc": _CheckKind(_grpc, (*_TIMED, "tls", "verify")),
+    "grpc": _CheckKind(_grpc, _TLS),
+    "h2ping": _CheckKind(_h2ping, _TLS),
     "script": _CheckKind(_script, _TIMED, {"timeout": _SCRIPT_TIMEOUT}),
     "ttl": _CheckKind(_ttl, _ALL, _AT_ONCE),
     "alias": _CheckKind(_alias, _ALL, {"every": 1.0, **_AT_ONCE}),

@@ -1,4 +1,4 @@
-"""The health check of gRPC, `grpc.health.v1.Health/Check`.
+"""The health check of gRPC, `grpc.health.v1.Health/Check`, and the ping of HTTP/2.
 
 The request has the name of a service in field 1, and the answer a status in field 1. Both messages
 are small enough to encode here, without the libraries of gRPC.
@@ -118,6 +118,38 @@ class GrpcCheck(CheckAddress):
         connection.send_data(
             number, b"\0" + len(message).to_bytes(4, "big") + message, end_stream=True
         )
+
+
+# Frames of HTTP/2 (RFC 9113, 3.4 and 6.7): the preface with empty settings, a ping, and its answer.
+_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes.fromhex("000000 04 00 00000000")
+_PING = bytes.fromhex("000008 06 00 00000000") + b"gossamer"
+_PONG = bytes.fromhex("000008 06 01 00000000") + b"gossamer"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PingCheck(CheckAddress):
+    """Passes if the instance answers a ping of HTTP/2."""
+
+    tls: bool = False
+    verify: bool = True
+
+    async def run(self, target: CheckTarget) -> str:
+        """Send the ping, and wait for its answer."""
+        host, port = self.of(target)
+        why, received = "the connection ended", b""
+        async with await connect(self.goal(target), port) as plain:
+            stream: trio.abc.Stream = plain
+            if self.tls:
+                stream = encrypt(plain, host, verify=self.verify, protocol="h2")
+            try:
+                await stream.send_all(_PREFACE + _PING)
+                async for piece in stream:
+                    received = received[-len(_PONG) :] + piece
+                    if _PONG in received:
+                        return "HTTP2 ping was successful"
+            except trio.BrokenResourceError as error:
+                why = str(error.__cause__ or error)
+        raise CheckFailed(f"no answer to a ping of HTTP/2 from {show(host, port)}: {why}")
 
 
 # A flag and a length of four bytes come first; a status of 0 is left out.

@@ -20,6 +20,13 @@ _PATH_MOST = 8192
 _TOO_MANY_REQUESTS = 429
 
 
+class Redirected(CheckFailed):
+    """The instance has answered with a redirect."""
+
+    status = 0
+    location = ""
+
+
 @dataclass(frozen=True, slots=True)
 class HttpCheck(CheckAddress):
     """Passes if the instance answers a request with a status from 200 to 299; 429 is a warning.
@@ -74,6 +81,10 @@ class HttpCheck(CheckAddress):
         said += f": {answer.body}" if answer.body else ""
         if answer.status == _TOO_MANY_REQUESTS:
             raise CheckWarning(said)
+        if answer.location:
+            moved = Redirected(said)
+            moved.status, moved.location = answer.status, answer.location
+            raise moved
         if not 200 <= answer.status < 300:
             raise CheckFailed(said)
         return said

@@ -15,6 +15,7 @@ from ._base import CheckFailed
 # In bytes and seconds: the part of an answer's body that becomes the output.
 _BODY_MOST = 4096
 _BODY_TIME = 0.5
+_REDIRECTS = (301, 302, 303, 307, 308)
 
 
 class CheckAnswer(NamedTuple):
@@ -24,6 +25,8 @@ class CheckAnswer(NamedTuple):
     reason: str
     body: str
     """Its beginning."""
+    location: str
+    """The target of a redirect; else empty."""
 
 
 def make_request(
@@ -48,7 +51,9 @@ async def send_request(stream: trio.abc.Stream, request: h11.Request, body: str)
         await exchange.receive_head()
     except (trio.BrokenResourceError, h11.RemoteProtocolError) as error:
         raise CheckFailed(str(error.__cause__ or error)) from None
-    return CheckAnswer(exchange.status, exchange.reason, await _receive_beginning(exchange))
+    location = exchange.header("location") if exchange.status in _REDIRECTS else ""
+    beginning = await _receive_beginning(exchange)
+    return CheckAnswer(exchange.status, exchange.reason, beginning, location)
 
 
 async def _receive_beginning(exchange: HttpExchange) -> str:

@@ -33,6 +33,7 @@ from gossamer.peers.model import (
 )
 
 from ._base import CheckAddress, CheckFailed
+from ._consul_kinds import ExtendedCheck
 from ._definition import INTERVAL_LEAST, READING
 from ._grpc import GrpcCheck
 from ._http import HttpCheck
@@ -61,6 +62,8 @@ def write_portable(plans: Sequence[CheckPlan], address: str, ip: str | None, hom
         literal = "127.0.0.1"
     for plan in plans:
         why = _obstacle(plan.check, address) or (literal and _refusal(literal, home))
+        if plan.consul or isinstance(plan.check, ExtendedCheck):  # earlier peers cannot read them
+            why = "it has consul, redirects or server_name"
         if why:
             raise BadInput(
                 "checks",

@@ -70,8 +70,16 @@ class CheckVerdict:
     """Derives the status of one check from its results in a row."""
 
     def __init__(
-        self, *, rise: int, fall: int, warn: int | None = None, status: CheckStatus = "starting"
+        self,
+        *,
+        rise: int,
+        fall: int,
+        warn: int | None = None,
+        status: CheckStatus = "starting",
+        backoff: bool = True,
     ) -> None:
+        """Without `backoff` flapping has no effect, and only a start has shorter intervals."""
+        self._backoff = backoff
         self.status = status
         self._rise = rise
         self._fall = fall
@@ -93,7 +101,7 @@ class CheckVerdict:
         if is_good:
             self._improve(result, now)
         elif self._row >= self._fall:
-            if self.status in {"passing", "warning"}:
+            if self._backoff and self.status in {"passing", "warning"}:
                 self._flaps.note(now)
             self.status = "critical"
         elif self._row >= self._warn and self.status == "passing":
@@ -117,6 +125,7 @@ class CheckVerdict:
         serve without delay.
         """
         is_settled = (self.status in {"passing", "warning"}) == self._is_good
+        is_settled |= not self._backoff
         if self.patience or (is_settled and (self._is_good or not is_awaited)):
             return every
         # No interval is longer than 2 ** 20 s.
@@ -257,7 +266,11 @@ class CheckRunner:
         self._rng = rng
         self._note = note
         self._verdict = CheckVerdict(
-            rise=plan.rise, fall=plan.fall, warn=plan.warn, status=chart.admit(plan.name)
+            rise=plan.rise,
+            fall=plan.fall,
+            warn=plan.warn,
+            status=chart.admit(plan.name),
+            backoff=not plan.consul,
         )
         self._critical_since: float | None = None
         # The longest patience that was reported since then.
@@ -308,6 +321,8 @@ class CheckRunner:
             pause = self._verdict.pause(every, is_awaited=status == "STARTING")
             if pause == every:
                 pause, spread = spread, every
+            if report is None and isinstance(self.plan.check, TtlCheck):
+                pause = max(pause, 1.0)  # a short TTL that has expired must not keep the peer busy
 
     async def _wait(self, pause: float) -> CheckResult | None:
         limit = self.plan.deregister_after

@@ -1,5 +1,6 @@
 """Consul's names of fields, which its files and its HTTP API share."""
 
+from ._checks import read_check as read_check, set_fields as set_fields
 from ._fields import (
     DEFAULT_NAMESPACE as DEFAULT_NAMESPACE,
     FOREIGN_MARK as FOREIGN_MARK,
@@ -8,7 +9,6 @@ from ._fields import (
     check_texts as check_texts,
     namespaces_in as namespaces_in,
     pack_foreign as pack_foreign,
-    read_check as read_check,
     read_fields as read_fields,
     split_tags as split_tags,
 )

@@ -1,4 +1,4 @@
-"""Reads the fields of Consul's documents, and translates health checks.
+"""Reads the fields of Consul's documents.
 
 Letter case and underscores of fields do not matter, as in Consul.
 """
@@ -6,10 +6,9 @@ Letter case and underscores of fields do not matter, as in Consul.
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any
-from urllib.parse import urlsplit
 
 from gossamer.gossip import show_value
-from gossamer.peers.model import FOREIGN_BYTES, TAG_COUNT, TAG_LENGTH, BadInput, numeric, shorten
+from gossamer.peers.model import FOREIGN_BYTES, TAG_COUNT, TAG_LENGTH, BadInput
 
 Fields = dict[str, Any]
 """The fields of an object, with their names in lower case and without underscores."""
@@ -18,103 +17,6 @@ DEFAULT_NAMESPACE = "default"
 """Consul's name for the default namespace."""
 FOREIGN_MARK = "consul"
 """The beginning of `Registration.foreign`, in which other interfaces store other texts."""
-
-# Consul's names of fields of checks, and the names here.
-_CHECK: Mapping[str, str] = {
-    "http": "http",
-    "method": "method",
-    "body": "body",
-    "tcp": "tcp",
-    "udp": "udp",
-    "grpc": "grpc",
-    "grpcusetls": "tls",
-    "tcpusetls": "tls",
-    "args": "script",
-    "script": "script",
-    "scriptargs": "script",
-    "ttl": "ttl",
-    "interval": "interval",
-    "timeout": "timeout",
-    "deregistercriticalserviceafter": "deregister_after",
-    "successbeforepassing": "rise",
-    "failuresbeforecritical": "fall",
-    "failuresbeforewarning": "warn",
-}
-# Checks here never follow redirects. `namespaces_in` reads the namespace.
-_CHECK_IGNORED = {
-    "checkid", "disableredirects", "id", "name", "namespace", "notes", "outputmaxsize", "partition",
-    "serviceid", "status", "token",
-}  # fmt: skip
-_DURATIONS = {"deregistercriticalserviceafter", "interval", "timeout", "ttl"}
-# Programs in Go write a duration as a number of nanoseconds. None here is shorter than 1 ms, and a
-# smaller number is in seconds.
-_NANOSECONDS = 1_000_000
-_TIMED = {"http", "tcp", "udp", "grpc"}
-_TIMEOUT = "10s"
-
-
-def read_check(fields: Fields, names: Mapping[Any, Any]) -> Fields:
-    """Return the definition of a check, as `Registration.checks` has it, but without a name.
-
-    `names` has the service of each id that an alias may name. Raises `BadInput`.
-    """
-    check: Fields = {}
-    for field, value in fields.items():
-        if value in (None, "", 0, False) or field in _CHECK_IGNORED:
-            continue  # Consul ignores these too
-        if field in _CHECK:
-            check[_CHECK[field]] = _seconds(value) if field in _DURATIONS else value
-        elif field == "tlsskipverify":
-            check["verify"] = False
-        elif field == "header":
-            check["headers"] = _headers(value)
-        elif field == "aliasservice":
-            service = names.get(value, value)
-            check["alias"] = service if service == value else f"{service}/{value}"
-        elif field != "tlsservername":
-            raise BadInput("checks", f"peers cannot run a check with {shorten(field)!r}")
-    if name := check_texts(fields, "tlsservername").get("tlsservername"):
-        _name_server(check, name)
-    if _TIMED & check.keys():
-        check.setdefault("timeout", _TIMEOUT)
-    return check
-
-
-def _name_server(check: Fields, name: str) -> None:
-    """Have a check expect a name in TLS, which is its host, or `Host` beside an IP address."""
-    target = str(check.get("http") or f"//{check.get('tcp') or check.get('grpc')}")
-    try:
-        url = urlsplit(target)
-    except ValueError:
-        return  # the registry refuses it
-    if url.hostname == name.lower() or not (url.scheme == "https" or check.get("tls")):
-        return
-    headers = check.get("headers", {})
-    hosts = [value.partition(":")[0] for each, value in headers.items() if each.lower() == "host"]
-    is_address = url.hostname == "localhost" or numeric(url.hostname or "") is not None
-    if "http" not in check or not is_address or hosts not in ([], [name]):
-        raise BadInput(
-            "checks",
-            "tls_server_name works with an https: URL of an IP address or of localhost, and no"
-            " other Host: write the name as the host of the check instead",
-        )
-    if url.hostname == "localhost":
-        user, at, place = url.netloc.rpartition("@")
-        place = place.lower().replace("localhost", "127.0.0.1")
-        check["http"] = url._replace(netloc=user + at + place).geturl()
-    check["headers"] = headers if hosts else {**headers, "Host": name}
-
-
-def _seconds(value: object) -> object:
-    return value / 1e9 if type(value) is int and value >= _NANOSECONDS else value
-
-
-def _headers(value: object) -> dict[str, str]:
-    if isinstance(value, dict):
-        lists = {name: as_list(texts) for name, texts in value.items()}
-        if all(isinstance(each, str) for texts in lists.values() for each in texts):
-            return {name: ", ".join(texts) for name, texts in lists.items()}
-    raise BadInput("checks", 'header must be names with lists of texts, as in {"Accept": ["a"]}')
 
 
 def split_tags(tags: Any) -> tuple[Any, list[str]]:

@@ -27,6 +27,7 @@ from gossamer.peers.fronts.consul.codec import (
     pack_foreign,
     read_check,
     read_fields,
+    set_fields,
     split_tags,
 )
 from gossamer.peers.model import (
@@ -40,21 +41,17 @@ from gossamer.peers.model import (
     Registration,
     check_weight,
     numeric,
-    read_duration,
     split_name,
 )
-from gossamer.peers.system.http import HttpError, shorten
+from gossamer.peers.system.http import HttpError, current_caller, shorten
 
 Document = Mapping[str, Any]
 
 DATACENTER = "dc1"
 """The whole mesh is one datacenter; `dc1` is Consul's default, and means the same in DNS."""
 
-_KINDS = ("http", "tcp", "udp", "grpc", "ttl", "script", "alias")
-_TIMED = {"http", "tcp", "udp", "grpc", "script"}
-# The least values of Consul, in seconds, to which it raises lower ones.
-_INTERVAL_LEAST = 1.0
-_DEREGISTER_LEAST = 60.0
+_KINDS = ("http", "tcp", "udp", "grpc", "h2ping", "ttl", "script", "alias")
+_TIMED = {"http", "tcp", "udp", "grpc", "h2ping", "script"}
 # The entries in `Checks`, with empty ones; the registry has a lower limit for the others.
 _CHECKS_MOST = 64
 _SERVICE = {
@@ -187,7 +184,9 @@ def read_service(
         scheme="https" if said.get("secure") == "true" else None,
         source="http",
     )
-    checks = [each for each in _read_all(fields) if each]  # some clients send an empty one
+    checks = [
+        each for each in _read_all(fields) if set_fields(each)
+    ]  # some clients send an empty one
     ids = [f"service:{own_id}:{number}" for number in range(1, len(checks) + 1)]
     made = ids if len(checks) > 1 else [f"service:{own_id}"]
     read = tuple(read_sent_check(each, name) for each, name in zip(checks, made, strict=False))
@@ -250,17 +249,12 @@ def read_sent_check(fields: Fields, made: str) -> SentCheck:
     check_texts(fields, "id", "checkid", "name", "notes", "status")
     own_id = fields.get("checkid") or fields.get("id") or made
     status = check_status(fields["status"]) if fields.get("status") else None
-    given = read_check({name: each for name, each in fields.items() if name != "aliasnode"}, {})
+    given = read_check(fields, {}, may_leave=current_caller().scopes.allow("operate"))
     kind = next((each for each in _KINDS if each in given), "")
-    if kind in _TIMED:
-        if not given.get("interval"):
-            raise HttpError(
-                400, "Invalid check: Interval must be > 0 for Script, HTTP, or TCP checks", "checks"
-            )
-        # Consul's thresholds: the first result counts, unless the client says otherwise.
-        given = {"rise": 1, "fall": 1, **given}
-        _raise(given, "interval", _INTERVAL_LEAST)
-    _raise(given, "deregister_after", _DEREGISTER_LEAST)
+    if kind in _TIMED and not given.get("interval"):
+        raise HttpError(
+            400, "Invalid check: Interval must be > 0 for Script, HTTP, or TCP checks", "checks"
+        )
     name = _check_name(own_id)
     kept = {"type": kind}
     if status is not None:
@@ -300,12 +294,6 @@ def _read_map(fields: Fields, field: str, form: object) -> Document:
 def _without_null(fields: Fields) -> Fields:
     """Return the fields without those that Java's clients send as null."""
     return {name: value for name, value in fields.items() if value is not None}
-
-
-def _raise(given: Fields, field: str, least: float) -> None:
-    seconds = read_duration(given.get(field))
-    if isinstance(seconds, int | float) and 0 < seconds < least:
-        given[field] = least
 
 
 @lru_cache(maxsize=4096)

@@ -20,6 +20,7 @@ from gossamer.peers.fronts.consul.codec import (
     pack_foreign,
     read_check,
     read_fields,
+    set_fields,
     split_tags,
 )
 from gossamer.peers.model import BadInput, one_namespace, shorten
@@ -72,6 +73,7 @@ def _service(given: Fields, names: Mapping[Any, Any]) -> tuple[Fields, Fields]:
     table: Fields = {}
     more: Fields = {}
     checks = [*as_list(given.pop("check", None)), *as_list(given.pop("checks", None))]
+    checks = [each for each in checks if set_fields(read_fields(each, "a check"))]
     for field, value in given.items():
         if field in _SAME:
             table[field] = value

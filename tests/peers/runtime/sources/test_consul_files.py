@@ -74,8 +74,11 @@ def test_a_definition_means_what_it_means_to_consul(tmp_path: Path) -> None:
             "timeout": "10s",
             "deregister_after": "90m",
             "fall": 3,
+            "consul": True,
+            "redirects": "any",
         },
-        {"name": "db", "tcp": "db:5432", "interval": "5s", "timeout": "10s"},
+        {"name": "db", "tcp": "db:5432", "interval": "5s", "timeout": "10s"}
+        | {"fall": 1, "consul": True},
     ]
     assert redis.id is None  # every host may have a `redis`
     assert [each.name for each in read_checks(redis.checks)] == [
@@ -96,15 +99,10 @@ def test_a_definition_means_what_it_means_to_consul(tmp_path: Path) -> None:
             {"services": [{"name": "a", "port": 1}, {"name": "b", "port": 2, "check": {"os": 1}}]},
             "a.json, service 2: .* check with 'os'",
         ),
-        ({"service": {"name": "a", "port": 1, "check": {"h2ping": "a:1"}}}, "with 'h2ping'"),
         ({"service": {"name": "a", "port": 1, "check": "x"}}, "a check must be fields and"),
         ({"service": {"name": "a", "port": 1, "tags": "x"}}, "service 1: tags must be a list"),
         ({"check": {"service_id": "x", "ttl": "5s"}}, "for the service 'x': move it"),
         ({"service": {"namespace": "a", "check": {"namespace": "b"}}}, "'a' and 'b' are both"),
-        (
-            {"service": {"check": {"grpc": "a:1", "grpc_use_tls": True, "tls_server_name": "b"}}},
-            "tls_server_name works with",
-        ),
         ([], "the file must be fields and values"),
     ],
 )
@@ -139,8 +137,8 @@ def test_long_tags_a_first_status_and_a_server_name_are_kept(tmp_path: Path) -> 
     (found,) = read(tmp_path / "a.json", {"service": service})
     assert (found.tags, found.foreign) == (("a",), f'consul{{"tags":["{"x" * 140}"]}}')
     assert found.status == "UP"
-    assert [(each["http"], each["headers"]) for each in found.checks or ()] == [
-        ("https://127.0.0.1:8443/", {"Host": "db.test"})
+    assert [(each["http"], each["server_name"]) for each in found.checks or ()] == [
+        ("https://localhost:8443/", "db.test")
     ]
 
 

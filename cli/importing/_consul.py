@@ -6,13 +6,16 @@ each service would need as many connections, and an agent accepts 100 to 200 fro
 
 One namespace of Consul is read. An answer from another one, which Consul may choose by the token,
 is refused: its services would be called as if they were those of this one.
+
+The token is read for each request, so that you can replace it while the command runs.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from math import inf
 from typing import Any, NamedTuple
@@ -28,7 +31,7 @@ from gossamer.peers.system.http import HttpError
 from gossamer.peers.system.inputs import Credentials, query_of
 
 from ._eureka import RegistryUnavailable
-from ._listed_instances import ForeignEntry, Key
+from ._listed_instances import ForeignEntry, Key, unreadable
 from ._polling import RegistryServers, WholeListing, ask_all
 
 # In seconds: how long an agent waits for a change, and by how much its answer may be late.
@@ -69,16 +72,16 @@ class ConsulAgents:
         access: Credentials,
         datacenter: str | None = None,
         namespace: str = "",
+        token: Callable[[], str | None] = lambda: None,
     ) -> None:
-        """`addresses` are such as `consul://10.0.0.5:8500`.
+        """`addresses` are such as `consul://10.0.0.5:8500`; `token` returns the present one.
 
         Raises ValueError with a sentence about the wrong address, or about a file of `access`.
         """
-        headers = {} if access.token is None else {"X-Consul-Token": access.token}
         self._apis = RegistryServers(
             addresses,
             access,
-            lambda: headers,
+            lambda: {"X-Consul-Token": text} if (text := token()) else {},
             kind="a Consul agent",
             example="consul://10.0.0.5:8500",
         )
@@ -119,6 +122,8 @@ async def _read(api: Api, path: str) -> Answer:
         try:
             document = await stream.document()
         except ApiRefusal as error:
+            if error.status == 301 and path.startswith("/v1/catalog/service/"):
+                return Answer(0, None)  # no path leads to a name such as `a//b`
             if error.status != 404:  # there are no such keys
                 raise
         index = stream.header("X-Consul-Index")
@@ -143,6 +148,8 @@ class ConsulRegistry:
         self._instances: list[ForeignEntry] = []
         """The instances as the catalog has them, without their checks."""
         self._read_at = -inf
+        self.datacenter: str | None = None
+        """The name of the datacenter, after `fetch_all`."""
 
     @property
     def url(self) -> str:
@@ -155,8 +162,11 @@ class ConsulRegistry:
 
     def read(self, entry: ForeignEntry) -> tuple[Registration, KnownStatus | None]:
         """Return the registration of an instance, and its override."""
-        is_out = entry.status == "OUT_OF_SERVICE"
-        return _read_registration(entry.document), "OUT_OF_SERVICE" if is_out else None
+        registration = _read_registration(entry.document)
+        if entry.status != "OUT_OF_SERVICE":
+            return registration, None
+        # The override comes a moment after the copy, which must get no call meanwhile.
+        return replace(registration, status="OUT_OF_SERVICE"), "OUT_OF_SERVICE"
 
     async def fetch(self) -> None:
         """Wait for a change for up to 30 s, and fetch it; raises `RegistryUnavailable`."""
@@ -171,6 +181,7 @@ class ConsulRegistry:
         nodes = await self._agents.ask("catalog/nodes")
         if any(each["ID"] in self._peers for each in nodes.document):
             raise RegistryUnavailable(f"{self.url} is a peer of this mesh")
+        self.datacenter = next((each.get("Datacenter") for each in nodes.document), None)
         await self._update({})
 
     async def weigh(self) -> None:
@@ -178,22 +189,30 @@ class ConsulRegistry:
 
     async def _update(self, seen: Mapping[str, int]) -> None:
         names = await self._agents.ask(_CATALOG)
-        if not names.document:  # without rights, all lists are empty
-            raise RegistryUnavailable(
-                f"{self.url} lists no service, not even Consul; set CONSUL_HTTP_TOKEN to a token"
-                " that may read nodes, services and keys"
-            )
+        services = sorted((names.document or {}).keys() - {"consul"})  # without its own servers
         if names.version != seen.get(_CATALOG) or trio.current_time() > self._read_at + _READ_ALL:
-            services = sorted(names.document.keys() - {"consul"})  # without Consul's own servers
-            paths = [f"catalog/service/{quote(each, '')}" for each in services]
-            answers = await ask_all([partial(self._agents.ask, path) for path in paths])
-            self._instances = [_read_entry(each) for answer in answers for each in answer.document]
+            lists = await ask_all([partial(self._read_service, name) for name in services])
+            self._instances = [entry for each in lists for entry in each]
             self._read_at = trio.current_time()
         # The checks come last: otherwise a new instance could lack those that fail.
         checks = await self._agents.ask(_CHECKS)
+        # Without rights, lists are empty; even a Consul without services has checks of its servers.
+        if not names.document or not (checks.document or self._instances):
+            raise RegistryUnavailable(
+                f"{self.url} lists no service, not even Consul; set CONSUL_HTTP_TOKEN to a token"
+                " that may read nodes, services and keys",
+                is_denied=True,
+            )
         is_complete = seen.get(_CATALOG, inf) <= names.version
         self.listing.replace(self._entries(checks), is_complete=is_complete)
         self._seen = {_CATALOG: names.version, _CHECKS: checks.version}
+
+    async def _read_service(self, name: str) -> list[ForeignEntry]:
+        answer = await self._agents.ask(f"catalog/service/{quote(name, '')}")
+        if answer.document is None:
+            return [unreadable(name, "its name is no part of a path; rename it")]
+        # Consul ignores the letter case here, but not in its list of names.
+        return [_read_entry(each) for each in answer.document if each["ServiceName"] == name]
 
     def _entries(self, answer: Answer) -> list[ForeignEntry]:
         checks: dict[tuple[str, str], list[Check]] = defaultdict(list)
@@ -201,15 +220,20 @@ class ConsulRegistry:
             checks[each["Node"], each["ServiceID"]].append(_shorten(each))
         found = []
         for entry in self._instances:
+            if entry.problem is not None:
+                found.append(entry)
+                continue
             node = entry.document["Node"]
             # Checks without a service are about the whole node.
-            of_node = [each for each in checks[node, ""] if each["Status"] == "critical"]
+            of_node = [each for each in checks[node, ""] if each["Status"] != "passing"]
             said = checks[node, entry.document["ServiceID"]] + of_node
             status, registered = _status(said), entry.registered
             before = self.listing.entries.get(entry.key)
             if before is not None:
+                # Indexes may go back, so only a difference counts.
+                is_anew = before.document["ModifyIndex"] != entry.document["ModifyIndex"]
                 passes_again = before.status == "DOWN" and status == "UP"
-                registered = max(registered, answer.version if passes_again else before.registered)
+                registered = before.registered + (is_anew or passes_again)
             document = {**entry.document, "Checks": said}
             found.append(entry._replace(status=status, registered=registered, document=document))
         return found
@@ -243,7 +267,7 @@ def _read_registration(document: Mapping[str, Any]) -> Registration:
     try:
         return read_host_service(fields)
     except (HttpError, BadInput):  # its checks may need too much room: one is enough for the status
-        checks.sort(key=lambda each: each["Status"] != "critical")
+        checks.sort(key=lambda each: (each["Status"] != "critical", each["Status"] == "passing"))
         short = [{name: each[name] for name in ("CheckID", "Status")} for each in checks[:1]]
         return read_host_service({**fields, "checks": short})
 
@@ -253,6 +277,7 @@ def _read_entry(instance: Mapping[str, Any]) -> ForeignEntry:
     name, place = instance["ServiceID"], None
     with suppress(HttpError, BadInput):  # the copy of the instance reports it
         registration = _read_registration(instance)
-        name, place = str(registration.id), (registration.address, registration.port)
+        name = str(registration.id)
+        place = (registration.address, registration.port) if registration.port else None
     key = instance["ServiceName"], name
     return ForeignEntry(key, "UP", instance["ModifyIndex"], instance, place)

@@ -1,12 +1,18 @@
-"""Follows Consul's keys."""
+"""Follows Consul's keys.
+
+A key can be missing for three reasons: it was deleted, Consul has lost its state, or the token may
+no longer read it. Only the first one deletes its copy.
+"""
 
 from __future__ import annotations
 
 from base64 import b64decode
+from urllib.parse import quote
 
 from gossamer.peers.fronts.consul.codec import value_type
 
 from ._consul import ConsulAgents
+from ._eureka import RegistryUnavailable
 from ._key_copies import ForeignValue, KeyCopies
 
 
@@ -16,8 +22,10 @@ class ConsulKeys:
     def __init__(self, agents: ConsulAgents, copies: KeyCopies) -> None:
         self._agents = agents
         self._copies = copies
-        # The index of the last answer; 0 after a failure.
-        self._version = 0
+        # The index of the last answer, and the versions of its keys.
+        self._index = 0
+        self._versions: dict[str, object] = {}
+        self._has_failed = False
 
     async def copy(self) -> int:
         """Copy all changes since the last call; return how many of Consul's keys the mesh has.
@@ -25,19 +33,36 @@ class ConsulKeys:
         If there is no change, it waits for one for up to 30 s.
         Raises `RegistryUnavailable` and `NoPeer`.
         """
-        version, self._version = self._version, 0
-        answer = await self._agents.ask("kv/", index=version, recurse="true")
-        self._version = version
-        # Consul's interface makes folders: keys without a value, with a slash at the end.
-        items = {each["Key"]: each for each in answer.document or () if each["Key"][-1:] != "/"}
-        versions = {key: item["ModifyIndex"] for key, item in items.items()}
+        has_failed, self._has_failed = self._has_failed, True
+        answer = await self._agents.ask(
+            "kv/", index=0 if has_failed else self._index, recurse="true"
+        )
+        items = {each["Key"]: each for each in answer.document or ()}
+        # A Consul that has lost its state uses the same indexes again, for other values.
+        versions: dict[str, object] = {
+            key: (item["ModifyIndex"], item["Flags"], hash(item["Value"]))
+            for key, item in items.items()
+        }
+        is_same_store = self._index <= answer.version and (
+            not has_failed or not versions.items().isdisjoint(self._versions.items())
+        )
 
         async def read(key: str) -> ForeignValue:
             data = b64decode(items[key]["Value"] or "")
             return ForeignValue(data, value_type(data, items[key]["Flags"]))
 
-        # After a restart, Consul may have lost keys.
-        is_complete = 0 < version <= answer.version
-        count = await self._copies.update(versions, read, is_complete=is_complete)
-        self._version = answer.version
+        async def is_deleted(key: str) -> bool:
+            return is_same_store and await self._is_absent(key)
+
+        count = await self._copies.update(versions, read, is_deleted)
+        self._index, self._versions, self._has_failed = answer.version, versions, False
         return count
+
+    async def _is_absent(self, key: str) -> bool:
+        """Ask for one key: a list leaves out without a word what the token may not read."""
+        try:
+            return not (await self._agents.ask(f"kv/{quote(key)}")).document
+        except RegistryUnavailable as error:
+            if not error.is_denied:
+                raise
+            return False

@@ -4,6 +4,9 @@ The leases end all copies if this program, its peer or the other registry fails 
 While the other registry does not answer, the copies are renewed: it may be about to return, and
 its clients cannot send heartbeats meanwhile.
 
+The peer decides what the mesh can have. An instance that cannot be copied is left out and named
+once, and never stops the others. No name in the other registry chooses a namespace.
+
 The `Reconciler` of peers/runtime/sources cannot do this: it replaces registrations that differ from
 its source, and ends all that the source does not list. A copy must give way when its service
 registers with the mesh itself, and must stay when the server has only restarted.
@@ -42,15 +45,17 @@ _EVENTS = 10_000
 # Marks overrides that come from the other registry, and not from an operator of the mesh.
 _REASON = "set in the registry that it was imported from"
 _SILENT = "the other registry still lists it, but its lease there has expired"
+_SLASH = "the slash in its name would move it into another namespace; rename it"
 # The peer names one of these fields if an instance has changed since the lookup.
 _SEEN = frozenset({"stamp", "id"})
 
 
-# `away` and `back` are about the other registry, `no-peer` about the mesh, the rest about
-# instances and keys.
 What = Literal[
-    "copied", "changed", "withdrawn", "moved", "ended", "refused", "away", "back", "no-peer"
-]
+    # About instances and keys
+    "copied", "changed", "withdrawn", "moved", "ended", "refused", "kept",
+    # About the other registry, and about the mesh
+    "away", "back", "keys-away", "keys-back", "notice", "no-peer",
+]  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +132,8 @@ class ImportFollower:
         self._fetched = trio.Event()
         # The next renewal of each service's copies.
         self._due: dict[str, float] = {}
-        self._refused: dict[Key, ForeignEntry] = {}
+        # The reason that was reported for each instance that is left out.
+        self._refused: dict[Key, str] = {}
         # The last state of each copy that was written, and the stamp that it got.
         self._written: dict[Key, tuple[ForeignEntry, str]] = {}
         self._peer_is_away = False
@@ -140,36 +146,41 @@ class ImportFollower:
         await self._registry.weigh()
         await self._reconcile_copies()
 
-    async def follow(self) -> None:
-        """Follow the registry until it has not answered for longer than `patience`."""
+    async def follow(self) -> RegistryUnavailable | None:
+        """Follow the registry until it has not answered for longer than `patience`.
+
+        Return the last failure if it still runs then, but refuses the login.
+        """
         async with trio.open_nursery() as nursery:
             # A task of its own, since a request to a dead host may take a minute.
             nursery.start_soon(self._keep_copies)
-            await self._keep_asking()
+            failure = await self._keep_asking()
             nursery.cancel_scope.cancel()
+        return failure if failure.is_denied else None
 
-    async def _keep_asking(self) -> None:
+    async def _keep_asking(self) -> RegistryUnavailable:
         answered = trio.current_time()
-        is_away = False
+        is_away = is_denied = False
         while True:
             await trio.sleep(self._interval)
             try:
                 await self._registry.fetch()
                 await self._registry.weigh()
             except RegistryUnavailable as error:
-                if not is_away:
+                if not is_away or (error.is_denied and not is_denied):
                     self._report(ImportEvent("away", said=str(error)))
-                is_away = True
+                is_away, is_denied = True, is_denied or error.is_denied
                 silent = trio.current_time() - answered
                 if silent >= self._patience or (silent >= LEASE and self._is_done()):
-                    return
+                    return error
             else:
                 if is_away:
                     self._report(ImportEvent("back", said=self._registry.url))
-                is_away, answered = False, trio.current_time()
+                is_away, is_denied, answered = False, False, trio.current_time()
                 self._fetched.set()
 
     async def _keep_copies(self) -> None:
+        reached = trio.current_time()
         while True:
             with trio.move_on_after(self._interval):
                 await self._fetched.wait()
@@ -180,8 +191,10 @@ class ImportFollower:
                 if not self._peer_is_away:
                     self._report(ImportEvent("no-peer", said=_first(errors).message))
                 self._peer_is_away = True
+                if trio.current_time() > reached + LEASE:  # no copy is left to change
+                    self._listing.take_changes()
             else:
-                self._peer_is_away = False
+                self._peer_is_away, reached = False, trio.current_time()
 
     def _is_done(self) -> bool:
         """Return whether no copy is left."""
@@ -228,9 +241,9 @@ class ImportFollower:
         if len(due) > _RENEWALS:
             self._fetched.set()  # renew the others at once, but after new changes
         wanted = [*sorted(changed), *due[:_RENEWALS]]
-        # Random times spread the renewals.
+        # If the peer fails now, these services stay due.
         self._due = {service: self._due.get(service, now) for service in listed}
-        self._due |= {service: now + _RENEWED * random.uniform(0.6, 1.4) for service in wanted}
+        self._due |= dict.fromkeys(wanted, now)
         turns = trio.CapacityLimiter(_AT_ONCE)
         async with trio.open_nursery() as nursery:
             for service in wanted:
@@ -260,6 +273,8 @@ class ImportFollower:
             for entry in listed:
                 same = found.get(entry.key[1])
                 nursery.start_soon(self._keep, entry, same, own.get(entry.place), turns)
+        # Random times spread the renewals.
+        self._due[service] += _RENEWED * random.uniform(0.6, 1.4)
 
     async def _read_ends(self) -> list[tuple[Key, str]]:
         """Return the deregistered instances in the peer's history, with their times."""
@@ -306,6 +321,9 @@ class ImportFollower:
         The mesh shows `same` under its id, and `own` at its place: the registration of the service
         itself, which may have another id.
         """
+        if problem := _SLASH if "/" in self._service_of(entry) else entry.problem:
+            self._refuse(entry, problem)
+            return
         shown = own or same
         was_copied = entry.key in self.copies.copied
         step = self.copies.decide_step(entry, shown, trio.current_time())
@@ -323,6 +341,9 @@ class ImportFollower:
             elif step == "renew":
                 with suppress(NegativeAnswer, UserError):  # it has ended, or its id has a new owner
                     await self._ask(routes.heartbeat(*self._names(entry)))
+        if entry.key in self._refused and entry.status != "UP" and step == "copy":
+            # Its earlier copy would get calls for the rest of its lease.
+            await self._withdraw(entry, shown, turns)
 
     async def _copy(self, entry: ForeignEntry, shown: Json | None) -> None:
         began = trio.current_time()
@@ -330,6 +351,7 @@ class ImportFollower:
             with suppress(NegativeAnswer, UserError):  # it has just ended, or has a new owner
                 await self._ask(routes.heartbeat(*self._names(entry)))
                 self.copies.copied[entry.key] = began
+                self._refused.pop(entry.key, None)
             return
         try:
             registration, override = self._registry.read(entry)
@@ -351,8 +373,8 @@ class ImportFollower:
 
     def _refuse(self, entry: ForeignEntry, why: str) -> None:
         """Report why an instance is not copied, once."""
-        if self._refused.get(entry.key) != entry:
-            self._refused[entry.key] = entry
+        if self._refused.get(entry.key) != why:
+            self._refused[entry.key] = why
             self._report(ImportEvent("refused", *self._names(entry), why))
 
     async def _override(

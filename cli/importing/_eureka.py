@@ -142,6 +142,11 @@ class EurekaServer(NamedTuple):
 class RegistryUnavailable(Exception):
     """No server gave a usable answer; the text says why."""
 
+    def __init__(self, said: str, *, is_denied: bool = False) -> None:
+        super().__init__(said)
+        self.is_denied = is_denied
+        """Whether a server runs, but refuses the token or the password."""
+
 
 def read_servers(texts: Iterable[str]) -> list[EurekaServer]:
     """Parse addresses, each of which may be a list with commas.
@@ -219,14 +224,15 @@ class EurekaServers:
 
         Raises `RegistryUnavailable`.
         """
-        reasons = []
+        reasons, is_denied = [], False
         for server in list(self._servers):
             try:
                 self._check(server)
                 status, answer, date = _get(server.url, path, server.credentials)
                 if status == 401:
                     raise RegistryUnavailable(
-                        "it wants a user and a password: eureka://USER:PASSWORD@HOST"
+                        "it wants a user and a password: eureka://USER:PASSWORD@HOST",
+                        is_denied=True,
                     )
                 # A server that has just started may refuse everything, and some refuse deltas.
                 if status >= 500 or (status == 403 and path == "apps"):
@@ -235,9 +241,10 @@ class EurekaServers:
                 return answer
             except RegistryUnavailable as error:
                 reasons.append(f"{server.url}: {error}")
+                is_denied |= error.is_denied
                 # Other threads may change the list at the same time.
                 self._servers = [*(each for each in self._servers if each != server), server]
-        raise RegistryUnavailable("; ".join(reasons))
+        raise RegistryUnavailable("; ".join(reasons), is_denied=is_denied)
 
     def _check(self, server: EurekaServer) -> None:
         """Raise `RegistryUnavailable` if the server is a peer of this mesh."""

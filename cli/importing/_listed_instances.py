@@ -19,6 +19,14 @@ class ForeignEntry(NamedTuple):
     document: Mapping[str, Any]
     place: tuple[object, object] | None = None
     """Address and port, if the service may have another id when it registers with the mesh."""
+    problem: str | None = None
+    """Why it cannot be copied, if the listing already shows that."""
+
+
+def unreadable(service: str, why: object) -> ForeignEntry:
+    """Return an entry that stands for all instances of a service, which cannot be read."""
+    problem = f"the other registry lists the service, but not its instances: {why}"
+    return ForeignEntry((service, "*"), "UNKNOWN", 0, {}, problem=problem)
 
 
 class ListingChanges(NamedTuple):

@@ -2,6 +2,8 @@
 
 Version 3 has switched off many routes of version 2. So lists of everything are asked for at one
 path after the other, until the server has one.
+
+A token expires after hours. A request that is denied is repeated once, after a new login.
 """
 
 from __future__ import annotations
@@ -18,8 +20,8 @@ from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiStream, ApiUnavai
 from gossamer.peers.system.inputs import Credentials, Json, query_of
 
 from ._eureka import RegistryUnavailable
-from ._listed_instances import ForeignEntry, Key
-from ._polling import RegistryServers, WholeListing, ask_all
+from ._listed_instances import ForeignEntry, Key, unreadable
+from ._polling import DENIED, RegistryServers, WholeListing, ask_all
 
 # In seconds: how late an answer may be.
 _LATE = 15.0
@@ -54,15 +56,13 @@ class NacosServers:
         self._token: Mapping[str, str] = {}
         self._login = trio.Lock()
         kind, example = "a Nacos server", "nacos://10.0.0.5:8848"
-        self._apis = RegistryServers(addresses, access, self._headers, kind=kind, example=example)
+        headers = {"Long-Pulling-Timeout": str(1000 * _WAIT)}
+        self._apis = RegistryServers(addresses, access, lambda: headers, kind=kind, example=example)
 
     @property
     def url(self) -> str:
         """The server that answered last."""
         return self._apis.url
-
-    def _headers(self) -> Mapping[str, str]:
-        return {"Long-Pulling-Timeout": str(1000 * _WAIT), **self._token}
 
     async def ask(
         self,
@@ -110,26 +110,42 @@ class NacosServers:
     ) -> T:
         token = self._token
         try:
-            async with api.stream(f"/nacos/{path}", form) as stream:
+            async with api.stream(f"/nacos/{path}", form, token) as stream:
                 return await read(stream)
         except ApiRefusal as error:
-            if error.status != 403:
+            if error.status not in DENIED:
                 raise
         if self._user is None:
-            raise ApiUnavailable("it wants a user: set NACOS_USERNAME and NACOS_PASSWORD")
+            raise ApiRefusal(403, "it wants a user: set NACOS_USERNAME and NACOS_PASSWORD")
         async with self._login:
             if self._token is token:  # it has none yet, or has expired
                 await self._log_in(api, self._user)
-        async with api.stream(f"/nacos/{path}", form) as stream:
+        async with api.stream(f"/nacos/{path}", form, self._token) as stream:
             return await read(stream)
 
     async def _log_in(self, api: Api, user: Form) -> None:
+        # Without the old token: Nacos would judge that, and not the password.
         try:
             async with api.stream("/nacos/v1/auth/users/login", user) as stream:
                 found = await stream.document()
-        except ApiRefusal:  # some versions answer a wrong password with 500
-            raise ApiUnavailable("it refuses NACOS_USERNAME and NACOS_PASSWORD") from None
-        self._token = {"Authorization": f"Bearer {found['accessToken']}"}
+            self._token = {"Authorization": f"Bearer {found['accessToken']}"}
+        except ApiRefusal as error:
+            if error.status not in {*DENIED, 500}:  # some versions answer a wrong password with 500
+                raise
+            raise ApiRefusal(403, "it refuses NACOS_USERNAME and NACOS_PASSWORD") from None
+        except (KeyError, TypeError):
+            raise ApiUnavailable("it answers a login without a token") from None
+
+
+async def _document_or_refusal(stream: ApiStream) -> Json | ApiRefusal:
+    """Return an answer, or a refusal that is about the name in the request and not the server."""
+    try:
+        found: Json = await stream.document()
+    except ApiRefusal as error:
+        if error.status not in {400, 404}:
+            raise
+        return error
+    return found
 
 
 class NacosRegistry:
@@ -158,10 +174,6 @@ class NacosRegistry:
 
     def read(self, entry: ForeignEntry) -> tuple[Registration, KnownStatus | None]:
         """Return the registration of an instance; Nacos does not list those that are disabled."""
-        if "/" in entry.key[0]:
-            raise BadInput(
-                "service", "the slash in its name would move it into another namespace; rename it"
-            )
         return read_instance(entry.key[0], entry.document, source=IMPORT), None
 
     async def weigh(self) -> None:
@@ -186,16 +198,46 @@ class NacosRegistry:
         namespace = {"namespaceId": self._servers.namespace}
         names = await self._names(namespace)
         await trio.sleep(len(names) / _FREQUENCY)
-        queries = [query_of({"serviceName": each, **namespace}) for each in sorted(names)]
-        paths = [f"v1/ns/instance/list{each}" for each in queries]
-        lists: list[Json] = await ask_all([partial(self._servers.ask, path) for path in paths])
+        lists = await ask_all([partial(self._read_service, name) for name in sorted(names)])
         self._reads += 1
-        return [
-            self._read_entry(registry_name(*split_name(each["name"])), host)
-            for each in lists
-            # Two clients may have registered the same address: a healthy one counts.
-            for host in sorted(each["hosts"], key=lambda host: bool(host["healthy"]))
-        ]
+        return [entry for each in lists for entry in each]
+
+    async def _read_service(self, name: str) -> list[ForeignEntry]:
+        answer = await self._ask("instance/list", name)
+        if isinstance(answer, ApiRefusal):  # a name from before the server checked names
+            return [unreadable(registry_name(*split_name(name)), answer)]
+        service, hosts = registry_name(*split_name(answer["name"])), answer["hosts"]
+        if answer.get("reachProtectionThreshold"):  # the list calls all of them healthy
+            healthy = await self._read_healthy(name)
+            hosts = [{**host, "healthy": _place(host) in healthy} for host in hosts]
+        found: dict[Key, ForeignEntry] = {}
+        # Two clients may have registered the same address: a healthy one counts.
+        for host in sorted(hosts, key=lambda host: (not host["healthy"], str(_place(host)))):
+            entry = self._read_entry(service, host)
+            first = found.setdefault(entry.key, entry)
+            if _place(first.document) != _place(host):
+                cluster = first.document.get("clusterName")
+                problem = f"its address and port are copied with the cluster {cluster}"
+                key = service, "{}#{}#{}".format(*_place(host))
+                found[key] = entry._replace(key=key, problem=problem)
+        return list(found.values())
+
+    async def _read_healthy(self, name: str) -> set[tuple[object, ...]]:
+        """Return the places of the healthy hosts of a service whose threshold is reached."""
+        answer = await self._ask("instance/list", name, healthyOnly="true")
+        if isinstance(answer, ApiRefusal):
+            raise RegistryUnavailable(f"{self.url}: {answer}")
+        places = set(map(_place, answer["hosts"]))
+        if answer.get("reachProtectionThreshold"):  # version 2.0 protects this list too
+            for ip, port, cluster in list(places):
+                host = await self._ask("instance", name, ip=ip, port=port, clusterName=cluster)
+                if isinstance(host, ApiRefusal) or not host["healthy"]:
+                    places.remove((ip, port, cluster))
+        return places
+
+    async def _ask(self, path: str, name: str, **query: object) -> Json | ApiRefusal:
+        whole = query_of({"serviceName": name, "namespaceId": self._servers.namespace, **query})
+        return await self._servers.ask(f"v1/ns/{path}{whole}", read=_document_or_refusal)
 
     async def _names(self, namespace: Mapping[str, str | None]) -> set[str]:
         """Return the names of all services, with their groups."""
@@ -217,10 +259,15 @@ class NacosRegistry:
         status = "UP" if host["healthy"] else "DOWN"
         try:
             read = read_instance(service, host)
-            name, place = str(read.id), (read.address, read.port)
+            name, place = str(read.id), (read.address, read.port) if read.port else None
         except BadInput:  # the copy of the instance reports it
-            name, place = str(host["instanceId"]), None
+            name, place = "{}#{}#{}".format(*_place(host)), None
         before = self.listing.entries.get((service, name))
         stays = before is not None and (before.status, status) != ("DOWN", "UP")
         registered = before.registered if before is not None and stays else self._reads
         return ForeignEntry((service, name), status, registered, host, place)
+
+
+def _place(host: Mapping[str, Any]) -> tuple[object, ...]:
+    """Return what tells the hosts of a service apart."""
+    return host["ip"], host["port"], host.get("clusterName")

@@ -1,19 +1,32 @@
-"""Follows the configurations of a Nacos cluster, as its clients do."""
+"""Follows the configurations of a Nacos cluster, as its clients do.
+
+The server reports changes of those that have been read. The others are asked for in each round,
+but not listened to: the server could refuse the whole request for one odd name.
+"""
 
 from __future__ import annotations
 
+from functools import partial
 from hashlib import md5
 from urllib.parse import unquote
 
 from gossamer.cli.common.failures import UserError
-from gossamer.peers.fronts.nacos.codec import content_type_of, setting_key
+from gossamer.peers.fronts.nacos.codec import PUBLIC, SETTINGS, content_type_of, setting_key
+from gossamer.peers.model import BadInput
 from gossamer.peers.runtime.sources import ApiRefusal, ApiStream
 from gossamer.peers.system.inputs import Json, query_of
 
+from ._eureka import RegistryUnavailable
 from ._key_copies import ForeignValue, KeyCopies
 from ._nacos import WHOLE, NacosServers
+from ._polling import DENIED, ask_all
 
 _WORD, _LINE = "\x02", "\x01"
+# Configurations in one request of a listener, as Nacos' clients have; a server takes 10,000.
+_LISTENED = 3000
+# Statuses that are about the server or the login, and not about one configuration.
+_OF_SERVER = DENIED | {409, 429, 502, 503, 504}
+_ABSENT = "Nacos lists it, but has no text for it"
 
 Place = tuple[str, str]
 """The data id and the group of a configuration."""
@@ -27,6 +40,8 @@ class NacosKeys:
         self._copies = copies
         self._tenant = servers.namespace
         self._values: dict[Place, ForeignValue] = {}
+        self._unread: dict[Place, str] = {}
+        """Why each other listed configuration has no value."""
 
     async def copy(self) -> int:
         """Copy all changes since the last call; return how many configurations the mesh has.
@@ -34,25 +49,44 @@ class NacosKeys:
         If there is no change, it waits for one for up to 30 s.
         Raises `RegistryUnavailable` and `NoPeer`.
         """
-        changed = await self._list() - self._values.keys() or await self._await_changes()
-        for place in changed:
-            value = await self._read(place)
-            if value is None:
-                self._values.pop(place, None)
+        unread = await self._list() - self._values.keys()
+        changed = set() if unread - self._unread.keys() else await self._await_changes()
+        self._unread = {place: why for place, why in self._unread.items() if place in unread}
+        for place in sorted(unread | changed):
+            found = self._check(place) or await self._read(place)
+            if isinstance(found, ForeignValue):
+                self._values[place] = found
+                self._unread.pop(place, None)
             else:
-                self._values[place] = value
+                self._values.pop(place, None)
+                if place in unread or found != _ABSENT:  # else it has just been deleted
+                    self._unread[place] = found
+        both: dict[Place, ForeignValue | str] = {**self._values, **self._unread}
         keys = {
-            setting_key(self._tenant or "", group, data_id): value
-            for (data_id, group), value in self._values.items()
+            f"{SETTINGS}{self._tenant or PUBLIC}/{group}/{data_id}": each
+            for (data_id, group), each in both.items()
         }
 
         async def read(key: str) -> ForeignValue:
-            if "/cipher-" in key:
-                raise UserError("a plugin of Nacos has encrypted it, and peers have no plugins")
-            return keys[key]
+            if isinstance(found := keys[key], str):
+                raise UserError(found)
+            return found
 
-        # A server that has lost everything is a new one.
-        return await self._copies.update(keys, read, is_complete=bool(keys))
+        async def is_deleted(_: str) -> bool:
+            return bool(keys)  # a server that has lost everything is a new one
+
+        return await self._copies.update(keys, read, is_deleted)
+
+    def _check(self, place: Place) -> str | None:
+        """Return why no client could get a configuration from a peer; None if it could."""
+        data_id, group = place
+        if data_id.startswith("cipher-"):
+            return "a plugin of Nacos has encrypted it, and peers have no plugins"
+        try:
+            setting_key(self._tenant or "", group, data_id)
+        except BadInput as error:
+            return str(error)
+        return None
 
     async def _list(self) -> set[Place]:
         """Return all configurations."""
@@ -61,35 +95,39 @@ class NacosKeys:
         answer: Json = await self._servers.ask(
             f"v3/admin/cs/config/list{query_of(later)}", f"v1/cs/configs{query_of(earlier)}"
         )
-        listed = answer.get("data", answer)["pageItems"]
-        return {(each["dataId"], each.get("groupName") or each["group"]) for each in listed}
+        try:
+            listed = answer.get("data", answer)["pageItems"]
+            return {(each["dataId"], each.get("groupName") or each["group"]) for each in listed}
+        except (KeyError, TypeError, AttributeError):
+            raise RegistryUnavailable(f"{self._servers.url} lists no configurations") from None
 
     async def _await_changes(self) -> set[Place]:
         """Return the changed configurations as soon as there is one, or nothing after a while."""
-        if not self._values:
-            return set()
         tenant = [self._tenant] if self._tenant else []
         known = [
             _WORD.join([*place, md5(value.data, usedforsecurity=False).hexdigest(), *tenant])
             for place, value in self._values.items()
         ]
-        form = {"Listening-Configs": "".join(each + _LINE for each in known)}
-        answer = await self._servers.ask("v1/cs/configs/listener", form=form, read=ApiStream.data)
-        lines = unquote(answer.decode()).strip().split(_LINE)
-        return {(words[0], words[1]) for words in (each.split(_WORD) for each in lines if each)}
+        parts = [known[first : first + _LISTENED] for first in range(0, len(known), _LISTENED)]
+        forms = [{"Listening-Configs": "".join(each + _LINE for each in part)} for part in parts]
+        listen = partial(self._servers.ask, "v1/cs/configs/listener", read=ApiStream.data)
+        answers = await ask_all([partial(listen, form=each) for each in forms], until_first=True)
+        text = unquote(b"".join(each.strip() for each in answers).decode(errors="replace"))
+        named = {tuple(line.split(_WORD)[:2]) for line in text.split(_LINE)}
+        return {place for place in self._values if place in named}
 
-    async def _read(self, place: Place) -> ForeignValue | None:
-        """Return the text of a configuration; None if it has just been deleted."""
+    async def _read(self, place: Place) -> ForeignValue | str:
+        """Return the text of a configuration, or why the server does not give it."""
         data_id, group = place
         query = {"dataId": data_id, "group": group, "tenant": self._tenant}
 
-        async def read(stream: ApiStream) -> ForeignValue | None:
+        async def read(stream: ApiStream) -> ForeignValue | str:
             try:
                 data = await stream.data()
             except ApiRefusal as error:
-                if error.status != 404:
+                if error.status in _OF_SERVER:
                     raise
-                return None
+                return _ABSENT if error.status == 404 else f"Nacos lists it, but {error}"
             return ForeignValue(data, content_type_of(stream.header("Config-Type")))
 
         return await self._servers.ask(f"v1/cs/configs{query_of(query)}", read=read)

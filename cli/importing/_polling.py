@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import trio
 
-from gossamer.peers.runtime.sources import Api, ApiUnavailable
+from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiUnavailable
 from gossamer.peers.system.inputs import Credentials, split_authority
 
 from ._eureka import RegistryUnavailable
@@ -23,6 +23,9 @@ from ._listed_instances import ForeignEntry, Listing
 _ANSWER_MOST = 128 << 20
 # Concurrent requests.
 _AT_ONCE = 8
+
+DENIED = frozenset({401, 403})
+"""The statuses for a wrong token or password."""
 
 T = TypeVar("T")
 
@@ -55,18 +58,19 @@ class RegistryServers:
 
         Raises `RegistryUnavailable`.
         """
-        reasons = []
+        reasons, is_denied = [], False
         for url, api in list(self._apis.items()):
             try:
                 with trio.fail_after(within):
                     return await read(api)
             except ApiUnavailable as error:
                 reasons.append(f"{url}: {error}")
+                is_denied |= isinstance(error, ApiRefusal) and error.status in DENIED
             except trio.TooSlowError:
                 reasons.append(f"{url}: no answer within {within:g} s")
             if url in self._apis:
                 self._apis[url] = self._apis.pop(url)  # the last one from now on
-        raise RegistryUnavailable("; ".join(reasons))
+        raise RegistryUnavailable("; ".join(reasons), is_denied=is_denied)
 
 
 def _open(

@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from datetime import datetime
+from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 import click
@@ -16,7 +18,7 @@ from gossamer.cli.common.failures import NegativeAnswer, NoPeer, harmless
 from gossamer.cli.common.options import Seconds, namespace_option, peer_options
 from gossamer.cli.common.output import note, number, print_json, say
 from gossamer.cli.common.standard_streams import never_wait
-from gossamer.peers.system.inputs import Credentials, routes
+from gossamer.peers.system.inputs import Credentials, clean_token, routes
 
 if TYPE_CHECKING:
     from ._copy_loop import ImportEvent, OtherRegistry
@@ -26,7 +28,7 @@ if TYPE_CHECKING:
 
 
 # The variables of Consul's own commands.
-_CONSUL_ACCESS = ("CONSUL_HTTP_TOKEN", "CONSUL_CACERT", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY")
+_CONSUL_TLS = ("CONSUL_CACERT", "CONSUL_CLIENT_CERT", "CONSUL_CLIENT_KEY")
 
 
 @click.command("import", cls=Command, short_help="Copy the services of Nacos, Consul or Eureka.")
@@ -81,17 +83,18 @@ def import_command(
     If the registry has several servers, give all addresses: the next one takes over if one fails.
     CONSUL_HTTP_TOKEN, CONSUL_CACERT, CONSUL_CLIENT_CERT and CONSUL_CLIENT_KEY have the same meaning
     as for Consul's own commands. So has CONSUL_NAMESPACE: its services get the same namespace in
-    the mesh, unless you give --namespace.
+    the mesh, unless you give --namespace. The file of CONSUL_HTTP_TOKEN_FILE is read for each
+    request, so you can replace the token.
     NACOS_USERNAME and NACOS_PASSWORD are for Nacos with accounts. The namespace is the same there
     and in the mesh.
     Copies expire 2 minutes after this command has stopped, unless you start it again.
 
     The exit code is 0 if all services had moved when the registry was switched off, 1 if some had
-    not, and 3 if the registry or the peer cannot be reached.
+    not, and 3 if the registry or the peer cannot be reached, or the registry refuses the login.
     """
     import trio
 
-    from ._copy_loop import ImportFollower
+    from ._copy_loop import ImportEvent, ImportFollower
     from ._eureka import RegistryUnavailable
     from ._instance_copies import LEASE
     from ._key_copies import follow_keys
@@ -141,14 +144,21 @@ def import_command(
                 f"Services cannot be copied ({error});"
                 f" give the address of a running server of the other registry{plain}."
             ) from None
+        if kind == "consul" and (advice := _advise_region(registry, client)):
+            output.show(ImportEvent("notice", said=advice))
         output.sum_up(copies.copied, count, registry.url, once)
         if once:
             return
         async with trio.open_nursery() as nursery:
             if keys is not None:
-                nursery.start_soon(follow_keys, keys, interval)
-            await follower.follow()
+                nursery.start_soon(follow_keys, keys, interval, output.show)
+            denial = await follower.follow()
             nursery.cancel_scope.cancel()
+        if denial is not None:
+            raise NoPeer(
+                f"Services are no longer copied ({denial}); the copies expire within {LEASE:g} s,"
+                " unless you run this command again with a login that works."
+            )
         output.end(await follower.left(), registry.url)
 
     try:
@@ -191,11 +201,41 @@ def _open_consul(
     from ._key_copies import KeyCopies
     from ._polling import UntimedCopies
 
-    access = Credentials(*(os.environ.get(name) for name in _CONSUL_ACCESS))
-    agents = ConsulAgents(addresses, access, datacenter, namespace)
+    access = Credentials(None, *(os.environ.get(name) for name in _CONSUL_TLS))
+    agents = ConsulAgents(addresses, access, datacenter, namespace, _consul_token())
     peers = [each["name"] for each in client.ask(routes.MEMBERS)["members"]]
     keys = None if report is None else ConsulKeys(agents, KeyCopies(client, report))
     return _Source(ConsulRegistry(agents, peers), UntimedCopies(), keys, 1.0)
+
+
+def _consul_token() -> Callable[[], str | None]:
+    """Return a function for the present token; the file wins, as in Consul's own commands."""
+    token, file = (os.environ.get(f"CONSUL_HTTP_TOKEN{end}") for end in ("", "_FILE"))
+
+    def read() -> str | None:
+        nonlocal token
+        if file:
+            with suppress(OSError, ValueError):  # it is just being replaced
+                token = clean_token(Path(file).read_text())
+        return token
+
+    if file and not os.access(file, os.R_OK):
+        raise ValueError(f"CONSUL_HTTP_TOKEN_FILE names {file}, which cannot be read.")
+    return read
+
+
+def _advise_region(registry: OtherRegistry, client: PeerClient) -> str | None:
+    """Return a sentence if Consul's clients know their datacenter by a name that the peer lacks."""
+    from ._consul import ConsulRegistry
+
+    assert isinstance(registry, ConsulRegistry)
+    name = registry.datacenter
+    if name in {None, "dc1", client.ask(routes.INFO).get("region")}:
+        return None
+    return (
+        f"Consul's datacenter is {name}. Start all peers with --region {name}, or they refuse"
+        f" ?dc={name} and names that end in .{name}.consul."
+    )
 
 
 def _open_nacos(
@@ -227,10 +267,14 @@ _SIGNS = {
     "moved": ("=", "cyan"),
     "ended": ("-", "red"),
     "refused": ("!", "red"),
+    "kept": ("!", "yellow"),
 }
 _SENTENCES = {
     "away": "The other registry does not answer; its copies stay as they are: {}.",
     "back": "The other registry answers again: {}.",
+    "keys-away": "The keys cannot be copied, and stay as they are: {}.",
+    "keys-back": "The keys are copied again.",
+    "notice": "{}",
     "no-peer": "{} Until then, the copies are not renewed.",
 }
 

@@ -77,16 +77,16 @@ class Api:
 
     @asynccontextmanager
     async def stream(
-        self, path: str, form: Mapping[str, str] | None = None
+        self, path: str, form: Mapping[str, str] | None = None, headers: Mapping[str, str] = {}
     ) -> AsyncIterator["ApiStream"]:
         """Request a path, and read the answer from the stream. Raises `ApiUnavailable`.
 
-        With a form, the request is a `POST`.
+        With a form, the request is a `POST`. The `headers` are for this request alone.
         """
         try:
             async with AsyncExitStack() as stack:
                 with trio.move_on_after(_CONNECTED_WITHIN) as connecting:
-                    stream = await self._ask(path, form, stack)
+                    stream = await self._ask(path, form, headers, stack)
                 if connecting.cancelled_caught:
                     raise ApiUnavailable(f"it accepts no request within {_CONNECTED_WITHIN:g} s")
                 yield stream
@@ -94,7 +94,11 @@ class Api:
             raise ApiUnavailable(_why(error)) from error
 
     async def _ask(
-        self, path: str, form: Mapping[str, str] | None, stack: AsyncExitStack
+        self,
+        path: str,
+        form: Mapping[str, str] | None,
+        headers: Mapping[str, str],
+        stack: AsyncExitStack,
     ) -> "ApiStream":
         plain, host = await self._connect()
         await stack.enter_async_context(plain)
@@ -112,7 +116,7 @@ class Api:
         request = h11.Request(
             method="GET" if form is None else "POST",
             target=path,
-            headers=list({**usual, **self._headers()}.items()),
+            headers=list({**usual, **self._headers(), **headers}.items()),
         )
         await exchange.send(request, body)
         return ApiStream(exchange, self._most)

@@ -1,7 +1,7 @@
 """A fake Nacos server: it repeats answers of real ones, which `tests/interop/nacos` has."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -15,6 +15,7 @@ _LINES = {
     "2.5.1": {"http-2.5.1": (1.52, 3.0, 18.5), "http-python-0.1.17": (43.73, 46.68)},
     # Its transcript leaves out what it answers as 2.5.1 does, such as the list of no instances.
     "3.0.3": {"http-3.0.3": (4.01, 19.61, 37.69), "http-2.5.1": (3.05,)},
+    "2.5.1 at a threshold": {"http-2.5.1": (26.57, 26.58)},
     "3.0.3 with accounts": {"login-3.0.3": (19.71, 1.33, 19.12), "http-3.0.3": (38.19,)},
 }
 TOKEN = "one.two.three"
@@ -33,7 +34,7 @@ def _read(server: str) -> list[dict[str, Any]]:
 def _subject(query: str) -> dict[str, str]:
     """Return what a request is about, without the page and the namespace."""
     given = {name: values[0] for name, values in parse_qs(query).items()}
-    found = {name: given[name] for name in ("dataId", "search") if given.get(name)}
+    found = {name: given[name] for name in ("dataId", "search", "healthyOnly") if given.get(name)}
     service, group = given.get("serviceName"), given.get("groupName")
     if service is not None:
         found["service"] = service if "@@" in service else f"{group or 'DEFAULT_GROUP'}@@{service}"
@@ -65,10 +66,15 @@ def _find(
 
 
 @contextmanager
-def recorded_nacos(server: str, renamed: dict[str, str] | None = None) -> Iterator[str]:
+def recorded_nacos(
+    server: str,
+    renamed: dict[str, str] | None = None,
+    first: Callable[[str, str, str | None], tuple[int, Any] | None] = lambda *_: None,
+) -> Iterator[str]:
     """Serve on loopback until the block ends; return HOST:PORT.
 
-    `renamed` has texts of the answers, and what stands in their place.
+    `renamed` has texts of the answers, and what stands in their place. `first` gets the target, the
+    form and the token of each request, and may answer it with a status and a text or a document.
     """
     lines = _read(server)
 
@@ -82,7 +88,10 @@ def recorded_nacos(server: str, renamed: dict[str, str] | None = None) -> Iterat
         def _answer(self, method: str) -> None:
             form = self.rfile.read(int(self.headers["Content-Length"] or 0)).decode()
             token = self.headers["Authorization"]
-            status, text = _find(lines, method, self.path, form, token)
+            status, said = first(self.path, form, token) or _find(
+                lines, method, self.path, form, token
+            )
+            text = said if isinstance(said, str) else json.dumps(said)
             for before, after in (renamed or {}).items():
                 text = text.replace(before, after)
             body = text.encode()

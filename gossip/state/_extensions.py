@@ -43,6 +43,8 @@ class Capability(IntFlag):
     """The peer reads records that contain the deletions of many keys."""
     PARTS = 4
     """The peer can be moved to a mesh of its own by an order."""
+    LARGE_INSTANCES = 8
+    """The peer shows instances that exceed the limits of the first families of records."""
 
 
 class MemberFlags(IntFlag):
@@ -57,7 +59,7 @@ class MemberFlags(IntFlag):
     """The member reports that it is too busy to answer in time."""
 
 
-OWN_CAPABILITIES = Capability.TAILS | Capability.PACKED_TOMBSTONES | Capability.PARTS
+OWN_CAPABILITIES = ~Capability(0)
 # Unknown bits of other peers are cleared, because Python caches every combination of flags.
 _KNOWN = int(OWN_CAPABILITIES)
 _KNOWN_MARKS = int(MemberFlags.VOUCHED | MemberFlags.UNREACHED | MemberFlags.OVERLOADED)

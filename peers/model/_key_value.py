@@ -150,8 +150,11 @@ def check_value(value: object) -> bytes:
 def check_instance(value: object) -> tuple[str, str]:
     """Return service and id of the instance with which a key ends."""
     if isinstance(value, Instance):
-        return value.service, value.id
-    service, slash, name = check_text("instance", value, KEY_BYTES).rpartition("/")
+        value = f"{value.service}/{value.id}"
+    text = check_text("instance", value, KEY_BYTES)
+    if len(text.encode()) > KEY_BYTES:
+        raise BadInput("instance", f"instance must have at most {KEY_BYTES} bytes in UTF-8")
+    service, slash, name = text.rpartition("/")
     if not slash:
         raise BadInput("instance", "instance must be SERVICE/ID, such as orders/orders-1")
     return check_subject(service, name)

@@ -6,23 +6,23 @@ from gossamer.gossip import KEY_LIMIT, PART_RECORDS, ZONE_LIMIT, late_dataclass,
 
 from ._errors import ConfigError
 
-# Names travel in URLs, keys and tables. Consul and Kubernetes stay below 64 characters. Eureka's
-# clients make ids of a host, an application and a port, and a host may have 253 characters.
-SERVICE_LENGTH = 128
-ID_LENGTH = 256
+# Nacos has names of 512 characters in groups of 128, with `@@` between them.
+SERVICE_LENGTH = 642
+# The default id has the service, the port, and a host, which may have 253 characters.
+ID_LENGTH = 1024
 # Nacos' namespaces are UUIDs, or words of its users; a label of DNS has 63 bytes.
 NAMESPACE_LENGTH = 63
-# The key of a record contains both names in UTF-8, and replication limits its size.
+# The names of the instance with which a key ends; peers of all versions check this.
 KEY_BYTES = KEY_LIMIT
 # A host name by RFC 1035, section 2.3.4, written as text.
 ADDRESS_LENGTH = 253
-# Consul's metadata has 64 pairs of keys of 128 and values of 512 characters; Spring's clients
-# put whole URLs into values.
-TAG_COUNT = 32
-TAG_LENGTH = 128
-METADATA_PAIRS = 64
-METADATA_KEY_LENGTH = 128
-METADATA_VALUE_LENGTH = 1024
+# Routers read their rules from Consul's tags, and Dubbo lists all methods in one value. Nacos
+# allows any pairs of 1,024 characters in all.
+TAG_COUNT = 1024
+TAG_LENGTH = 1024
+METADATA_PAIRS = 1024
+METADATA_KEY_LENGTH = 1024
+METADATA_VALUE_LENGTH = 32 * 1024
 ZONE_LENGTH = ZONE_LIMIT
 # Kubernetes and DNS-SD have names of 15 characters; a label of DNS has 63.
 PORT_COUNT = 16
@@ -43,8 +43,9 @@ GRACE_MOST = 3600.0
 RESTART_GRACE = 60.0
 # An override that should last longer can be set without an end.
 EXPIRES_MOST = 366 * 86_400.0
-# Memory has room for thousands of records of this size, and each needs a handful of datagrams.
-RECORD_BYTES = 8 * 1024
+# Consul's metadata may have 41 KiB. Replication takes 64 KiB, and a registered instance may still
+# get an override and the outputs of its checks.
+RECORD_BYTES = 56 * 1024
 # An override may add this much to a record at the limit: a reason and an author with four bytes
 # per character, and the numbers.
 OVERRIDE_BYTES = 2 * 1024
@@ -55,10 +56,10 @@ SOURCE_LENGTH = 64
 # A line or two of a health check, which travels with each change of it.
 OUTPUT_BYTES = 256
 # The states of all checks of an instance travel in its tail.
-CHECK_COUNT = 8
+CHECK_COUNT = 64
 CHECK_NAME_LENGTH = 64
-# The data of a Eureka client on Amazon's hosts has 1 KiB, and the tail needs room for other fields.
-FOREIGN_BYTES = 1536
+# It has the notes of Consul's checks and its long tags; `RECORD_BYTES` limits it with all others.
+FOREIGN_BYTES = 48 * 1024
 # The key of a record contains the key of the store and a stamp.
 KV_KEY_BYTES = 512
 # Keys that are written together; each peer shows all of them, or none.
@@ -68,6 +69,18 @@ KV_VALUE_BYTES = 512 * 1024
 # Unix milliseconds until the year 2527. Above it there is room for stamps that must be higher than
 # an accepted one.
 MOMENT_MOST = (1 << 44) - 1
+
+# Frozen: the limits of 0.1.0 and earlier. Beyond one, an instance is large: see records/_large.py.
+SMALL_SERVICE_LENGTH = 128
+SMALL_ID_LENGTH = 256
+SMALL_TAG_COUNT = 32
+SMALL_TAG_LENGTH = 128
+SMALL_METADATA_PAIRS = 64
+SMALL_METADATA_KEY_LENGTH = 128
+SMALL_METADATA_VALUE_LENGTH = 1024
+SMALL_CHECK_COUNT = 8
+SMALL_FOREIGN_BYTES = 1536
+SMALL_RECORD_BYTES = 8 * 1024
 
 
 @late_dataclass(frozen=True, slots=True, kw_only=True)

@@ -25,7 +25,6 @@ from ._limits import (
     FOREIGN_BYTES,
     GRACE_MOST,
     ID_LENGTH,
-    KEY_BYTES,
     METADATA_KEY_LENGTH,
     METADATA_PAIRS,
     METADATA_VALUE_LENGTH,
@@ -94,7 +93,7 @@ def one_name(name: Name) -> Name:
     text, or longer than any name, is returned unchanged, for a later check that names its field.
     """
     # Sorting accents takes the square of their number: a body full of them would take minutes.
-    if not isinstance(name, str) or name.isascii() or len(name) > METADATA_VALUE_LENGTH:
+    if not isinstance(name, str) or name.isascii() or len(name) > ID_LENGTH:
         return name
     return cast(Name, normalize("NFC", name))
 
@@ -141,21 +140,12 @@ def check_name(field: str, value: object, most: int) -> str:
 
 
 def check_names(service: object, id: object, *, namespace: str = "") -> tuple[str, str]:
-    """Return service and id of an instance, whose length is also limited together.
+    """Return service and id of an instance.
 
     With a namespace, the service has its full name, such as `staging/orders`.
     """
     name, key = check_name("service", service, SERVICE_LENGTH), check_name("id", id, ID_LENGTH)
-    family = "i"
-    if namespace:
-        name, family = f"{namespace}/{name}", "ni"
-    if len("\n".join((family, name, key)).encode()) > KEY_BYTES:
-        raise BadInput(
-            "id",
-            f"service and id must have at most {KEY_BYTES - len(family) - 2} bytes together in"
-            " UTF-8; use a shorter id",
-        )
-    return name, key
+    return f"{namespace}/{name}" if namespace else name, key
 
 
 def clean_address(value: object) -> str:

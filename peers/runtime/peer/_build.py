@@ -48,6 +48,7 @@ from ._observers import (
     SupervisedPoison,
     WithdrawalLog,
     dropped_conflicts,
+    earlier_members_log,
     epoch_file,
     event_log,
     mesh_file,
@@ -161,6 +162,7 @@ async def build_peer(
         followers: list[Follower] = [registry, kv, event_log(gossip), historian, course]
         if keys is not None:
             followers.append(Observer(keys.handle_all))
+        followers.append(earlier_members_log(gossip))
         followers.append(parting_orders(gossip, resources.storage))
         disk: DiskWriter | None = None
         if restored is not None:

@@ -3,23 +3,27 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 import trio
 
 from gossamer.gossip import (
+    Capability,
     EpochLowered,
     EpochRaised,
     Event,
     Gossip,
+    MemberJoined,
+    MemberReturned,
+    MemberUpdated,
     NameTaken,
     Observer,
     Quarantine,
     SetAside,
 )
 from gossamer.peers.model import BadInput, GossamerError
-from gossamer.peers.state.records import INSTANCES, VALUES, family_of
+from gossamer.peers.state.records import INSTANCES, LARGE, VALUES, family_of, names_in
 from gossamer.peers.state.registry import (
     Contested,
     Lapsed,
@@ -36,6 +40,7 @@ if TYPE_CHECKING:
 
 # The most names that one line of the log lists.
 _LISTED = 20
+_ARRIVALS = frozenset({MemberJoined, MemberReturned, MemberUpdated})
 
 
 def event_log(gossip: Gossip) -> Observer:
@@ -50,9 +55,9 @@ def event_log(gossip: Gossip) -> Observer:
     return Observer(handle)
 
 
-def _log_withdrawn(peer: str, records: Iterable[str]) -> None:
+def _log_withdrawn(peer: str, records: Mapping[str, bytes]) -> None:
     """Log the instances and keys that disappear because another process has the peer's name."""
-    named = list(dict.fromkeys(words for key in records if (words := _in_words(key))))
+    named = list(dict.fromkeys(words for each in records.items() if (words := _in_words(*each))))
     if named:
         more = f" and {len(named) - _LISTED} more" if len(named) > _LISTED else ""
         logger.error(
@@ -64,12 +69,39 @@ def _log_withdrawn(peer: str, records: Iterable[str]) -> None:
         )
 
 
-def _in_words(key: str) -> str | None:
+def _in_words(key: str, value: bytes) -> str | None:
     """Return the words for the instance or key of a record; None for other records."""
-    family, (_, first, name) = family_of(key), (*key.split("\n", 2), "", "")[:3]
+    family, (first, name) = family_of(key), names_in(key, value)
     if family == INSTANCES:
         return f"instance {name} of {first}"
     return f"key {name}" if family == VALUES else None
+
+
+def earlier_members_log(gossip: Gossip) -> Observer:
+    """Return a follower that names the members that cannot show this peer's large instances."""
+    named: set[str] | None = None
+
+    def handle(events: Sequence[Event], _: float) -> None:
+        nonlocal named
+        count = gossip.parts[gossip.name].taken(LARGE[INSTANCES]).records
+        if not count or (named is not None and not any(type(e) in _ARRIVALS for e in events)):
+            return
+        earlier = {
+            name
+            for name, each in gossip.members.items()
+            if each.status.living and Capability.LARGE_INSTANCES not in each.capabilities
+        }
+        new, named = sorted(earlier - (named or set())), earlier
+        if new:
+            more = f" and {len(new) - _LISTED} more" if len(new) > _LISTED else ""
+            logger.warning(
+                "this peer has instances that are large or have no port (%d now), and members of"
+                " earlier versions cannot show them: upgrade %s%s",
+                count, ", ".join(new[:_LISTED]), more,
+                extra={"peer": gossip.name, "event": "EarlierMembers"},
+            )  # fmt: skip
+
+    return Observer(handle)
 
 
 def epoch_file(name: str, storage: DataDirectory) -> Observer:

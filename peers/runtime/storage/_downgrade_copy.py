@@ -30,8 +30,10 @@ from gossamer.peers.state.records import (
     RecordRefused,
     RecordUnknown,
     family_of,
+    is_large_key,
     is_of_later_version,
     last_renewed_at,
+    names_in,
 )
 from gossamer.peers.system.log import logger
 
@@ -221,16 +223,18 @@ def with_dropped(content: StoredState, name: str) -> StoredState:
 
 def _describe(dropped: Mapping[str, KeptPart]) -> str:
     """Return the number of dropped records, with the first few in words."""
-    keys = (key for owner, part in dropped.items() if owner != CHECKS for key in part.records)
+    found = (each for at, part in dropped.items() if at != CHECKS for each in part.records.items())
     # Instances come first. The pieces of a large value count as its key.
-    names = sorted({_name(key) for key in keys if family_of(key) != _PIECES})
+    names = sorted({_name(key, value) for key, value in found if family_of(key) != _PIECES})
     first = ", ".join(shorten(name) for _, name in names[:_NAMED])
     rest = f", and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
     return f"{len(names)} in all: {first}{rest}"
 
 
-def _name(key: str) -> tuple[int, str]:
+def _name(key: str, value: bytes) -> tuple[int, str]:
     family, names = family_of(key), key.split("\n")[1:]
+    if is_large_key(key):
+        names = [*names_in(key, value)]
     if family == INSTANCES:
         return 0, f"instance {'/'.join(names)}"
     if family == VALUES:

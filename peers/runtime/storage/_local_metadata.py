@@ -19,10 +19,13 @@ from math import inf
 from gossamer.gossip import Gossip, Member, Operation, OwnerState, format_address
 from gossamer.peers.model import format_mesh_id, one_name
 from gossamer.peers.state.records import (
+    INSTANCES,
     KEY_VALUES,
     NoopDecisions,
     family_of,
-    instance_record_key,
+    instance_key_in,
+    is_large_key,
+    names_in,
     parse_key,
 )
 
@@ -174,7 +177,12 @@ class Definitions:
     @property
     def found(self) -> dict[tuple[str, str], bytes]:
         """All definitions."""
-        return {parse_key(key): document for key, document in self.part.records.items()}
+        own, found = self._own, self.part.records
+        return {
+            parse_key(key, own.get(key, b"")): document
+            for key, document in found.items()
+            if key in own or not is_large_key(key)
+        }
 
     def restore(self, kept: StoredState) -> None:
         """Restore the definitions of instances whose records are the same as in `kept`."""
@@ -189,17 +197,29 @@ class Definitions:
 
         Definitions for other instances are ignored.
         """
-        key = instance_record_key((service, id))
+        key = instance_key_in(self._own, (service, id))
         if key not in self._own and not key.isascii():
             key = next((each for each in self._own if one_name(each) == key), key)
         if document is None or key in self._own:
             self._change([(key, document)])
 
     def remove_ended(self, operations: Iterable[Operation]) -> None:
-        """Remove the definitions of instances that have ended with these operations."""
-        if self.part.records:
-            own = self._own
-            self._change([(key, None) for key, _ in operations if key not in own])
+        """Remove the definitions of instances that have ended with these operations.
+
+        Those of an instance that has changed its family move to its new key.
+        """
+        own, kept = self._own, self.part.records
+        if not kept:
+            return
+        changes: list[Operation] = []
+        for key, value in operations:
+            if key not in own:
+                changes.append((key, None))
+            elif key not in kept and family_of(key) == INSTANCES:
+                former = instance_key_in(kept, names_in(key, value))
+                if former in kept and former not in own:
+                    changes.append((key, kept[former]))
+        self._change(changes)
 
     @property
     def _own(self) -> Mapping[str, bytes]:

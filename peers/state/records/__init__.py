@@ -3,6 +3,7 @@
 _replication     the core, as these users see it
 _families        which kinds of records there are, and what all of them have in common
 _record_format   the keys and bytes of an instance's record; _extensions has its later items
+_large           the limits of earlier versions, and the families for records beyond them
 _stamps          the timestamps by which the last writer wins
 _quota           how much of a peer's part each kind of record may use
 _noop_decisions  remembers decisions that changed nothing, until an earlier change arrives
@@ -27,6 +28,7 @@ from ._families import (
     KEY_NOTICE as KEY_NOTICE,
     KEY_VALUES as KEY_VALUES,
     KEYS_RECORD as KEYS_RECORD,
+    LARGE as LARGE,
     MAINTENANCE as MAINTENANCE,
     NOOPS as NOOPS,
     REMOTE_OPS as REMOTE_OPS,
@@ -40,6 +42,14 @@ from ._families import (
     read_items as read_items,
     read_list as read_list,
     read_whole as read_whole,
+)
+from ._large import (
+    InstanceKey as InstanceKey,
+    has_short_names as has_short_names,
+    is_large_key as is_large_key,
+    is_large_value as is_large_value,
+    split_names as split_names,
+    with_names as with_names,
 )
 from ._noop_decisions import (
     NoopDecision as NoopDecision,
@@ -58,17 +68,20 @@ from ._quota import (
 from ._record_format import (
     ANY_PEER as ANY_PEER,
     NO_PEER as NO_PEER,
-    InstanceKey as InstanceKey,
     Place as Place,
     Record as Record,
     StatusReport as StatusReport,
     decode_record as decode_record,
+    encode_instance as encode_instance,
     encode_record as encode_record,
+    fits_earlier_family as fits_earlier_family,
     flatten_override as flatten_override,
     held_from as held_from,
+    instance_key_in as instance_key_in,
     instance_record_key as instance_record_key,
     located as located,
     may_be_permanent as may_be_permanent,
+    names_in as names_in,
     parse_key as parse_key,
     read_override_items as read_override_items,
     remote_op_record_key as remote_op_record_key,

@@ -4,6 +4,7 @@ from contextlib import suppress
 
 from ._families import (
     INSTANCES,
+    LARGE,
     NAMESPACED,
     NOOPS,
     PACKED,
@@ -13,10 +14,17 @@ from ._families import (
     family_of,
 )
 from ._noop_decisions import NoopKind
-from ._record_format import ANY_PEER, decode_record, encode_record, may_be_permanent, renewed
+from ._record_format import (
+    ANY_PEER,
+    decode_record,
+    encode_instance,
+    may_be_permanent,
+    parse_key,
+    renewed,
+)
 
-# Versions before 0.1.0 do not know these families.
-_LATER_FAMILIES = frozenset((*NAMESPACED.values(), PACKED))
+# Versions before 0.1.0 know none of these families, and 0.1.0 does not know the large ones.
+_LATER_FAMILIES = frozenset((*NAMESPACED.values(), PACKED, *LARGE.values()))
 _ANY_PEER = ANY_PEER.encode()
 _NOOP_REPORT = f"{NOOPS}\n{NoopKind.REPORT}\n"
 
@@ -39,5 +47,5 @@ def last_renewed_at(key: str, value: bytes, time_ms: int) -> bytes:
         with suppress(RecordRefused, RecordUnknown):
             record = decode_record(value)
             if record.leased and not record.renewed_ms:
-                return encode_record(renewed(record, time_ms))
+                return encode_instance(parse_key(key, value), renewed(record, time_ms))
     return value

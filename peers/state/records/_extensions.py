@@ -25,6 +25,7 @@ This version knows these items, in this order:
 
 A missing item, or one of another type, reads as its default; one of another type is kept.
 A record whose items all have their defaults has no tail.
+A tail has at most `TAIL_BYTES`, unless that of a large instance needs more.
 """
 
 from collections.abc import Iterable, Sequence
@@ -38,6 +39,8 @@ from gossamer.peers.model import (
     MOMENT_MOST,
     OUTPUT_BYTES,
     PORT_COUNT,
+    SMALL_CHECK_COUNT,
+    SMALL_FOREIGN_BYTES,
     TAIL_BYTES,
     BadInput,
     CheckState,
@@ -51,6 +54,9 @@ from gossamer.peers.model import (
     check_text,
     check_whole,
 )
+
+# The outputs of all checks of a large instance.
+_OUTPUTS_BYTES = 4096
 
 
 class TailTooLarge(RecordTooLarge):
@@ -135,12 +141,13 @@ def write_tail(
     resolved_by: str | None = None,
     held_since: int | None = None,
     portable_checks: str | None = None,
+    large: bool = False,
 ) -> bytes:
     """Return a copy of a tail with new values for the given items.
 
     If it grows beyond the limit, the output of the service and of its checks is shortened: a status
     must not be lost because of its output.
-    Raises `TailTooLarge` if that is not enough.
+    Raises `TailTooLarge` if that is not enough, unless the instance is `large` or must become so.
     """
     items = _items(tail) if tail else []
     flat = None if ports is None else [each for pair in ports for each in pair]
@@ -155,6 +162,8 @@ def write_tail(
             items[position] = value
     written = _encode(items)
     if len(written) > TAIL_BYTES:
+        if large or not is_small_tail(tail) or not _has_small_items(_read(written)):
+            return _with_short_outputs(items, written)
         _shorten(items)
         written = _encode(items)
     if len(written) > TAIL_BYTES:
@@ -163,6 +172,32 @@ def write_tail(
             " fields into it: register the instance again"
         )
     return written
+
+
+def is_small_tail(tail: bytes) -> bool:
+    """Whether peers of all versions read the whole tail."""
+    return not tail or (len(tail) <= TAIL_BYTES and _has_small_items(_read(tail)))
+
+
+def _has_small_items(known: RecordExtensions) -> bool:
+    return (
+        len(known.checks) <= SMALL_CHECK_COUNT
+        and len(known.foreign.encode()) <= SMALL_FOREIGN_BYTES
+    )
+
+
+def _with_short_outputs(items: list[object], written: bytes) -> bytes:
+    checks = _read(written).checks
+    if sum(len(each.output.encode()) for each in checks) <= _OUTPUTS_BYTES:
+        return written
+    items[8] = _cut_outputs(checks, _OUTPUTS_BYTES // len(checks))
+    return _encode(items)
+
+
+def _cut_outputs(checks: Iterable[CheckState], most: int) -> list[object]:
+    return _write_checks(
+        each._replace(output=each.output.encode()[:most].decode(errors="ignore")) for each in checks
+    )
 
 
 def _encode(items: list[object]) -> bytes:
@@ -197,10 +232,7 @@ def _write_checks(checks: Iterable[CheckState]) -> list[object]:
 def _shorten_checks(items: list[object]) -> None:
     known = _checks(items[8])
     for most in (OUTPUT_BYTES // 2, OUTPUT_BYTES // 8, 0):
-        items[8] = _write_checks(
-            each._replace(output=each.output.encode()[:most].decode(errors="ignore"))
-            for each in known
-        )
+        items[8] = _cut_outputs(known, most)
         if len(encode(items)) <= TAIL_BYTES:
             return
     items[8] = []

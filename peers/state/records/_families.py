@@ -16,8 +16,8 @@ does not expect changes the peer's digest.
 
 from typing import Protocol
 
-from gossamer.gossip import Malformed, decode, split_tail
-from gossamer.peers.model import OVERRIDE_BYTES, RECORD_BYTES, TAIL_BYTES
+from gossamer.gossip import VALUE_LIMIT, Malformed, decode, split_tail
+from gossamer.peers.model import OVERRIDE_BYTES, SMALL_RECORD_BYTES, TAIL_BYTES
 
 INSTANCES = "i"
 KEYS_RECORD = "k"
@@ -37,6 +37,9 @@ KEY_NOTICE = "u"
 # service in their keys. Peers up to f97a7a7 replicate these records without showing them.
 NAMESPACED = {INSTANCES: "ni", REMOTE_OPS: "no", REPORTS: "nr"}
 PLAIN_FAMILIES = {namespaced: plain for plain, namespaced in NAMESPACED.items()}
+# Records that earlier peers would refuse have families of their own too; see _large.py.
+LARGE = {INSTANCES: "xi", REMOTE_OPS: "xo", REPORTS: "xr"}
+_READ_AS = PLAIN_FAMILIES | {large: plain for plain, large in LARGE.items()}
 
 
 class RecordRefused(ValueError):
@@ -67,12 +70,12 @@ class Ignored:
 
 
 def family_of(key: str) -> str:
-    """Return the family of a record key, which is the same in all namespaces.
+    """Return the family of a record key, which is the same for all namespaces and sizes.
 
     It is empty for the key that the replication uses to reserve a place in its log.
     """
     word = key.partition("\n")[0]
-    return PLAIN_FAMILIES.get(word, word)
+    return _READ_AS.get(word, word)
 
 
 # Helpers for all records: their form and their frozen items.
@@ -80,13 +83,13 @@ def family_of(key: str) -> str:
 # The first item of every record; another form means that a later version wrote it.
 FORM = 1
 
-# A record with an override, and the tails of both.
-_BYTES_MOST = RECORD_BYTES + OVERRIDE_BYTES + 2 * TAIL_BYTES
+# A record of the earlier families with an override, and the tails of both.
+SMALL_BYTES_MOST = SMALL_RECORD_BYTES + OVERRIDE_BYTES + 2 * TAIL_BYTES
 
 
-def read_items(data: bytes, frozen: int) -> tuple[list[object], bytes]:
+def read_items(data: bytes, frozen: int, *, large: bool = False) -> tuple[list[object], bytes]:
     """Return a record's frozen items and its tail; raises `RecordRefused` or `RecordUnknown`."""
-    if len(data) > _BYTES_MOST:
+    if len(data) > (VALUE_LIMIT if large else SMALL_BYTES_MOST):
         raise RecordRefused("a record is too large")
     try:
         items = decode(data)
@@ -97,7 +100,7 @@ def read_items(data: bytes, frozen: int) -> tuple[list[object], bytes]:
             raise RecordUnknown(f"a record of the form {form}")
         if type(form) is not int or form != FORM or len(items) < frozen:
             raise RecordRefused("a record has fewer items, or another form")
-        return items[:frozen], split_tail(items, frozen, TAIL_BYTES)
+        return items[:frozen], split_tail(items, frozen, VALUE_LIMIT if large else TAIL_BYTES)
     except Malformed as error:
         raise RecordRefused(str(error)) from None
 

@@ -9,7 +9,7 @@ from gossamer.gossip import Capacity, OwnerState, RecordTooLarge
 from gossamer.peers.model import TooLarge, Unavailable
 
 from ._extensions import TailTooLarge
-from ._families import CHUNKS, INSTANCES, NAMESPACED, PACKED, VALUES
+from ._families import CHUNKS, INSTANCES, LARGE, NAMESPACED, PACKED, VALUES
 
 # Peers of all versions accept 20,000 records and 32 MiB of one owner.
 # Each kind of record has a reserved quota, and all kinds share the rest:
@@ -62,6 +62,7 @@ def _share(whole: Capacity) -> Mapping[str, Capacity]:
 def used_quota(part: OwnerState) -> Mapping[str, Capacity]:
     """Return the capacity that each kind uses in this peer's part."""
     instances = _sum(part.taken(INSTANCES), part.taken(NAMESPACED[INSTANCES]))
+    instances = _sum(instances, part.taken(LARGE[INSTANCES]))
     earlier, deletions = part.earlier, part.deletions
     keys = _sum(part.taken(VALUES), part.taken(CHUNKS))
     packed = part.taken(PACKED)

@@ -19,9 +19,11 @@ A change that does not fit this scheme needs another form or another family; pee
 versions replicate such records without reading them.
 
 Bytes from the mesh are refused unless each known item has the right type and passes the check for
-user input.
+user input; outside the large families (_large.py), it must be within the earlier limits too.
 """
 
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache
 
@@ -29,6 +31,12 @@ from gossamer.gossip import STAMP_LIMIT, Malformed, decode, frozen, join_tail, s
 from gossamer.peers.model import (
     METADATA_PAIRS,
     MOMENT_MOST,
+    SMALL_METADATA_KEY_LENGTH,
+    SMALL_METADATA_PAIRS,
+    SMALL_METADATA_VALUE_LENGTH,
+    SMALL_RECORD_BYTES,
+    SMALL_TAG_COUNT,
+    SMALL_TAG_LENGTH,
     TAIL_BYTES,
     TTL_LEAST,
     TTL_MOST,
@@ -50,18 +58,30 @@ from gossamer.peers.model import (
     check_zone,
 )
 
-from ._extensions import TailTooLarge, read_tail, write_tail
+from ._extensions import TailTooLarge, is_small_tail, read_tail, write_tail
 from ._families import (
     FORM,
     INSTANCES,
-    NAMESPACED,
     PLAIN_FAMILIES,
     REMOTE_OPS,
     REPORTS,
+    SMALL_BYTES_MOST,
     RecordRefused,
+    RecordUnknown,
+    family_of,
     read_items,
     read_list,
     read_whole,
+)
+from ._large import (
+    InstanceKey,
+    has_short_names,
+    is_large_key,
+    is_large_value,
+    large_key,
+    record_key,
+    split_names,
+    with_names,
 )
 
 NO_PEER = "no\N{NO-BREAK SPACE}peer"
@@ -103,9 +123,9 @@ def read_override_items(value: object) -> Override | None:
 _OVERRIDE_ITEMS = 4
 # The number of frozen items, which stand before the tail.
 _RECORD_ITEMS = 14
+# A record is measured without its stamps when it is registered, and may get another address.
+_GROWTH_BYTES = 64
 
-# Service and id.
-InstanceKey = tuple[str, str]
 # Address and port. Two records of one subject with the same place are the same service.
 Place = tuple[str, int]
 
@@ -266,7 +286,7 @@ def renewed(record: Record, ms: int) -> Record:
 
 def may_be_permanent(data: bytes) -> bool:
     """Whether a record has enough items to be permanent; much faster than decoding it."""
-    return data[:1] == b"\x98"  # in CBOR, an array of 24 to 255 items
+    return data[:1] == b"\x98" or is_large_value(data)  # in CBOR, an array of 24 to 255 items
 
 
 def held_from(record: Record, time_ms: int) -> Record:
@@ -277,14 +297,37 @@ def held_from(record: Record, time_ms: int) -> Record:
         return record  # the names of the owners decide between equal copies
 
 
-def instance_record_key(subject: InstanceKey) -> str:
-    """Return the key of an instance in its owner's part."""
-    return _key(INSTANCES, subject)
+def instance_record_key(subject: InstanceKey, value: bytes = b"") -> str:
+    """Return the key of an instance in its owner's part, for a `value` of `encode_instance`."""
+    if is_large_value(value):
+        return large_key(INSTANCES, subject)
+    return record_key(INSTANCES, subject)
+
+
+def instance_key_in(records: Mapping[str, bytes], subject: InstanceKey) -> str:
+    """Return the key under which a part has an instance, or any key if it does not have it.
+
+    An owner writes into the other family before it withdraws the earlier record, so that the
+    instance is never missing. While a part has both, the later one counts.
+    """
+    small, large = record_key(INSTANCES, subject), large_key(INSTANCES, subject)
+    if large not in records:
+        return small
+    if small not in records:
+        return large
+    return max(small, large, key=lambda key: _lateness(records[key]))
+
+
+def _lateness(value: bytes) -> tuple[int, int]:
+    with suppress(RecordRefused, RecordUnknown):
+        record = decode_record(value)
+        return record.stamp, record.updated_ms
+    return -1, -1
 
 
 def remote_op_record_key(subject: InstanceKey) -> str:
     """Return the key of a remote op in its writer's part."""
-    return _key(REMOTE_OPS, subject)
+    return record_key(REMOTE_OPS, subject)
 
 
 def report_key(subject: InstanceKey) -> str:
@@ -293,12 +336,7 @@ def report_key(subject: InstanceKey) -> str:
     It differs from the key of a remote op, so that an operator's decision and a service's
     report can both be pending for the owner.
     """
-    return _key(REPORTS, subject)
-
-
-def _key(family: str, subject: InstanceKey) -> str:
-    service, name = subject
-    return f"{NAMESPACED[family] if '/' in service else family}\n{service}\n{name}"
+    return record_key(REPORTS, subject)
 
 
 # Returns the same object for equal texts, so that the instances of a service share its name.
@@ -306,17 +344,44 @@ def _key(family: str, subject: InstanceKey) -> str:
 _first_of_equal = lru_cache(maxsize=4096)(str)
 
 
+def parse_key(key: str, value: bytes = b"") -> InstanceKey:
+    """Return the names of an instance or a remote op; those of a large one are in its `value`.
+
+    Raises `RecordRefused` or `RecordUnknown`.
+    """
+    if not is_large_key(key):
+        return _parse_small_key(key)
+    service, name, _ = split_names(value)
+    subject, family = _check_names(service, name), family_of(key)
+    if key != large_key(family, subject) or (family != INSTANCES and has_short_names(subject)):
+        raise RecordRefused("a large record has the wrong key")
+    return subject
+
+
+def names_in(key: str, value: bytes | None) -> InstanceKey:
+    """As `parse_key`, but for reports on any record: it does not check the names, or raise."""
+    if is_large_key(key):
+        with suppress(RecordRefused, RecordUnknown):
+            return split_names(value or b"")[:2]
+        return "", ""
+    _, service, name = (*key.split("\n", 2), "", "")[:3]
+    return service, name
+
+
 # Cached, since a key is parsed again with each change of its record.
 @lru_cache(maxsize=1024)
-def parse_key(key: str) -> InstanceKey:
-    """Return the names in the key of an instance or a remote op; raises `RecordRefused`."""
+def _parse_small_key(key: str) -> InstanceKey:
     family, _, names = key.partition("\n")
     service, separator, name = names.partition("\n")
     if not separator:
         raise RecordRefused(f"a key of the family {family} has no service or no id")
-    namespace, slash, service = service.rpartition("/")
-    if bool(slash) != (family in PLAIN_FAMILIES):
+    if ("/" in service) != (family in PLAIN_FAMILIES) or not has_short_names((service, name)):
         raise RecordRefused(f"a key of the family {family} has another form")
+    return _check_names(service, name)
+
+
+def _check_names(service: str, name: str) -> InstanceKey:
+    namespace, slash, service = service.rpartition("/")
     try:
         if slash:
             service, name = check_names(service, name, namespace=check_namespace(namespace))
@@ -326,8 +391,45 @@ def parse_key(key: str) -> InstanceKey:
         raise RecordRefused(str(error)) from None
 
 
+def fits_earlier_family(subject: InstanceKey, record: Record) -> bool:
+    """Whether peers of all versions can show an instance; else it is large."""
+    return not is_large_value(encode_instance(subject, record))
+
+
+def encode_instance(subject: InstanceKey, record: Record) -> bytes:
+    """Return the value that an owner publishes for an instance, in the family that it fits."""
+    data = encode_record(record)
+    is_small = (
+        has_short_names(subject)
+        and _has_small_values(record, len(data))
+        and is_small_tail(record.tail)
+        and (len(data) <= SMALL_RECORD_BYTES or _was_small(record, len(data)))
+    )
+    return data if is_small else with_names(subject, data)
+
+
+# An override or a report must not take an instance away from earlier peers.
+def _was_small(record: Record, size: int) -> bool:
+    bare = encode_record(replace(record, override=None, tail=b""))
+    return size <= SMALL_BYTES_MOST and len(bare) <= SMALL_RECORD_BYTES + _GROWTH_BYTES
+
+
+def _has_small_values(record: Record, size: int) -> bool:
+    """Whether peers of all versions accept the frozen items of a record of `size` bytes."""
+    tags, pairs = record.tags, record.metadata
+    if not record.port or len(tags) > SMALL_TAG_COUNT or len(pairs) > SMALL_METADATA_PAIRS:
+        return False
+    return size <= SMALL_TAG_LENGTH or (
+        max(map(len, tags), default=0) <= SMALL_TAG_LENGTH
+        and all(
+            len(key) <= SMALL_METADATA_KEY_LENGTH and len(text) <= SMALL_METADATA_VALUE_LENGTH
+            for key, text in pairs
+        )
+    )
+
+
 def encode_record(record: Record) -> bytes:
-    """Return the bytes of an instance's record."""
+    """Return the bytes of an instance's record, without the names that a large one needs."""
     flat = [text for pair in record.metadata for text in pair]
     return join_tail(
         [
@@ -354,7 +456,15 @@ def encode_record(record: Record) -> bytes:
 @lru_cache(maxsize=1024)
 def decode_record(data: bytes) -> Record:
     """Return the record of an instance, or raise `RecordRefused` or `RecordUnknown`."""
-    items, tail = read_items(data, _RECORD_ITEMS)
+    if is_large_value(data):
+        return _read_record(*read_items(split_names(data)[2], _RECORD_ITEMS, large=True))
+    record = _read_record(*read_items(data, _RECORD_ITEMS))
+    if not _has_small_values(record, len(data)):
+        raise RecordRefused("a record exceeds the limits of its family")
+    return record
+
+
+def _read_record(items: list[object], tail: bytes) -> Record:
     registered_ms = read_whole(items[10], MOMENT_MOST)
     updated_ms = read_whole(items[11], MOMENT_MOST)
     try:

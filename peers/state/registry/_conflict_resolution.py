@@ -33,7 +33,7 @@ from gossamer.peers.state.records import (
     Record,
     Replication,
     StateFromDisk,
-    instance_record_key,
+    instance_key_in,
     remote_op_record_key,
     written_at,
 )
@@ -220,7 +220,9 @@ class RegistryView:
             return decision  # the usual case
         if entry.has_permanent:
             return decision  # the disk may have its only copy, and its removal stays
-        sources = [(name, instance_record_key(subject)) for name in entry.records]
+        sources = [
+            (name, instance_key_in(self._owners[name].values, subject)) for name in entry.records
+        ]
         sources += [(name, remote_op_record_key(subject)) for name in entry.remote_ops]
         return entry.decision({name for name, key in sources if not self._is_current(name, key)})
 

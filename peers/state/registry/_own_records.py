@@ -19,7 +19,8 @@ from gossamer.peers.state.records import (
     check_growth,
     corrected_moment,
     corrected_stamp,
-    encode_record,
+    encode_instance,
+    instance_key_in,
     instance_record_key,
     located,
     raising_unavailable,
@@ -159,13 +160,12 @@ class OwnRecords:
 
         Raises `RecordTooLarge`, with nothing changed.
         """
-        key = instance_record_key(subject)
-        self._mesh.publish(key, encode_record(record), now)
+        keys = self._put(subject, record, now)
         self._forget(subject)
         if record.ttl_ms is not None:
             time_ms = self._mesh.clock.time(now) - round(age * 1000)
             self.leases.renew(subject, record.ttl_ms, now - age, time_ms)
-        self._read(subject, key, now)
+        self._read(subject, keys, now)
 
     def restore(self, values: Mapping[InstanceKey, bytes], now: float) -> None:
         """Publish again records of instances without leases, exactly as they were on the disk."""
@@ -237,7 +237,7 @@ class OwnRecords:
             mine = self.get(subject)
             if mine is not None and mine.address != address:
                 record = replace(mine, address=address, updated_ms=time)
-                moved[subject] = encode_record(record)
+                moved[subject] = encode_instance(subject, record)
         self._write_all(moved, now)
 
     def locate(self, name: str, ip: str | None, now: float) -> None:
@@ -248,15 +248,15 @@ class OwnRecords:
             mine = self.get(subject)
             if mine is not None and mine.ip_at(self._mesh.name) != ip:
                 record = replace(located(mine, ip, self._mesh.name), updated_ms=time)
-                changed[subject] = encode_record(record)
+                changed[subject] = encode_instance(subject, record)
         self._write_all(changed, now)
 
     def withdraw(self, subject: InstanceKey, now: float) -> None:
         """End an instance here."""
-        key = instance_record_key(subject)
+        key = instance_key_in(self._records, subject)
         self._forget(subject)
         self._mesh.withdraw(key, now)
-        self._read(subject, key, now)
+        self._read(subject, [key], now)
 
     def correct(self, ms: int, now: float) -> None:
         """Move the times of all records by `ms`, after a correction of the clock.
@@ -288,13 +288,35 @@ class OwnRecords:
         self._copied.pop(subject, None)
 
     def _write(self, subject: InstanceKey, record: Record, now: float) -> None:
-        key = instance_record_key(subject)
-        self._mesh.publish(key, encode_record(record), now)
-        self._read(subject, key, now)
+        self._read(subject, self._put(subject, record, now), now)
+
+    @property
+    def _records(self) -> Mapping[str, bytes]:
+        return self._mesh.parts[self._mesh.name].records
+
+    def _put(self, subject: InstanceKey, record: Record, now: float) -> list[str]:
+        """Publish a record in the family that it fits; return the keys that have changed."""
+        value = encode_instance(subject, record)
+        key = instance_record_key(subject, value)
+        former = self._former_key(subject, key)
+        self._mesh.publish(key, value, now)
+        if former is None:
+            return [key]
+        self._mesh.withdraw(former, now)
+        return [key, former]
+
+    def _former_key(self, subject: InstanceKey, key: str) -> str | None:
+        """Return the present key of an instance that is about to change its family."""
+        if subject not in self or key in self._records:
+            return None  # the usual case
+        former = instance_key_in(self._records, subject)
+        return former if former in self._records else None
 
     # Written together, the records cause one event and not one each.
     def _write_all(self, values: Mapping[InstanceKey, bytes], now: float) -> None:
-        records = {instance_record_key(subject): value for subject, value in values.items()}
+        keys = {subject: instance_record_key(subject, value) for subject, value in values.items()}
+        records = {keys[subject]: value for subject, value in values.items()}
+        moved = {key: old for each, key in keys.items() if (old := self._former_key(each, key))}
         try:
             self._mesh.publish_all(records, now)
         except RecordTooLarge:
@@ -303,12 +325,15 @@ class OwnRecords:
                     self._mesh.publish(key, value, now)
                 except RecordTooLarge:
                     self.unpublished += 1
-        self._view.read_own(records, now)
+        for key, former in moved.items():
+            if key in self._records:
+                self._mesh.withdraw(former, now)
+        self._view.read_own([*records, *moved.values()], now)
         for subject in values:
             self.host_names.note(subject, self.get(subject))
 
-    def _read(self, subject: InstanceKey, key: str, now: float) -> None:
-        self._view.read_own((key,), now)
+    def _read(self, subject: InstanceKey, keys: list[str], now: float) -> None:
+        self._view.read_own(keys, now)
         self.host_names.note(subject, self.get(subject))
 
 

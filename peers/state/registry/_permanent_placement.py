@@ -156,11 +156,11 @@ class PermanentInstances:
             for key, value in records.items():
                 with suppress(RecordRefused, RecordUnknown):
                     if may_be_permanent(value) and family_of(key) == INSTANCES:
-                        self._recover(owner, parse_key(key), decode_record(value), age, now)
+                        self._recover(owner, parse_key(key, value), decode_record(value), age, now)
                     elif _ANY_PEER in value and family_of(key) == REMOTE_OPS:
                         removal = decode_remote_op(value)
                         if removal.owner == ANY_PEER:
-                            subject = parse_key(key)
+                            subject = parse_key(key, value)
                             self._tombstones.note_removal(
                                 subject, removal.stamp, removal.place, now
                             )

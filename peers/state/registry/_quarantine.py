@@ -17,7 +17,10 @@ from gossamer.peers.state.records import (
     InstanceKey,
     Replication,
     family_of,
+    instance_key_in,
     instance_record_key,
+    is_large_key,
+    names_in,
 )
 
 from ._entry import Entry, Owner
@@ -60,8 +63,7 @@ class QuarantinedRecords:
         family = family_of(key)
         if family not in OF_INSTANCES:
             return
-        _, service, name = (*key.split("\n", 2), "", "")[:3]
-        subject = service, name
+        subject = names_in(key, self._owners[owner].values.get(key))
         # This uses as little of the registry's code as possible, since any of it may be at fault.
         if family == INSTANCES:
             self._owners[owner].stamps.pop(subject, None)
@@ -87,7 +89,7 @@ class QuarantinedRecords:
             self._quarantine.set_aside(error, _BY, key=instance_record_key(subject))
             return
         for owner in (*entry.records, *(name for _, name in entry.waiting)):
-            self._set_aside(error, owner, instance_record_key(subject))
+            self._set_aside(error, owner, instance_key_in(self._owners[owner].values, subject))
             self._owners[owner].stamps.pop(subject, None)
             entry.remove(owner)
         entry.waiting = []
@@ -108,7 +110,9 @@ class QuarantinedRecords:
     def clear(self, owner: str, key: str) -> None:
         """Forget that a record failed, since it has changed or was withdrawn."""
         self._quarantine.clear(owner, key)
-        service = _service_of(key)
+        service = names_in(key, None)[0]
+        if is_large_key(key):  # its value, which has the names, may be gone
+            service = next((each for each, at in self._missing.items() if (owner, key) in at), "")
         records = self._missing.get(service, set())
         if (owner, key) in records:
             records.remove((owner, key))
@@ -134,7 +138,8 @@ class QuarantinedRecords:
     def report(self, subject: Instance | MemberInfo, error: Exception, *, by: str) -> None:
         """Report an instance or a member that an answer omits because of an error."""
         if isinstance(subject, Instance):
-            key = instance_record_key((subject.service, subject.id))
+            owner = self._owners.get(subject.owner)
+            key = instance_key_in(owner.values if owner else {}, (subject.service, subject.id))
             self._quarantine.set_aside(error, by, subject.owner, key, self._version(subject.owner))
         else:
             self._quarantine.set_aside(error, by, subject.name)
@@ -153,14 +158,9 @@ class QuarantinedRecords:
         return part is not None and key in part.records
 
     def _degrade(self, owner: str, key: str) -> None:
-        if service := _service_of(key):
+        service, _ = names_in(key, self._mesh.parts[owner].records[key])
+        if service and family_of(key) in OF_INSTANCES:
             records = self._missing.setdefault(service, set())
             if (owner, key) not in records:
                 records.add((owner, key))
                 self._services.leave_out(service, len(records))
-
-
-def _service_of(key: str) -> str:
-    """Return the service that a record belongs to, or an empty string."""
-    _, *names = key.split("\n")
-    return names[0] if family_of(key) in OF_INSTANCES and names else ""

@@ -23,6 +23,7 @@ from typing import NamedTuple
 from gossamer.gossip import Quarantine, RecordTooLarge, frozen
 from gossamer.peers.model import OWN_SOURCES, format_address
 from gossamer.peers.state.records import (
+    ANY_PEER,
     InstanceKey,
     Record,
     Replication,
@@ -37,6 +38,7 @@ from gossamer.peers.state.records import (
 )
 
 from ._conflict_resolution import RegistryView
+from ._earlier_peers import outgrown_owner
 from ._entry import Decision, Entry
 from ._own_records import OwnRecords
 from ._remote_op_format import RemoteOp, RemoteOpKind, removal_tail
@@ -367,6 +369,26 @@ class OwnRecordReconciler:
         if decision != entry.decision():
             self._unconfirmed[subject] = None
         self.adopt(subject, mine, decision, report, now)
+        if above is None and len(entry.records) > 1:
+            self._end_outgrown(subject, entry, now)
+
+    def _end_outgrown(self, subject: InstanceKey, entry: Entry, now: float) -> None:
+        """End the records that earlier peers would show in place of a large own one."""
+        mine = entry.records[self._me]
+        owner = outgrown_owner(self._mesh, self._view, subject, entry, mine)
+        if owner is None:
+            return
+        theirs = entry.records[owner]
+        # Permanent records at other places are earlier registrations of the same service.
+        tail = b"" if theirs.permanent and mine.permanent else removal_tail(mine.place)
+        try:
+            if mine.override is not None and mine.override_stamp <= mine.stamp:
+                # The override outlives the removal.
+                self._own.amend(subject, replace(mine, override_stamp=mine.stamp + 1), now)
+            owner = ANY_PEER if theirs.permanent else owner
+            self._remote_ops.write(subject, RemoteOpKind.REMOVE, mine.stamp, None, owner, now, tail)
+        except RecordTooLarge:
+            self._own.unpublished += 1
 
     def _follow(self, subject: InstanceKey, entry: Entry, mine: Record, now: float) -> Record:
         """Give an own record the values of its service's latest registration, and return it.

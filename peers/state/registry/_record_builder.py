@@ -43,7 +43,8 @@ from gossamer.peers.state.records import (
     InstanceKey,
     Record,
     TailTooLarge,
-    encode_record,
+    encode_instance,
+    read_tail,
     write_tail,
 )
 
@@ -79,14 +80,19 @@ def read_registration(
     _check_names_are_visible(subject, record)
     if portable_checks:
         record = with_portable_checks(record, portable_checks)
-    size = len(encode_record(record))
+    check_size(subject, record)
+    return subject, record
+
+
+def check_size(subject: InstanceKey, record: Record) -> None:
+    """Raise `TooLarge` if a registration exceeds the limit of a whole instance."""
+    size = len(encode_instance(subject, record))
     if size > RECORD_BYTES:
         raise TooLarge(
             f"the instance has {size} bytes, and the limit is {RECORD_BYTES};"
             " shorten its metadata or tags",
             field="metadata",
         )
-    return subject, record
 
 
 def _read(
@@ -165,35 +171,30 @@ def _given_ip(wanted: Registration, address: str, home: str | None) -> str:
 
 
 def _tail(wanted: Registration, address: str, home: str | None, time_ms: int) -> bytes:
-    try:
-        return write_tail(
-            source=check_source(wanted.source),
-            ports=check_ports(wanted.ports),
-            scheme=check_scheme(wanted.scheme) or "",
-            foreign=check_foreign(wanted.foreign or ""),
-            ip=_given_ip(wanted, address, home),
-            checks=[CheckState(name, "starting", "", time_ms / 1000) for name in wanted.checked],
-            held_since=max(time_ms, 1) if _is_permanent(wanted) else None,
-        )
-    except TailTooLarge:
-        raise TooLarge(
-            "the instance's ports and its fields of another registry are too long together;"
-            " give it fewer named ports",
-            field="ports",
-        ) from None
+    return whole_tail(
+        source=check_source(wanted.source),
+        ports=check_ports(wanted.ports),
+        scheme=check_scheme(wanted.scheme) or "",
+        foreign=check_foreign(wanted.foreign or ""),
+        ip=_given_ip(wanted, address, home),
+        checks=[CheckState(name, "starting", "", time_ms / 1000) for name in wanted.checked],
+        held_since=max(time_ms, 1) if _is_permanent(wanted) else None,
+    )
 
 
 def with_portable_checks(record: Record, text: str) -> Record:
-    """Return a permanent record with the definitions of its checks; raises `TooLarge`."""
+    """Return a permanent record with the definitions of its checks."""
+    return replace(record, tail=whole_tail(record.tail, portable_checks=text))
+
+
+def whole_tail(tail: bytes = b"", **items: Any) -> bytes:
+    """Return a tail that earlier peers read if it has room for everything, and else a large one."""
+    has_checks = items.get("checks") or read_tail(tail).checks
     with suppress(TailTooLarge):
-        found = replace(record, tail=write_tail(record.tail, portable_checks=text))
-        if len(found.checks) == len(record.checks):  # a full tail loses the results first
-            return found
-    raise TooLarge(
-        "the checks of this permanent instance do not fit into its record: give it fewer checks or"
-        " named ports",
-        field="checks",
-    )
+        written = write_tail(tail, **items)
+        if not has_checks or read_tail(written).checks:  # a full one loses the results first
+            return written
+    return write_tail(tail, large=True, **items)
 
 
 def _is_permanent(wanted: Registration) -> bool:

@@ -27,9 +27,12 @@ from gossamer.peers.state.records import (
     RecordUnknown,
     SharedClock,
     decode_record,
-    encode_record,
+    encode_instance,
     family_of,
+    instance_key_in,
     instance_record_key,
+    is_large_key,
+    is_large_value,
     parse_key,
     remote_op_record_key,
     report_key,
@@ -227,6 +230,29 @@ class RecordReader:
             self._quarantined.take_out(error, owner.name, key, now)
 
 
+class LargeNames(dict[tuple[str, str], InstanceKey]):
+    """The names of large records by owner and key, since a withdrawal has only the hashed key."""
+
+    def read(self, owner: str, key: str, value: bytes | None) -> InstanceKey:
+        """Return the names of a changed record of any size; raises as `parse_key`."""
+        if not is_large_key(key):
+            return parse_key(key)
+        if value is None:
+            return self.pop((owner, key), None) or parse_key(key)
+        if (owner, key) not in self:
+            self[owner, key] = parse_key(key, value)
+        return self[owner, key]
+
+
+def _checked(key: str, value: bytes) -> bytes:
+    """Return a value that has the form and the names of its key; raises as `parse_key`."""
+    if is_large_key(key):
+        parse_key(key, value)
+    elif is_large_value(value):
+        raise RecordRefused("a large record is in the wrong family")
+    return value
+
+
 class InstanceRecords:
     """The family of instances: puts each owner's record into the entry of its instance."""
 
@@ -250,18 +276,24 @@ class InstanceRecords:
         self._arrived = arrived
         self._touch = touch
         self._tombstones = tombstones
+        self._large = LargeNames()
         self.waiting = 0
         """Records that do not compete, because too many owners have registered the instance."""
 
     def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
         """Replace an owner's record of an instance; None removes it."""
-        subject = parse_key(key)
+        has_large = bool(self._large)
+        subject = self._large.read(owner, key, value)
+        if has_large or self._large:  # the instance may be changing its family
+            values = self._owners[owner].values
+            if (latest := instance_key_in(values, subject)) in values:
+                key, value = latest, values[latest]
         before = None
         if subject in self._owners[owner].stamps:
             self._remember(owner, subject, value is None, now)
             before = self._forget(owner, subject)
         try:
-            record = None if value is None else decode_record(value)
+            record = None if value is None else decode_record(_checked(key, value))
         except (RecordRefused, RecordUnknown):
             if before is not None:
                 self._touch(subject, now)
@@ -277,12 +309,15 @@ class InstanceRecords:
     def keep_orphan(self, subject: InstanceKey, record: Record) -> None:
         """Give a permanent record to `NO_PEER`, unless that has a later one."""
         owner = self._owners.setdefault(NO_PEER, Owner(NO_PEER, 0, OwnerStatus.GONE))
-        key = instance_record_key(subject)
         if subject in owner.stamps:
+            key = instance_key_in(owner.values, subject)
             if owner.rank(decode_record(owner.values[key])) >= owner.rank(record):
                 return
             self._forget(NO_PEER, subject)
-        owner.values[key], owner.stamps[subject] = encode_record(record), record.stamp
+            del owner.values[key]
+        value = encode_instance(subject, record)
+        owner.values[instance_record_key(subject, value)] = value
+        owner.stamps[subject] = record.stamp
         self._admit(self._entries.setdefault(subject, Entry()), NO_PEER, record)
 
     def drop_orphan(self, subject: InstanceKey) -> None:
@@ -290,7 +325,7 @@ class InstanceRecords:
         owner = self._owners.get(NO_PEER)
         if owner is not None and subject in owner.stamps:
             self._forget(NO_PEER, subject)
-            del owner.values[instance_record_key(subject)]
+            del owner.values[instance_key_in(owner.values, subject)]
             if not owner.stamps:
                 del self._owners[NO_PEER]
 
@@ -317,8 +352,8 @@ class InstanceRecords:
         entry = self._entries[subject]
         next_one = entry.discard(owner, stamp, self._me)
         if next_one is not None:
-            value = self._owners[next_one].values[instance_record_key(subject)]
-            self._admit(entry, next_one, decode_record(value))
+            values = self._owners[next_one].values
+            self._admit(entry, next_one, decode_record(values[instance_key_in(values, subject)]))
         return stamp
 
 
@@ -351,6 +386,7 @@ class RemoteOpRecords:
         # Stamps and writers, the highest last, by instance and whether they are removals.
         self._queues: dict[tuple[InstanceKey, bool], list[tuple[int, str]]] = {}
         self._queued: dict[tuple[InstanceKey, str], tuple[int, bool]] = {}
+        self._large = LargeNames()
         self.beyond = 0
         """Remote ops that had to wait, because too many peers wrote one on the instance."""
         self._tombstones = tombstones
@@ -359,10 +395,10 @@ class RemoteOpRecords:
 
     def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
         """Replace a writer's remote op in the entry of its instance; None removes it."""
-        subject = parse_key(key)
+        subject = self._large.read(owner, key, value)
         was_there = self._forget(owner, subject)
         try:
-            remote_op = None if value is None else decode_remote_op(value)
+            remote_op = None if value is None else decode_remote_op(_checked(key, value))
             if remote_op is not None and (remote_op.kind is RemoteOpKind.REPORT) != self._reports:
                 raise RecordRefused("a remote operation is in the wrong family")
         except (RecordRefused, RecordUnknown):

@@ -26,10 +26,10 @@ from gossamer.peers.state.records import (
     RecordUnknown,
     SharedClock,
     decode_record,
-    encode_record,
+    encode_instance,
     family_of,
     held_from,
-    instance_record_key,
+    instance_key_in,
     parse_key,
     renewed,
     written_at,
@@ -102,7 +102,9 @@ class InstanceRecovery:
             resume = self._families.get(family_of(key))
             try:
                 if resume is not None:
-                    resume(parse_key(key), value, now)
+                    subject = parse_key(key, value)
+                    if family_of(key) != INSTANCES or key == instance_key_in(records, subject):
+                        resume(subject, value, now)
             except RecordRefused:
                 self.refused += 1
             except RecordUnknown:
@@ -135,7 +137,7 @@ class InstanceRecovery:
         last_seen_ms = inf if self._age == inf else self._clock.time(now) - self._age * 1000
         for subject, stamp in list(self._own.resumed.items()):
             mine = self._own.get(subject)
-            if instance_record_key(subject) in records or mine is None or mine.stamp != stamp:
+            if instance_key_in(records, subject) in records or mine is None or mine.stamp != stamp:
                 continue
             if written_at(stamp) <= last_seen_ms:
                 self._own.withdraw(subject, now)
@@ -151,7 +153,7 @@ class InstanceRecovery:
         if record.leased and self._tombstones.covers(subject, record):
             return  # this process itself ended it, before it took a higher epoch
         if record.permanent:
-            value = encode_record(held_from(record, self._clock.time(now)))
+            value = encode_instance(subject, held_from(record, self._clock.time(now)))
         if record.permanent or (not record.leased and self._returns(record)):
             self._returning[subject] = value
             if len(self._returning) == _AT_ONCE:

@@ -25,9 +25,11 @@ from gossamer.peers.state.records import (
     RecordUnknown,
     StatusReport,
     flatten_override,
+    is_large_value,
     read_items,
     read_override_items,
     read_whole,
+    split_names,
 )
 
 # The number of frozen items, which stand before the tail.
@@ -115,7 +117,7 @@ def encode_remote_op(remote_op: RemoteOp) -> bytes:
 
 def decode_remote_op(data: bytes) -> RemoteOp:
     """Return a remote op, or raise `RecordRefused` or `RecordUnknown`."""
-    items, tail = read_items(data, _ITEMS)
+    items, tail = read_items(split_names(data)[2] if is_large_value(data) else data, _ITEMS)
     try:
         remote_op = RemoteOp(
             stamp=read_whole(items[1], STAMP_LIMIT),

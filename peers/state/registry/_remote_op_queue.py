@@ -33,7 +33,9 @@ from gossamer.peers.state.records import (
     corrected_moment,
     corrected_stamp,
     family_of,
+    has_short_names,
     parse_key,
+    with_names,
 )
 
 from ._conflict_resolution import RegistryView
@@ -176,8 +178,9 @@ class RemoteOpQueue:
         for key, value in [] if gone is None else list(gone.values.items()):
             if family_of(key) == self._family and len(self) < self._config.overrides:
                 with suppress(RecordRefused, RecordUnknown, RecordTooLarge):
-                    if self._is_orphan(parse_key(key), decode_remote_op(value), now):
-                        self.resume(parse_key(key), value, now)
+                    subject = parse_key(key, value)
+                    if self._is_orphan(subject, decode_remote_op(value), now):
+                        self.resume(subject, value, now)
 
     def _is_orphan(self, subject: InstanceKey, remote_op: RemoteOp, now: float) -> bool:
         """Whether a remote op is pending, and no peer that is here has it or a later one."""
@@ -198,7 +201,7 @@ class RemoteOpQueue:
         self, subject: InstanceKey, remote_op: RemoteOp, now: float, *, age: float = 0.0
     ) -> None:
         key = self._key_of(subject)
-        self._mesh.publish(key, encode_remote_op(remote_op), now)
+        self._mesh.publish(key, _encode(subject, remote_op), now)
         # The old one is removed first, so that the new one comes last in the order of age.
         self._forget(subject)
         self._written[subject] = remote_op
@@ -230,7 +233,7 @@ class RemoteOpQueue:
 
     def _replace(self, subject: InstanceKey, remote_op: RemoteOp, now: float) -> None:
         key = self._key_of(subject)
-        self._mesh.publish(key, encode_remote_op(remote_op), now)
+        self._mesh.publish(key, _encode(subject, remote_op), now)
         self._written[subject] = remote_op
         self._read(key, now)
 
@@ -270,6 +273,11 @@ class RemoteOpQueue:
 
     def _read(self, key: str, now: float) -> None:
         self._view.read_own((key,), now)
+
+
+def _encode(subject: InstanceKey, remote_op: RemoteOp) -> bytes:
+    data = encode_remote_op(remote_op)
+    return data if has_short_names(subject) else with_names(subject, data)
 
 
 def _place(*names: str) -> float:

@@ -17,6 +17,7 @@ from gossamer.peers.model import (
     KnownStatus,
     Override,
     Registration,
+    TooLarge,
     clean_output,
 )
 from gossamer.peers.state.records import (
@@ -28,6 +29,7 @@ from gossamer.peers.state.records import (
     Stamps,
     StatusReport,
     TailTooLarge,
+    fits_earlier_family,
     held_from,
     located,
     renewed,
@@ -35,10 +37,11 @@ from gossamer.peers.state.records import (
 )
 
 from ._conflict_resolution import RegistryView
+from ._earlier_peers import shows_large
 from ._entry import NO_DECISION, Decision, Entry
 from ._leases import ForwardedHeartbeats
 from ._own_records import OwnRecords
-from ._record_builder import with_portable_checks
+from ._record_builder import check_size, whole_tail, with_portable_checks
 from ._remote_op_format import RemoteOpKind, removal_tail, report_tail
 from ._remote_op_queue import RemoteOpQueue
 from ._tombstones import InstanceTombstones
@@ -61,6 +64,7 @@ class InstanceActions:
         limit: int,
     ) -> None:
         """`limit` is the highest number of instances that this peer may own."""
+        self._mesh = mesh
         self._me = mesh.name
         self._clock = mesh.clock
         self._view = view
@@ -116,7 +120,7 @@ class InstanceActions:
         if wanted.zone is None:
             record = replace(record, zone=theirs.zone)
         if wanted.is_change and wanted.foreign is None:
-            record = replace(record, tail=write_tail(record.tail, foreign=theirs.foreign))
+            record = replace(record, tail=whole_tail(record.tail, foreign=theirs.foreign))
         if wanted.is_change:
             record = _keep_permanence(record, wanted, theirs)
         process = theirs.lives_with or shown.owner
@@ -129,7 +133,18 @@ class InstanceActions:
                 record = located(record, theirs.ip_at(shown.owner), self._me)
             elif wanted.is_change:
                 record = replace(record, tail=write_tail(record.tail, ip=theirs.given_ip))
-        return self._with_checks(record, wanted, theirs, shown)
+        record = self._with_checks(record, wanted, theirs, shown)
+        if wanted.is_change:
+            check_size(subject, record)
+        if not shows_large(self._mesh, record.lives_with) and not fits_earlier_family(
+            subject, record
+        ):
+            raise TooLarge(
+                f"the instance lives with the peer {record.lives_with}, whose version cannot show"
+                " one so large: upgrade that peer, or shorten the metadata or tags",
+                field="metadata",
+            )
+        return record
 
     def _with_checks(
         self, record: Record, wanted: Registration, theirs: Record, shown: Instance

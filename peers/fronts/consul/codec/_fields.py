@@ -4,11 +4,20 @@ Letter case and underscores of fields do not matter, as in Consul.
 """
 
 import json
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from gossamer.gossip import show_value
-from gossamer.peers.model import FOREIGN_BYTES, TAG_COUNT, TAG_LENGTH, BadInput
+from gossamer.peers.model import (
+    FOREIGN_BYTES,
+    SMALL_FOREIGN_BYTES,
+    SMALL_TAG_COUNT,
+    SMALL_TAG_LENGTH,
+    TAG_COUNT,
+    TAG_LENGTH,
+    BadInput,
+)
 
 Fields = dict[str, Any]
 """The fields of an object, with their names in lower case and without underscores."""
@@ -17,15 +26,24 @@ DEFAULT_NAMESPACE = "default"
 """Consul's name for the default namespace."""
 FOREIGN_MARK = "consul"
 """The beginning of `Registration.foreign`, in which other interfaces store other texts."""
+# A long rule may have several lines, which a tag of the registry may not.
+_LAYOUT = re.compile(r"[\t\n\r]")
 
 
 def split_tags(tags: Any) -> tuple[Any, list[str]]:
     """Return the tags that the registry can take, and the others: routers read rules from tags."""
     if not isinstance(tags, list) or not all(isinstance(each, str) for each in tags):
         return tags, []  # the registry refuses them
-    fitting = [each for each in tags if len(each) <= TAG_LENGTH][:TAG_COUNT]
-    taken = set(fitting)
-    return fitting, [each for each in tags if each not in taken]
+    split = _split_at(tags, SMALL_TAG_COUNT, SMALL_TAG_LENGTH)
+    if sum(len(each) + 3 for each in split[1]) <= SMALL_FOREIGN_BYTES:
+        return split  # peers of earlier versions may show the instance so
+    return _split_at(tags, TAG_COUNT, TAG_LENGTH)
+
+
+def _split_at(tags: list[str], count: int, length: int) -> tuple[list[str], list[str]]:
+    fitting = [each for each in tags if 0 < len(each) <= length and not _LAYOUT.search(each)]
+    taken = set(fitting[:count])
+    return fitting[:count], [each for each in tags if each not in taken]
 
 
 def pack_foreign(kept: Mapping[str, Any]) -> str:

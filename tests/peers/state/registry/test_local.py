@@ -91,14 +91,10 @@ def test_what_only_one_interface_reads_is_kept_by_a_change() -> None:
     assert registry.register(wanted, 1.0)[0].stamp == instance.stamp
     changed, _ = registry.register(instance.change(weight=5), 2.0)
     assert changed.foreign == instance.foreign == wanted.foreign
-    with pytest.raises(BadInput, match="foreign must have at most 1536 bytes"):
+    with pytest.raises(BadInput, match=f"foreign must have at most {FOREIGN_BYTES} bytes"):
         registry.register(replace(wanted, foreign="é" * (FOREIGN_BYTES // 2 + 1)), 3.0)
-    # Named ports and `foreign` share the room that a record has for later fields.
     ports = {f"{number}-{'x' * 60}": 80 for number in range(16)}
-    with pytest.raises(TooLarge, match="leaves no room"):
-        registry.register(changed.change(ports=ports), 3.0)
-    with pytest.raises(TooLarge, match="fewer named ports"):
-        registry.register(replace(wanted, ports=ports), 3.0)
+    assert registry.register(changed.change(ports=ports), 3.0)[0].foreign == wanted.foreign
     assert registry.register(replace(wanted, foreign=None), 4.0)[0].foreign == ""
 
 
@@ -124,7 +120,7 @@ def test_bad_input_changes_nothing() -> None:
     with pytest.raises(TooLarge):
         registry.register(
             Registration(
-                service="orders", port=1, metadata={f"k{i}": "v" * 1000 for i in range(20)}
+                service="orders", port=1, metadata={f"k{i}": "v" * 1000 for i in range(60)}
             ),
             0.0,
         )

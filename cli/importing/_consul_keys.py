@@ -9,7 +9,7 @@ from __future__ import annotations
 from base64 import b64decode
 from urllib.parse import quote
 
-from gossamer.peers.fronts.consul.codec import value_type
+from gossamer.peers.fronts.consul.codec import shown_key, stored_key, value_type
 
 from ._consul import ConsulAgents
 from ._eureka import RegistryUnavailable
@@ -37,7 +37,7 @@ class ConsulKeys:
         answer = await self._agents.ask(
             "kv/", index=0 if has_failed else self._index, recurse="true"
         )
-        items = {each["Key"]: each for each in answer.document or ()}
+        items = {stored_key(each["Key"]): each for each in answer.document or ()}
         # A Consul that has lost its state uses the same indexes again, for other values.
         versions: dict[str, object] = {
             key: (item["ModifyIndex"], item["Flags"], hash(item["Value"]))
@@ -52,7 +52,7 @@ class ConsulKeys:
             return ForeignValue(data, value_type(data, items[key]["Flags"]))
 
         async def is_deleted(key: str) -> bool:
-            return is_same_store and await self._is_absent(key)
+            return is_same_store and await self._is_absent(shown_key(key))
 
         count = await self._copies.update(versions, read, is_deleted)
         self._index, self._versions, self._has_failed = answer.version, versions, False

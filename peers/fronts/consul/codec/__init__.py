@@ -12,4 +12,9 @@ from ._fields import (
     read_fields as read_fields,
     split_tags as split_tags,
 )
-from ._values import flags_of as flags_of, value_type as value_type
+from ._values import (
+    flags_of as flags_of,
+    shown_key as shown_key,
+    stored_key as stored_key,
+    value_type as value_type,
+)

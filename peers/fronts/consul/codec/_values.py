@@ -1,10 +1,21 @@
-"""The flags of Consul's keys: the store keeps them as a parameter of a value's content type."""
+"""Consul's keys in the store: flags are a parameter of the content type, and folders get a name."""
 
 import re
 
 from gossamer.peers.model import DEFAULT_TYPE, TEXT_TYPE
 
 _FLAGS = re.compile(r"; flags=([0-9]{1,20})\b", re.ASCII)
+_FOLDER = ".consul-folder"
+
+
+def stored_key(key: str) -> str:
+    """Return the name in the store for a key of Consul."""
+    return key + _FOLDER if key.endswith("/") else key
+
+
+def shown_key(name: str) -> str:
+    """Return the key of Consul for a name in the store."""
+    return name.removesuffix(_FOLDER) if name.endswith(f"/{_FOLDER}") else name
 
 
 def value_type(value: bytes, flags: int) -> str:

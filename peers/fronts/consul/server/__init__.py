@@ -2,4 +2,4 @@
 
 from ._mapping import node_id as node_id, read_host_service as read_host_service
 from ._mount import ConsulMount as ConsulMount
-from ._registry_ids import longer_id as longer_id
+from ._registry_ids import is_local as is_local, longer_id as longer_id

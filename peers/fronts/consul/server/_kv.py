@@ -16,7 +16,7 @@ from zlib import crc32
 
 import trio
 
-from gossamer.peers.fronts.consul.codec import flags_of, value_type
+from gossamer.peers.fronts.consul.codec import flags_of, shown_key, stored_key, value_type
 from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, KeyValue, one_name
 from gossamer.peers.model.api import Catalog, KeyValueAccess
 from gossamer.peers.system.http import (
@@ -50,7 +50,6 @@ _INERT: Headers = (
 # Bytes of values that are encoded in one slice, which takes 1 to 3 ms.
 _SLICE_BYTES = 512 * 1024
 _EACH = 4096
-_FOLDER = ".consul-folder"
 
 DeleteUnseen = Callable[[str, str | None], object]
 """Deletes the earlier values under a prefix that arrive later, by an author; checks no rights."""
@@ -85,7 +84,7 @@ class KvHandlers:
             raise HttpError(400, "Missing key name", "key")
         given, wait = read_wait(query)
         if not is_list:
-            found = self._find(_stored(key))
+            found = self._find(stored_key(key))
             if (index := self._indexes.at_once(found.version, given)) is not None:
                 return self._show_one(found, query, index)
         answer = self._list if is_list else self._wait
@@ -100,7 +99,7 @@ class KvHandlers:
         return _Values((), Version(max(ended, default=UNWRITTEN)), seen)
 
     async def _wait(self, key: str, query: Query, given: int | None, wait: float) -> Response:
-        name = _stored(key)
+        name = stored_key(key)
 
         async def read() -> _Values:
             return self._find(name)
@@ -129,7 +128,7 @@ class KvHandlers:
             if effort > _SLICE_BYTES:
                 effort = 0
                 await trio.lowlevel.checkpoint()
-        values.sort(key=lambda each: _shown(each.key))
+        values.sort(key=lambda each: shown_key(each.key))
         return _Values(values, self._indexes.of_list(prefix, checksum), seen)
 
     async def _list(self, prefix: str, query: Query, given: int | None, wait: float) -> Response:
@@ -141,7 +140,7 @@ class KvHandlers:
         if not found.values:
             return _missing(headers)
         if read_flag(query, "keys"):
-            names = [_shown(each.key) for each in found.values]
+            names = [shown_key(each.key) for each in found.values]
             folded = _fold(names, prefix, query.get("separator", ""))
             return json_response(list(dict.fromkeys(folded)), headers=headers)
         pieces, effort = [], 0
@@ -156,7 +155,7 @@ class KvHandlers:
     def _show(self, found: KeyValue) -> dict[str, object]:
         return {
             "LockIndex": 0,
-            "Key": _shown(found.key),
+            "Key": shown_key(found.key),
             "Flags": flags_of(found.content_type),
             "Value": b64encode(found.value).decode() if found.value else None,
             "CreateIndex": modify_index(self._first_stamp(found)),
@@ -210,24 +209,14 @@ def _read_change(request: Request) -> tuple[Query, str]:
     lock = next((each for each in _LOCKS if each in query), None)
     if lock is not None:
         raise HttpError(501, f"There is no {lock} here. {WHY_NO_LOCKS}", lock)
-    return query, key if read_flag(query, "recurse") and request.method == "DELETE" else _stored(
+    return query, key if read_flag(query, "recurse") and request.method == "DELETE" else stored_key(
         key
     )
 
 
-def _stored(key: str) -> str:
-    """Return the name in the store for a key of Consul."""
-    return key + _FOLDER if key.endswith("/") else key
-
-
-def _shown(name: str) -> str:
-    """Return the key of Consul for a name in the store."""
-    return name.removesuffix(_FOLDER) if name.endswith(f"/{_FOLDER}") else name
-
-
 def _is_below(name: str, prefix: str) -> bool:
     """Whether a name below a prefix is there for Consul too: the prefix `a/.` lacks `a/`."""
-    return name == _shown(name) or one_name(_shown(name)).startswith(one_name(prefix))
+    return name == shown_key(name) or one_name(shown_key(name)).startswith(one_name(prefix))
 
 
 def _missing(headers: Headers) -> Response:

@@ -2,8 +2,6 @@
 
 from functools import partial
 
-import trio
-
 from gossamer.peers.model.api import Reading
 from gossamer.peers.system.http import Answer, Headers, HttpError, Pending, Query, Request, Response
 
@@ -20,12 +18,12 @@ class CatalogHandlers:
         self._lists = lists
 
     def answer(self, kind: str, request: Request) -> Answer:
-        """Return a list; with `index`, as soon as its index is another one."""
+        """Return a list; with `index`, as soon as it is no longer the list of that index."""
         query = read_query(request)
         if not kind.startswith("agent"):  # an agent lists its own services without a leader
             check_joined(self._catalog)
         question = ListQuery(
-            kind,
+            kind.replace("/connect", "/service"),
             request.namespace,
             request.parameters.get("name", ""),
             tags=tuple(sorted({each.lower() for each in query.every("tag")})),
@@ -33,25 +31,22 @@ class CatalogHandlers:
             passing=read_flag(query, "passing"),
             near=query.get("near") in {"_agent", self._peer},
             where=query.get("filter", ""),
+            is_empty=kind.endswith("/connect") or bool(query.get("peer")),
         )
-        index, wait = read_wait(query)
+        given, wait = read_wait(query)
         found = self._lists.at_once(question)
-        if found is not None and found.index != index:
-            return _respond(question, found)
-        return Pending(partial(self._wait, question, index, wait), abandoned=True)
+        if found is not None and (index := self._lists.indexes.at_once(found.version, given)):
+            return _respond(question, found, index)
+        return Pending(partial(self._wait, question, given, wait), abandoned=True)
 
-    async def _wait(self, question: ListQuery, index: int | None, wait: float) -> Response:
-        found = await self._lists.wait(question)
-        with trio.move_on_after(wait):
-            while found.index == index:
-                await self._lists.changed(question, found)
-                found = await self._lists.wait(question)
-        return _respond(question, found)
+    async def _wait(self, question: ListQuery, given: int | None, wait: float) -> Response:
+        read, changed = partial(self._lists.wait, question), partial(self._lists.changed, question)
+        return _respond(question, *await self._lists.indexes.wait(read, changed, given, wait))
 
 
-def _respond(question: ListQuery, found: EncodedList) -> Response:
+def _respond(question: ListQuery, found: EncodedList, index: int) -> Response:
     # The agent's lists cannot be followed at an agent of Consul either.
-    headers = () if question.kind.startswith("agent") else show_index(found.index)
+    headers = () if question.kind.startswith("agent") else show_index(index)
     return Response(200, found.body, headers=headers)
 
 

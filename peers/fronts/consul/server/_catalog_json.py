@@ -1,26 +1,28 @@
 """Lists of services, nodes and checks as JSON, and the waiting for their changes.
 
-Each list is encoded once for equal requests, in slices. It has an index of its own, which changes
-only with its text: the index that the service, or the registry, had then. These begin with the
-time, and so grow over restarts.
+Each list is encoded once for equal requests, in slices. It has a version of its own, which changes
+only with its text; see `_indexes.py`. Names of services and nodes match in any letter case.
 
 Lists are read from the registry itself, and with no caller's rights: the server has checked that
 the caller may read the namespace. One follower serves all namespaces, and can be started again.
 """
 
+import re
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from typing import Any, NamedTuple
+from zlib import crc32
 
 import trio
 
-from gossamer.peers.model import ALL_NAMESPACES, Instance, Unavailable, full_name, split_name
+from gossamer.peers.model import Instance, full_name, split_name
 from gossamer.peers.model.api import Reading
 from gossamer.peers.system.http import HttpError, ResponseCache, encode_json
 
 from ._filter import CHECK, ENTRY, IN_CATALOG, NODE, SERVICE, Predicate, read_filter
+from ._indexes import Indexes, Version
 from ._local_id_index import IdIndex
 from ._mapping import (
     Document,
@@ -33,6 +35,7 @@ from ._mapping import (
     tags_of,
 )
 from ._nodes import Nodes
+from ._spellings import Spellings
 
 # Documents that are encoded in one slice, which takes 1 to 3 ms.
 _SLICE = 50
@@ -40,6 +43,8 @@ _SLICE = 50
 _PACE = 0.1
 # Of the lists with a filter, of which a client can ask for any number.
 _FILTERED_BYTES = 8 * 1024 * 1024
+# What two peers may show differently for long: outputs, and when they learnt of a node's change.
+_LOCAL = re.compile(rb'"(?:Output":"(?:[^"\\]+|\\.)*+"|CreateIndex":\d+,"ModifyIndex":\d+)')
 
 
 class ListItem(NamedTuple):
@@ -69,6 +74,8 @@ class ListQuery(NamedTuple):
     """Whether the nearest instances come first."""
     where: str = ""
     """A filter."""
+    is_empty: bool = False
+    """Whether it asks for what no mesh has: Consul's service mesh, or a peered cluster."""
 
     @property
     def service(self) -> str | None:
@@ -84,22 +91,24 @@ FIELDS: Mapping[str, Mapping[Any, Any]] = {
     "health/state": CHECK,
     "catalog/services": IN_CATALOG,
     "catalog/nodes": NODE,
-    "catalog/node": IN_CATALOG,
+    "catalog/node": SERVICE,
+    "catalog/node-services": SERVICE,
     "agent/services": SERVICE,
     "agent/checks": CHECK,
 }
 """The fields that a filter of each list may use."""
 _OF_SERVICES = ("health/service", "catalog/service", "health/checks")
+_SERVICES_OF_NODE = ("catalog/node", "catalog/node-services")
+_OF_NODE = (*_SERVICES_OF_NODE, "health/node")
 
 
 @dataclass(slots=True, eq=False)
 class EncodedList:
     """An encoded list."""
 
-    index: int
-    """The index for clients."""
-    seen: int
-    """The index of the registry, or of the service, when it was begun."""
+    version: Version
+    seen: object
+    """The indexes of the registry, or of the service, when it was begun."""
     number: int
     """How many lists were begun before it."""
     body: bytes
@@ -114,7 +123,7 @@ class EncodedList:
 class _Waiting:
     """Requests that wait for a change of one list."""
 
-    index: int
+    content: int
     changed: trio.Event = field(default_factory=trio.Event)
     number: int = 0
 
@@ -131,6 +140,11 @@ class ListCache:
         self._begun = 0
         self._waiting: dict[ListQuery, _Waiting] = {}
         self._due = trio.Event()
+        self._spellings = Spellings(registry, self._note_change)
+        self.indexes = Indexes(lambda: registry.condition().time)
+
+    def _note_change(self) -> None:
+        self._due.set()
 
     def _shared(self, question: ListQuery) -> ResponseCache[ListQuery, EncodedList]:
         return self._filtered if question.where else self._plain
@@ -153,9 +167,9 @@ class ListCache:
         Raises `Unavailable` when the peer stops.
         """
         if question.service is not None:
-            await self._registry.changed(question.service, known.seen)
+            await self._spellings.changed(question.service, known.seen)
             return
-        waiting = self._waiting.setdefault(question, _Waiting(known.index))
+        waiting = self._waiting.setdefault(question, _Waiting(known.version.content))
         waiting.number += 1
         if known.seen != self._seen(question):  # it has changed while the list was encoded
             self._due.set()
@@ -169,7 +183,7 @@ class ListCache:
     async def follow(self) -> None:
         """Wake requests that wait for lists about all services, until the peer stops."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow_services)
+            nursery.start_soon(self._spellings.follow)
             nursery.start_soon(self._follow_members)
             while True:
                 await self._due.wait()
@@ -177,28 +191,21 @@ class ListCache:
                 for question, waiting in list(self._waiting.items()):
                     # Patterns can take seconds or be refused: their requests search themselves.
                     is_cheap = "matches" not in question.where
-                    if is_cheap and (await self.wait(question)).index == waiting.index:
+                    if is_cheap and (await self.wait(question)).version.content == waiting.content:
                         continue
                     if self._waiting.get(question) is waiting:
                         del self._waiting[question]
                     waiting.changed.set()
                 await trio.sleep(_PACE)
 
-    async def _follow_services(self) -> None:
-        index = -1
-        with suppress(Unavailable):
-            while True:
-                index = await self._registry.changed(f"{ALL_NAMESPACES}/", index)
-                self._due.set()
-
     async def _follow_members(self) -> None:
         async for _ in self._registry.watch_events(kind="member", last=0):
             self._due.set()
 
-    def _seen(self, question: ListQuery) -> int:
+    def _seen(self, question: ListQuery) -> object:
         version = self._nodes.version
         if question.service is not None:
-            return self._registry.index(question.service)
+            return self._spellings.indexes(question.service)
         return self._registry.index(None) + version
 
     def _is_new(self, question: ListQuery) -> Callable[[EncodedList], bool]:
@@ -211,6 +218,9 @@ class ListCache:
         self._begun += 1
         pieces: list[bytes] = []
         holders: dict[str | None, tuple[int, Instance]] = {}
+        asked = question
+        if question.kind in _OF_NODE:
+            question = question._replace(name=(yield from self._node_name(question)))
         for number, item in enumerate(self._items(question), 1):
             if item is not None:
                 piece = encode_json(item.document)
@@ -227,28 +237,54 @@ class ListCache:
                     self._ids.report("left out", str(item.name), loser.service, holder)
             if number % _SLICE == 0 or question.where:  # a filter may take long
                 yield
-        body = b",".join(pieces)
+        shared, is_local = 0, False
+        for number, piece in enumerate(pieces, 1):
+            alike, found = _LOCAL.subn(b"", piece)
+            # A sum, since the order depends on the peer.
+            shared, is_local = shared + crc32(alike) ** 2, is_local or found > 0
+            if number % (8 * _SLICE) == 0:
+                yield
+        before, after = self._frame(question)
+        body = b"%b%b%b" % (before, b",".join(pieces), after)
+        shared += crc32(_LOCAL.sub(b"", before))
+        is_local = is_local or question.near or question.kind in _SERVICES_OF_NODE
+        version = self.indexes.of_list(asked, shared, crc32(body) if is_local else None)
+        return EncodedList(version, seen, begun, body)
+
+    def _frame(self, question: ListQuery) -> tuple[bytes, bytes]:
+        """Return the text before the items of a list, and behind them."""
         if question.kind in {"catalog/services", "agent/services", "agent/checks"}:
-            body = b"{%b}" % body
-        elif question.kind == "catalog/node":
-            node = self._nodes.find(question.namespace, question.name)
-            node = None if node is None or not (pieces or node.checks) else node
-            shown = encode_json(None if node is None else node.document)
-            body = shown if node is None else b'{"Node":%b,"Services":{%b}}' % (shown, body)
-        else:
-            body = b"[%b]" % body
-        index = max(seen, 1)
-        last = self._shared(question).last(question)
-        if last is not None and last.body == body:
-            index = last.index
-        return EncodedList(index, seen, begun, body)
+            return b"{", b"}"
+        if question.kind not in _SERVICES_OF_NODE:
+            return b"[", b"]"
+        is_object = question.kind == "catalog/node"
+        node = self._nodes.find(question.namespace, question.name)
+        if node is None or question.is_empty:
+            return b"null" if is_object else b'{"Node":null,"Services":null}', b""
+        before = b'{"Node":%b,"Services":' % encode_json(node.document)
+        return (before + b"{", b"}}") if is_object else (before + b"[", b"]}")
+
+    def _node_name(self, question: ListQuery) -> Generator[None, None, str]:
+        """Return the name of the node that is asked for, in its own case; empty without one."""
+        names, small = set(self._nodes.peers()), question.name.lower()
+        if question.name not in names:
+            for number, each in enumerate(self._nodes.instances(question.namespace), 1):
+                if self._nodes.is_readable(each):
+                    names.add(self._nodes.of(each).name)
+                if number % (4 * _SLICE) == 0:
+                    yield
+        if question.name in names:
+            return question.name
+        return min((each for each in names if each.lower() == small), default="")
 
     def _items(self, question: ListQuery) -> Iterator[ListItem | None]:
         """Yield the items of a list, and None after other work, such as an instance without any."""
         kind, fits = question.kind, read_filter(question.where, FIELDS[question.kind])
         yield None
+        if question.is_empty:
+            return
         if question.service is not None:
-            yield from self._of_service(question.service, question, fits)
+            yield from self._of_services(self._spellings.of(question.service), question, fits)
             return
         peers, hosts = self._nodes.peers(), set[str | None]()
         if kind == "agent/checks":
@@ -261,7 +297,7 @@ class ListCache:
                     yield ListItem(None, each) if is_asked else None
         for service in self._registry.services(question.namespace):
             tags: dict[str, None] | None = None
-            for item in self._of_service(service.name, question, fits):
+            for item in self._of_services([service.name], question, fits):
                 if item is not None and kind == "catalog/services":
                     tags = tags or {}
                     tags |= dict.fromkeys(item.document)
@@ -274,13 +310,14 @@ class ListCache:
             if tags is not None:
                 yield ListItem(split_name(service.name)[1], list(tags))
 
-    def _of_service(
-        self, service: str, question: ListQuery, fits: Predicate
+    def _of_services(
+        self, services: Sequence[str], question: ListQuery, fits: Predicate
     ) -> Iterator[ListItem | None]:
         if question.near and question.service is not None:
             self._nodes.peers()  # with the latest round trips
         later: list[tuple[float, Sequence[ListItem]]] = []
-        for instance in self._registry.lookup(service, all=True):
+        found_all = [self._registry.lookup(each, all=True) for each in services]
+        for instance in chain.from_iterable(found_all):
             try:
                 found = self._show(instance, question, fits)
             except HttpError:
@@ -310,9 +347,7 @@ class ListCache:
         if question.kind.startswith("agent"):
             return self._show_own(instance, question.kind, fits)
         kind, node = question.kind, self._nodes.of(instance)
-        if not _has_meta(node, question) or (
-            kind in {"catalog/node", "health/node"} and node.name != question.name
-        ):
+        if not _has_meta(node, question) or (kind in _OF_NODE and node.name != question.name):
             return ()
         own = {each.lower() for each in tags_of(instance)} if question.tags else set()
         if not own.issuperset(question.tags):
@@ -320,14 +355,18 @@ class ListCache:
         if kind == "catalog/nodes":
             is_asked = not node.checks and fits(node.document)  # peers have checks
             return (ListItem(node.name, node.document),) if is_asked else ()
+        if kind in _SERVICES_OF_NODE:
+            shown = show_service(instance, node)
+            item = ListItem(shown["ID"], shown, instance)
+            return (
+                (item if kind == "catalog/node" else ListItem(None, shown),) if fits(shown) else ()
+            )
         if kind.startswith("catalog"):
             shown = show_in_catalog(instance, node)
             if not fits(shown):
                 return ()
             if kind == "catalog/services":
                 return (ListItem(None, tags_of(instance)),)
-            if kind == "catalog/node":
-                return (ListItem(shown["ServiceID"], show_service(instance, node), instance),)
             return (ListItem(None, shown),)
         checks = show_checks(instance, node.name)
         if kind != "health/service":

@@ -22,6 +22,13 @@ Predicate = Callable[[Any], bool]
 _TEXTS = {...: str}
 _WEIGHTS = {"Passing": int, "Warning": int}
 _PLACES = {...: {"Address": str, "Port": int}}
+# Fields of Consul's service mesh, which no document has: they count as empty.
+_CONNECT = {"Native": bool}
+_PROXY = {
+    "DestinationServiceName": str, "DestinationServiceID": str, "LocalServiceAddress": str,
+    "LocalServicePort": int,
+}  # fmt: skip
+_OF_SERVICE_MESH = {"Kind", "Proxy", "Connect", "ServiceProxy", "ServiceConnect"}
 NODE: Mapping[Any, Any] = {
     "ID": str, "Node": str, "Address": str, "Datacenter": str, "TaggedAddresses": _TEXTS,
     "Meta": _TEXTS, "CreateIndex": int, "ModifyIndex": int,
@@ -29,7 +36,7 @@ NODE: Mapping[Any, Any] = {
 SERVICE: Mapping[Any, Any] = {
     "ID": str, "Service": str, "Tags": [str], "Address": str, "TaggedAddresses": _PLACES,
     "Meta": _TEXTS, "Port": int, "Weights": _WEIGHTS, "EnableTagOverride": bool,
-    "CreateIndex": int, "ModifyIndex": int,
+    "CreateIndex": int, "ModifyIndex": int, "Kind": str, "Proxy": _PROXY, "Connect": _CONNECT,
 }  # fmt: skip
 CHECK: Mapping[Any, Any] = {
     "Node": str, "CheckID": str, "Name": str, "Status": str, "Notes": str, "Output": str,
@@ -42,6 +49,7 @@ IN_CATALOG: Mapping[Any, Any] = {
     "ServiceTags": [str], "ServiceAddress": str, "ServiceTaggedAddresses": _PLACES,
     "ServiceWeights": _WEIGHTS, "ServiceMeta": _TEXTS, "ServicePort": int,
     "ServiceEnableTagOverride": bool, "CreateIndex": int, "ModifyIndex": int,
+    "ServiceProxy": _PROXY, "ServiceConnect": _CONNECT,
 }  # fmt: skip
 ENTRY: Mapping[Any, Any] = {"Node": NODE, "Service": SERVICE, "Checks": [CHECK]}
 
@@ -187,6 +195,8 @@ class _Parser:
             if isinstance(item, list):
                 return any(decide(each, step) for each in item)
             if path[step] not in item:
+                if path[step] in _OF_SERVICE_MESH and (step == 0 or path[:step] == ("Service",)):
+                    return kind in (str, int, bool) and test(kind()) is is_wanted
                 return is_search or not is_wanted  # as Consul decides
             return decide(item[path[step]], step + 1)
 

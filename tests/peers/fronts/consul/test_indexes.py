@@ -11,7 +11,7 @@ from vendors.consul import Client, open_client
 from virtual.whole_peers import Town
 
 KEYS = ["kv/a/b", "kv/a?recurse", "kv/a?keys", "kv/a/missing"]
-LISTS = []
+LISTS = ["health/service/web", "catalog/services", "catalog/node/p1", "health/state/any"]
 
 
 @asynccontextmanager

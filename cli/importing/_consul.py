@@ -13,7 +13,7 @@ The token is read for each request, so that you can replace it while the command
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -30,6 +30,7 @@ from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiUnavailable
 from gossamer.peers.system.http import HttpError
 from gossamer.peers.system.inputs import Credentials, query_of
 
+from ._consul_ids import ConsulIds, LookUp
 from ._eureka import RegistryUnavailable
 from ._listed_instances import ForeignEntry, Key, unreadable
 from ._polling import RegistryServers, WholeListing, ask_all
@@ -138,9 +139,12 @@ class ConsulRegistry:
     ahead = 0.0
     life = 0
 
-    def __init__(self, agents: ConsulAgents, peers: Iterable[str]) -> None:
+    def __init__(
+        self, agents: ConsulAgents, peers: Collection[str], look_up: LookUp | None = None
+    ) -> None:
         """`peers` are the names of the mesh's own peers, which must not be copied."""
         self._peers = set(map(node_id, peers))
+        self._ids = ConsulIds(peers, look_up)
         self.listing = WholeListing()
         self._agents = agents
         # The index of each answer; empty after a failure.
@@ -181,6 +185,7 @@ class ConsulRegistry:
         nodes = await self._agents.ask("catalog/nodes")
         if any(each["ID"] in self._peers for each in nodes.document):
             raise RegistryUnavailable(f"{self.url} is a peer of this mesh")
+        self._ids.nodes = {each["Node"].lower() for each in nodes.document}
         self.datacenter = next((each.get("Datacenter") for each in nodes.document), None)
         await self._update({})
 
@@ -193,6 +198,7 @@ class ConsulRegistry:
         if names.version != seen.get(_CATALOG) or trio.current_time() > self._read_at + _READ_ALL:
             lists = await ask_all([partial(self._read_service, name) for name in services])
             self._instances = [entry for each in lists for entry in each]
+            self._ids.retain(services)
             self._read_at = trio.current_time()
         # The checks come last: otherwise a new instance could lack those that fail.
         checks = await self._agents.ask(_CHECKS)
@@ -212,7 +218,8 @@ class ConsulRegistry:
         if answer.document is None:
             return [unreadable(name, "its name is no part of a path; rename it")]
         # Consul ignores the letter case here, but not in its list of names.
-        return [_read_entry(each) for each in answer.document if each["ServiceName"] == name]
+        found = [_read_entry(each) for each in answer.document if each["ServiceName"] == name]
+        return await self._ids.assign(name, found)
 
     def _entries(self, answer: Answer) -> list[ForeignEntry]:
         checks: dict[tuple[str, str], list[Check]] = defaultdict(list)

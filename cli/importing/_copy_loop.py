@@ -204,7 +204,7 @@ class ImportFollower:
         """Return the ids of the copies that the mesh still shows."""
         found: list[str] = []
         for service in sorted({self._registry.service_of(key) for key in self.copies.copied}):
-            shown = await self._look_up(service)
+            shown = await look_up(self._client, service)
             found += [each for each, instance in shown.items() if is_copy(instance)]
         return found
 
@@ -263,7 +263,7 @@ class ImportFollower:
         turns: trio.CapacityLimiter,
     ) -> None:
         async with turns:
-            found = await self._look_up(service)
+            found = await look_up(self._client, service)
         own: dict[object, Json] = {
             (each["address"], each["port"]): each for each in found.values() if not is_copy(each)
         }
@@ -296,18 +296,6 @@ class ImportFollower:
         register = described["paths"]["/v1/services/{service}/instances/{id}"]["put"]
         schema = register["requestBody"]["content"]["application/json"]["schema"]
         return frozenset(schema["properties"])
-
-    async def _look_up(self, service: str) -> dict[str, Json]:
-        """Return the instances of a service in the mesh, by id."""
-        if "/" in service:  # not copied: this is the name of a service in another namespace
-            return {}
-        try:
-            found = await self._ask(routes.lookup(service, all=True))
-        except NegativeAnswer as error:
-            found = dict(error.document)
-        except UserError:  # the name is not valid here, which the copy of each instance reports
-            found = {}
-        return {each["id"]: each for each in found.get("instances", ())}
 
     async def _keep(
         self,
@@ -414,6 +402,21 @@ class ImportFollower:
 
     def _names(self, entry: ForeignEntry) -> tuple[str, str]:
         return self._service_of(entry), entry.key[1]
+
+
+async def look_up(client: PeerClient, service: str) -> dict[str, Json]:
+    """Return the instances of a service in the mesh, by id; raises `NoPeer`."""
+    if "/" in service:  # not copied: this is the name of a service in another namespace
+        return {}
+    try:
+        found = await trio.to_thread.run_sync(
+            client.every_instance, service, abandon_on_cancel=True
+        )
+    except NegativeAnswer as error:
+        found = error.document.get("instances", [])
+    except UserError:  # the name is not valid here, which the copy of each instance reports
+        found = []
+    return {each["id"]: each for each in found}
 
 
 def _translate(wanted: Registration) -> Json:

@@ -18,7 +18,7 @@ from gossamer.cli.common.failures import NegativeAnswer, NoPeer, harmless
 from gossamer.cli.common.options import Seconds, namespace_option, peer_options
 from gossamer.cli.common.output import note, number, print_json, say
 from gossamer.cli.common.standard_streams import never_wait
-from gossamer.peers.system.inputs import Credentials, clean_token, routes
+from gossamer.peers.system.inputs import Credentials, Json, clean_token, routes
 
 if TYPE_CHECKING:
     from ._copy_loop import ImportEvent, OtherRegistry
@@ -198,6 +198,7 @@ def _open_consul(
     """Return a Consul cluster, with its keys if there is a function to `report` their changes."""
     from ._consul import ConsulAgents, ConsulRegistry
     from ._consul_keys import ConsulKeys
+    from ._copy_loop import look_up
     from ._key_copies import KeyCopies
     from ._polling import UntimedCopies
 
@@ -205,7 +206,13 @@ def _open_consul(
     agents = ConsulAgents(addresses, access, datacenter, namespace, _consul_token())
     peers = [each["name"] for each in client.ask(routes.MEMBERS)["members"]]
     keys = None if report is None else ConsulKeys(agents, KeyCopies(client, report))
-    return _Source(ConsulRegistry(agents, peers), UntimedCopies(), keys, 1.0)
+
+    async def shown(service: str) -> dict[str, Json]:
+        with suppress(NoPeer):  # the follower reports it
+            return await look_up(client, service)
+        return {}
+
+    return _Source(ConsulRegistry(agents, peers, shown), UntimedCopies(), keys, 1.0)
 
 
 def _consul_token() -> Callable[[], str | None]:

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
@@ -14,7 +15,7 @@ from vendors.recorded_nacos import TOKEN, recorded_nacos
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.importing._consul import Answer, ConsulRegistry
 from gossamer.cli.importing._consul_keys import ConsulKeys
-from gossamer.cli.importing._copy_loop import ImportEvent, ImportFollower
+from gossamer.cli.importing._copy_loop import ImportEvent, ImportFollower, look_up
 from gossamer.cli.importing._eureka import ForeignRegistry, RegistryUnavailable
 from gossamer.cli.importing._instance_copies import InstanceCopies
 from gossamer.cli.importing._key_copies import KeyCopies, follow_keys
@@ -51,16 +52,17 @@ class Mesh:
     def follower(self, registry: Any, copies: InstanceCopies) -> ImportFollower:
         return ImportFollower(registry, copies, self, self.events.append, interval=1, patience=900)
 
+    def every_instance(self, service: str) -> list[dict[str, Any]]:
+        return [each for path, each in self.instances.items() if f"/services/{service}/" in path]
+
     def ask(self, line: routes.RequestLine, body: Any = None, **rest: Any) -> Any:
         if line.method == "GET":
             schema = {"schema": {"properties": ["status", "address", "port", "source", "foreign"]}}
             put = {"put": {"requestBody": {"content": {"application/json": schema}}}}
-            found = [each for path, each in self.instances.items() if line.path + "/" in path]
             return {
                 "epoch": self.epoch,
                 "paths": {"/v1/services/{service}/instances/{id}": put},
                 "items": [each.to_json() for each in self.keys.values()],
-                "instances": found,
             }
         if line.method == "DELETE":
             self.instances.pop(line.path, None) or self.keys.pop(line.path.removeprefix("/v1/kv/"))
@@ -85,9 +87,9 @@ def stored(key: str, value: bytes, content_type: str) -> KeyValue:
 def mesh(monkeypatch: pytest.MonkeyPatch) -> Mesh:
     """Return a peer that answers without threads, which would race with a virtual clock."""
 
-    async def run_sync(call: Any, **_: object) -> Any:
+    async def run_sync(call: Any, *arguments: object, **_: object) -> Any:
         await trio.lowlevel.checkpoint()
-        return call()
+        return call(*arguments)
 
     monkeypatch.setattr(trio.to_thread, "run_sync", run_sync)
     return Mesh()
@@ -238,6 +240,35 @@ class Consul:
             ],
         }
         return Answer(self.index, answers.get(path))
+
+
+async def test_two_nodes_with_one_id_and_address_are_two_copies(mesh: Mesh) -> None:
+    """The later one keeps its id when the first ends, also after a restart of the command."""
+    consul = Consul()
+    consul.nodes = {"n1": "localhost", "n2": "localhost"}
+
+    def start() -> ImportFollower:
+        registry = ConsulRegistry(consul, [], partial(look_up, mesh))
+        return mesh.follower(registry, UntimedCopies())
+
+    await start().copy()
+    ids = sorted(each["id"] for each in mesh.instances.values())
+    assert ids == ["shop@localhost", "shop@localhost@n2"]
+    del consul.nodes["n1"]
+    follower = start()
+    await follower.copy()
+    assert follower.copies.copied.keys() == {("shop", "shop@localhost@n2")}
+
+
+async def test_a_service_that_has_moved_does_not_stand_for_that_of_another_node(mesh: Mesh) -> None:
+    """Both say `localhost`."""
+    consul = Consul()
+    consul.nodes = {"n2": "localhost"}
+    own = {"id": "shop@localhost", "address": "localhost", "port": 80, "owner": "n1"}
+    mesh.instances["/v1/services/shop/instances/own"] = own
+    registry = ConsulRegistry(consul, ["n1", "n2"], partial(look_up, mesh))
+    await mesh.follower(registry, UntimedCopies()).copy()
+    assert [(each.what, each.id) for each in mesh.events] == [("copied", "shop@localhost@n2")]
 
 
 async def test_a_refused_instance_is_named_once(mesh: Mesh) -> None:

@@ -12,6 +12,7 @@ from ._address import numeric
 from ._documents import CheckJson, DoubtJson, InstanceJson, OverrideJson, ReasonJson, SummaryJson
 from ._errors import BadInput, shorten
 from ._registration import (
+    NO_PORT,
     ChangedFields,
     CheckState,
     Copyable,
@@ -66,6 +67,7 @@ class Instance(Copyable):
     id: str
     address: str
     port: int
+    """0 if it has none; lookups return such instances only with `portless`."""
     status: InstanceStatus
     """The effective status: the override if there is one, otherwise `own_status`."""
     own_status: InstanceStatus
@@ -132,10 +134,12 @@ class Instance(Copyable):
         `path` is plain text: this method escapes it, `?` and `#` too, so add a query to the result.
         `scheme` defaults to the instance's own, or `http`. `port` is a number, or the name of one
         of its `ports`.
-        Raises `BadInput` if the instance has no port of that name.
+        Raises `BadInput` if the instance has no port, or none of that name.
         """
         scheme = check_scheme(scheme) or self.scheme or "http"
         number = self.port if port is None else self._port(port)
+        if not number:
+            raise BadInput("port", f"instance {shorten(self.id)!r} has no port, so it has no URL")
         return f"{scheme}://{format_address((self.address, number))}{escape_path(path)}"
 
     def _port(self, port: str | int) -> int:
@@ -156,7 +160,7 @@ class Instance(Copyable):
         The peer refuses it if the instance has changed meanwhile, unless you give `stamp=None`.
         """
         same: dict[str, Any] = {
-            "port": self.port,
+            "port": self.port or NO_PORT,
             "address": self.address,
             "tags": self.tags,
             "metadata": self.metadata,

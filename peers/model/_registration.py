@@ -132,6 +132,10 @@ def _copy(kind: type, values: dict[str, Any], read_only: tuple[str, ...]) -> obj
     return kind(**{**values, **{name: MappingProxyType(values[name]) for name in read_only}})
 
 
+NO_PORT: Final = "none"
+"""The `port` in the registration of an instance that has none; lookups show it as 0.
+0 and None stay refused, since they are what a program with a mistake gives."""
+
 IMPORT = "import"
 """The `source` of instances copied from another registry; the program that copies renews them."""
 
@@ -149,7 +153,7 @@ class Registration(Copyable):
     """
 
     service: str
-    port: int
+    port: int | Literal["none"]
     address: str | None = None
     ip: str | None = None
     """The IP address of an `address` that is a host name, if the service knows it. None means
@@ -184,6 +188,11 @@ class Registration(Copyable):
     def full_name(self) -> str:
         """The name of the service, with its namespace: `staging/orders`."""
         return f"{self.namespace}/{self.service}" if self.namespace else self.service
+
+    @property
+    def place(self) -> tuple[str | None, int]:
+        """Its address and port, as its instance shows them."""
+        return self.address, 0 if self.port == NO_PORT else self.port
 
     if not TYPE_CHECKING:  # type checkers read the fields, and report a wrong name
 
@@ -258,7 +267,7 @@ class _Values(TypedDict, total=False):
 class ChangedFields(_Values, total=False):
     """The keyword arguments of `Instance.change`."""
 
-    port: _Port
+    port: _Port | Literal["none"]
     address: str
 
 
@@ -272,7 +281,12 @@ class RegistrationFields(_Values, total=False):
     and peers set: `ip`, `source`, `foreign`, `is_change` and `checked`.
     """
 
-    port: Required[Annotated[_Port, "The port that consumers connect to."]]
+    port: Required[
+        Annotated[
+            _Port | Literal["none"],
+            "The port that consumers connect to, or `none` for an instance that nobody calls.",
+        ]
+    ]
     address: Annotated[
         str | None,
         "The host that consumers connect to; the registering peer's if you leave it out.",

@@ -12,9 +12,10 @@ PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsm
 .PHONY: usual all tools
 
 usual: $(addprefix $(BUILD)/,.java .clients kubernetes consul-client envoy \
-	nacos-python-0.1.17 nacos-python-2.0.11 nacos-python-3.2.0)
+	nacos-python-0.1.17 nacos-python-3.2.0)
 
 all: usual $(BUILD)/coredns $(BUILD)/web-servers
+all: $(addprefix $(BUILD)/,nacos-python-2.0.11 nacos-go nacos-rust .dubbo)
 
 tools:
 	@missing=; for tool in $(TOOLS); do \
@@ -39,6 +40,21 @@ $(BUILD)/nacos-python-%: | tools
 	@echo "Installing a client of Nacos in Python, version $* ..."
 	@'$(PYTHON)' -m venv $@
 	@$@/bin/pip install --quiet --disable-pip-version-check --no-compile nacos-sdk-python==$* || { rm -rf $@; exit 1; }
+
+$(BUILD)/.dubbo: $(shell find dubbo -type f) | $(BUILD)/.java
+	@echo "Building a service with Dubbo ..."
+	@mvn --batch-mode --quiet -Dstyle.color=never --file dubbo package
+	@touch $@
+
+$(BUILD)/nacos-go: $(wildcard nacos-go/*) | $(BUILD)/consul
+	@if test -d $(BUILD)/consul; then echo "Building a client of Nacos in Go ..."; \
+		$(BUILD)/consul/bin/go build -C nacos-go -buildvcs=false -o "$(abspath $@)" .; fi
+
+$(BUILD)/nacos-rust: $(shell find nacos-rust -type f)
+	@if command -v cargo >/dev/null 2>&1; then echo "Building a client of Nacos in Rust; this takes minutes ..."; \
+		cargo build --quiet --locked --manifest-path nacos-rust/Cargo.toml --target-dir $(BUILD)/cargo \
+		&& cp $(BUILD)/cargo/debug/rust-nacos $@; \
+	else echo "There is no cargo, so nothing is tried with Nacos' SDK for Rust."; fi
 
 # They run with the packages of .venv. The tests name and leave out a server that is missing.
 $(BUILD)/web-servers:

@@ -4,14 +4,23 @@ import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Literal
+from typing import Literal, get_args
 
 import pytest
 from real.needed import only_all
 from real.processes import Peers, RunningPeer, eventually, meanwhile
 from vendors.consul_programs import Client as ConsulClient, address, ask, dig
 from vendors.eureka_programs import Programs, ends
-from vendors.nacos_programs import KINDS, Client, nacos_port, spring_service
+from vendors.nacos_programs import (
+    COMPILED,
+    KINDS,
+    USUAL,
+    Client,
+    Dubbo,
+    Kind,
+    nacos_port,
+    spring_service,
+)
 from vendors.prometheus_program import Prometheus
 
 Failure = Literal["killed", "frozen", "stopped"]
@@ -59,15 +68,22 @@ def fail(peer: RunningPeer, failure: Failure) -> None:
     peer.signal(number[failure])
 
 
-@failures
+@pytest.mark.parametrize(
+    ("kinds", "failure"),
+    [
+        pytest.param(USUAL, "killed", id="usual-killed"),
+        pytest.param(COMPILED, "killed", id="compiled-killed", marks=only_all),
+        *(pytest.param(KINDS, each, id=each, marks=only_all) for each in get_args(Failure)),
+    ],
+)
 def test_clients_live_their_whole_life_with_peers(
-    failure: Failure, peers: Peers, stack: ExitStack, tmp_path: Path
+    kinds: tuple[Kind, ...], failure: Failure, peers: Peers, stack: ExitStack, tmp_path: Path
 ) -> None:
     """Clients of all languages see each other, and go on while their first peer fails."""
     servers = [f"127.0.0.1:{nacos_port()}" for _ in range(2)]
     # The other server does not answer yet, so all clients use this one.
     first = peers.start("first", "--nacos", servers[0])
-    clients = [ends(stack, Client(tmp_path, kind, "shop", "shop.txt", servers)) for kind in KINDS]
+    clients = [ends(stack, Client(tmp_path, kind, "shop", "shop.txt", servers)) for kind in kinds]
     versions = {each.address: "1" for each in clients}
 
     await_known(clients, versions, None)
@@ -97,7 +113,47 @@ def test_clients_live_their_whole_life_with_peers(
 
 
 @only_all
-def test_clients_log_in_with_a_token(peers: Peers, stack: ExitStack, tmp_path: Path) -> None:
+def test_dubbo_finds_providers_by_application(
+    peers: Peers, stack: ExitStack, tmp_path: Path
+) -> None:
+    """Two applications add themselves to the list of one interface, at once and at two peers."""
+    servers = [f"127.0.0.1:{nacos_port()}" for _ in range(2)]
+    first = peers.start("first", "--nacos", servers[0])
+    second = peers.start("second", "--nacos", servers[1], "--join", first.gossip)
+
+    def start(*names: str, at: list[list[str]]) -> list[Dubbo]:
+        programs = [
+            ends(stack, Dubbo(tmp_path, name, given, provides=name != "caller"))
+            for name, given in zip(names, at, strict=True)
+        ]
+        eventually(lambda: all(each.is_loaded() for each in programs), LIMIT)
+        for each in programs:
+            each.begin()
+        return programs
+
+    def await_answers(*names: str) -> None:
+        before = len(caller.calls())
+        eventually(lambda: {*caller.calls()[before:]} >= {*names}, LIMIT, pause=0.2)
+
+    # A client chooses among its servers at random, so each provider knows only one.
+    start("north", "south", at=[servers[:1], servers[1:]])
+    eventually(lambda: second.lookup("north") and first.lookup("south"), LIMIT)
+    (caller,) = start("caller", at=[servers])
+    await_answers("north", "south")
+    settled = len(caller.calls())
+
+    first.kill()
+    # It can add itself only when the peer that is left decides on the list.
+    start("east", at=[servers])
+    await_answers("south", "east")
+    assert "nobody" not in caller.calls()[settled:]
+
+
+@only_all
+@pytest.mark.parametrize("kinds", [KINDS, COMPILED], ids=["others", "compiled"])
+def test_clients_log_in_with_a_token(
+    kinds: tuple[Kind, ...], peers: Peers, stack: ExitStack, tmp_path: Path
+) -> None:
     """The token is the password, and the clients send it with every request."""
     tokens = tmp_path / "tokens.toml"
     tokens.touch(0o600)
@@ -106,7 +162,7 @@ def test_clients_log_in_with_a_token(peers: Peers, stack: ExitStack, tmp_path: P
     server = f"127.0.0.1:{nacos_port()}"
     peers.start("first", "--nacos", server, "--http-token-file", str(tokens))
     clients = [
-        ends(stack, Client(tmp_path, kind, "shop", "shop.txt", [server], SECRET)) for kind in KINDS
+        ends(stack, Client(tmp_path, kind, "shop", "shop.txt", [server], SECRET)) for kind in kinds
     ]
     versions = {each.address: "1" for each in clients}
     for number, each in enumerate(clients):

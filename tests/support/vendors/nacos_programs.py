@@ -12,16 +12,16 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Literal
 
+import pytest
+
 from vendors.eureka_programs import BUILD, CLIENTS, JAVA, Program, Spring, later_port
 
-Kind = Literal["java", "javascript", "python-0.1.17", "python-2.0.11", "python-3.2.0"]
-KINDS: Final[tuple[Kind, ...]] = (
-    "java",
-    "javascript",
-    "python-0.1.17",
-    "python-2.0.11",
-    "python-3.2.0",
-)
+Kind = Literal["java", "javascript", "python-0.1.17", "python-2.0.11", "python-3.2.0", "go", "rust"]
+USUAL: Final[tuple[Kind, ...]] = ("python-0.1.17", "python-3.2.0")
+"""One client for HTTP and one for gRPC, which CI tries."""
+KINDS: Final[tuple[Kind, ...]] = (*USUAL, "java", "javascript", "python-2.0.11")
+COMPILED: Final[tuple[Kind, ...]] = ("go", "rust")
+"""They exist only where `make interop-all` has found their compilers."""
 
 
 def nacos_port() -> int:
@@ -100,8 +100,43 @@ def _command(kind: Kind, directory: Path) -> list[str]:
         return [*JAVA, f"-Duser.home={directory}", "-cp", classes, "interop.Client"]
     if kind == "javascript":
         return ["node", str(CLIENTS / "nacos_client.js")]
+    if kind in COMPILED:
+        if not (built := BUILD / f"nacos-{kind}").exists():
+            pytest.skip(f"needs a compiler of {kind} for `make interop-all`")
+        return [str(built)]
     program = "nacos_http_client.py" if kind == "python-0.1.17" else "nacos_grpc_client.py"
     return [str(BUILD / f"nacos-{kind}" / "bin" / "python"), str(CLIENTS / program)]
+
+
+class Dubbo(Program):
+    """A provider of Dubbo, or a consumer, which finds providers by application; see `begin`."""
+
+    def __init__(
+        self, directory: Path, name: str, servers: Sequence[str], *, provides: bool
+    ) -> None:
+        built = BUILD / "dubbo"
+        # Dubbo and Nacos' client keep copies of what they know in the home directory.
+        home = f"-Duser.home={directory / name}"
+        command = [*JAVA, home, "-cp", f"{built / 'classes'}:{built / 'libraries'}/*"]
+        command += ["interop.Dubbo", name, f"nacos://{servers[0]}?backup={','.join(servers[1:])}"]
+        if len(servers) == 1:
+            command[-1] = f"nacos://{servers[0]}"
+        super().__init__(directory, name, [*command, str(later_port())] if provides else command)
+
+    def is_loaded(self) -> bool:
+        """Whether it waits for `begin`."""
+        return "loaded" in self.output.read_text().splitlines()
+
+    def begin(self) -> None:
+        """Let it register, or call."""
+        assert self.process.stdin is not None
+        self.process.stdin.write(b"\n")
+        self.process.stdin.flush()
+
+    def calls(self) -> list[str]:
+        """Return who has answered each call of a consumer; `nobody` for one that failed."""
+        lines = self.output.read_text().split("\n")[:-1]
+        return [line.removeprefix("called ") for line in lines if line.startswith("called ")]
 
 
 def spring_service(directory: Path, name: str, servers: Sequence[str]) -> Spring:

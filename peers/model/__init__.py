@@ -74,6 +74,12 @@ from ._event import (
     EventLine as EventLine,
     HistoryEvent as HistoryEvent,
 )
+from ._foreign_values import (
+    NO_HOST as NO_HOST,
+    host_in as host_in,
+    shown_address as shown_address,
+    zone_in as zone_in,
+)
 from ._info import (
     FailingComponent as FailingComponent,
     KeysInUse as KeysInUse,
@@ -115,6 +121,7 @@ from ._limits import (
     METADATA_PAIRS as METADATA_PAIRS,
     METADATA_VALUE_LENGTH as METADATA_VALUE_LENGTH,
     MOMENT_MOST as MOMENT_MOST,
+    NAMESPACE_LENGTH as NAMESPACE_LENGTH,
     OUTPUT_BYTES as OUTPUT_BYTES,
     OVERRIDE_BYTES as OVERRIDE_BYTES,
     PORT_COUNT as PORT_COUNT,

@@ -301,9 +301,9 @@ def test_join_takes_more_seeds(peers: tuple[RunningPeer, RunningPeer]) -> None:
         ("register bad --port 1 --ttl 0", 2, "ttl"),
         ("register bad\x1b[31m --port 1", 2, "control characters"),
         ("register bad --port 1 --id a\x00b", 2, "control characters"),
-        (f"register bad --port 1 --meta team={'x' * 1025}", 2, "team"),
-        (f"register bad --port 1 --meta {'k' * 129}=x", 2, "128"),
-        (f"register {'s' * 129} --port 1", 2, "128"),
+        (f"register bad --port 1 --meta team={'x' * 32_769}", 2, "team"),
+        (f"register bad --port 1 --meta {'k' * 1025}=x", 2, "1024"),
+        (f"register {'s' * 643} --port 1", 2, "642"),
         (f"register bad --port 1 --meta k={'x' * 80_000}", 2, "byte"),
         (f"lookup {'s' * 40_000}", 2, ""),
         ("status bad x NONSENSE", 2, "OUT_OF_SERVICE"),
@@ -515,8 +515,8 @@ def test_completion_works_in_bash(here: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("length", "said"),
     [
-        (1025, "metadata value of team must have at most 1024 characters"),
-        (1 << 20, "each metadata value 1024 characters"),
+        (32_769, "metadata value of team must have at most 32768 characters"),
+        (1 << 20, "each metadata value 32768 characters"),
     ],
 )
 def test_oversize_metadata_are_refused(here: str, length: int, said: str) -> None:

@@ -512,7 +512,7 @@ async def test_bad_registrations_name_their_field_and_change_nothing(
         for field, wishes in (
             ("port", {"port": 0}),
             ("port", {"port": 70000}),
-            ("metadata", {"port": 1, "metadata": {"k": "v" * 2000}}),
+            ("metadata", {"port": 1, "metadata": {"k": "v" * 40_000}}),
             ("ttl", {"port": 1, "ttl": -1}),
         ):
             with pytest.raises(BadInput) as caught:

@@ -37,6 +37,7 @@ import trio
 
 from gossamer.peers.model import (
     ALL_NAMESPACES,
+    ID_LENGTH,
     KEYS_ON_DISK,
     KV_KEY_BYTES,
     TRAFFIC_KEYS,
@@ -212,7 +213,8 @@ def _read_topics(request: Request, field: str) -> list[str]:
     for each in topics:
         kind, colon, name = each.partition(":") if isinstance(each, str) else ("", "", "")
         names = name.split("\n") if kind == "instance" else [name]
-        if kind not in _KINDS or not colon or max(map(len, names)) > KV_KEY_BYTES:
+        most = KV_KEY_BYTES if kind in {"key", "prefix"} else ID_LENGTH
+        if kind not in _KINDS or not colon or max(map(len, names)) > most:
             raise HttpError(400, "A topic is service:, namespace:, key: or prefix:NAME.", field)
         if kind in {"service", "instance"} and (not names[0] or names[0].endswith("/")):
             raise HttpError(400, f"A topic {kind}: needs the name of a service.", field)

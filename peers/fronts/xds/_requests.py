@@ -8,7 +8,7 @@ A request beyond a limit is refused as a whole. docs/reference/limits.md lists t
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from gossamer.peers.model import one_name
+from gossamer.peers.model import NAMESPACE_LENGTH, SERVICE_LENGTH, one_name
 from gossamer.peers.system.http import Caller, HttpError
 
 from ._pacing import TimeBudget
@@ -21,7 +21,7 @@ LOOK_AGAIN: Final = 2.0
 # Of each type.
 _NAMES_MOST: Final = 20_000
 # That of a canary's cluster with the longest names of a namespace and a service.
-_NAME_LENGTH: Final = 200
+_NAME_LENGTH: Final = NAMESPACE_LENGTH + 1 + SERVICE_LENGTH + len(CANARY)
 _NAMESPACES_MOST: Final = 256
 
 # Several spellings may name one large service.

@@ -47,8 +47,8 @@ _KINDS: dict[str, type[TcpCheck | HttpCheck | GrpcCheck]] = {
     "http": HttpCheck,
     "grpc": GrpcCheck,
 }
-# The results of the checks need room in the tail of the record too.
-_BYTES_MOST = 1024
+# Room for the most checks that an instance may have, each with a path.
+_BYTES_MOST = 16 * 1024
 
 
 def write_portable(plans: Sequence[CheckPlan], address: str, ip: str | None, home: str) -> str:

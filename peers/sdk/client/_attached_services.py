@@ -13,6 +13,7 @@ from time import monotonic
 from typing import TYPE_CHECKING, Any, Unpack, cast
 
 from gossamer.peers.model import (
+    ID_LENGTH,
     UNNAMED,
     Filter,
     FilterFields,
@@ -87,7 +88,7 @@ class AttachedServices:
         wanted = Filter.read(**filters) if filters else None
         found = (self._every if all else self._up).get(service)
         if found is None:
-            if not is_name(service) or service[-1:] in {"", "/"}:
+            if not is_name(service, ID_LENGTH) or service[-1:] in {"", "/"}:
                 return Lookup(service)
             topic = self._attachment.topic(f"service:{one_name(service)}")
             found = self._replica.lookup(topic, topic.name, all=all)

@@ -284,9 +284,9 @@ def request_method(
     return ask
 
 
-def is_name(text: object) -> bool:
+def is_name(text: object, most: int = KV_KEY_BYTES) -> bool:
     """Whether a peer could be asked for it; others have no value, as in an embedded peer."""
-    return isinstance(text, str) and len(text) <= KV_KEY_BYTES and text.isprintable()
+    return isinstance(text, str) and len(text) <= most and text.isprintable()
 
 
 def stopped() -> Unavailable:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from gossamer.gossip import BoundedMap, Capacity, LeasesRenewed, RecordTooLarge
 from gossamer.peers.model import (
+    NO_HOST,
     Registration,
     RegistryConfig,
     Unavailable,
@@ -76,7 +77,7 @@ class HostNames:
     def note(self, subject: InstanceKey, record: Record | None) -> None:
         """Handle a changed instance; None if it has ended."""
         name = None if record is None or numeric(record.address) else record.address
-        if record is not None and name is not None and record.given_ip:
+        if record is not None and name is not None and (record.given_ip or name == NO_HOST):
             name = None
         if record is not None and name is not None:
             self.found[name] = record.ip_at(self._me) or self.found.get(name)

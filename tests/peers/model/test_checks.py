@@ -42,7 +42,7 @@ def read_wanted(time_ms: int, **changes: Any) -> tuple[tuple[str, str], Record]:
     ("field", "value"),
     [
         ("service", ""),
-        ("service", "x" * 129),
+        ("service", "x" * 643),
         ("service", "a/b"),
         ("service", ".."),
         ("service", " a"),
@@ -51,10 +51,9 @@ def read_wanted(time_ms: int, **changes: Any) -> tuple[tuple[str, str], Record]:
         ("service", "\ud800"),
         ("service", 7),
         ("id", ""),
-        ("id", "x" * 257),
+        ("id", "x" * 1025),
         ("id", "a/b"),
         ("id", "a\x7f"),
-        ("id", "ä" * 250 + "\u20ac" * 6 + "x" * 100),
         ("port", 0),
         ("port", 70000),
         ("port", True),
@@ -94,19 +93,19 @@ def read_wanted(time_ms: int, **changes: Any) -> tuple[tuple[str, str], Record]:
         ("tags", 5),
         ("tags", {"v2": "x"}),
         ("tags", [""]),
-        ("tags", ["x" * 129]),
+        ("tags", ["x" * 1025]),
         ("tags", [5]),
-        ("tags", [f"t{i}" for i in range(33)]),
+        ("tags", [f"t{i}" for i in range(1025)]),
         ("metadata", ["a"]),
         ("metadata", {"": "a"}),
-        ("metadata", {"k" * 129: "a"}),
-        ("metadata", {"k": "v" * 1025}),
+        ("metadata", {"k" * 1025: "a"}),
+        ("metadata", {"k": "v" * 32_769}),
         ("metadata", {"k": 5}),
         ("metadata", {5: "v"}),
         ("metadata", {"k": "a\x1b[2J"}),
         ("metadata", {"k": "a\u2028b"}),
         ("metadata", {"a\tb": "v"}),
-        ("metadata", {f"k{i}": "v" for i in range(65)}),
+        ("metadata", {f"k{i}": "v" for i in range(1025)}),
         ("weight", -1),
         ("weight", 65_536),
         ("weight", True),
@@ -138,9 +137,9 @@ def test_bad_input_is_refused_by_field(field: str, value: object) -> None:
 @pytest.mark.parametrize(
     ("field", "value"),
     [
-        ("service", "x" * 128),
+        ("service", "x" * 642),
         ("id", "host:orders:8080"),
-        ("id", "x" * 256),
+        ("id", "x" * 1024),
         ("port", 1),
         ("port", 65_535),
         ("address", "::1"),
@@ -154,14 +153,14 @@ def test_bad_input_is_refused_by_field(field: str, value: object) -> None:
         ("address", ".".join(["a" * 61] * 4) + ".wxyz"),
         ("tags", []),
         ("tags", ("a", "b")),
-        ("tags", [f"t{i}" for i in range(32)]),
+        ("tags", [f"t{i}" for i in range(1024)]),
         ("metadata", None),
         ("metadata", {}),
         ("metadata", {"k": ""}),
         ("metadata", {"pem": "-----BEGIN CERTIFICATE-----\r\nMIIB\r\n"}),
         ("metadata", {"yaml": "a:\n\t- b\n"}),
-        ("metadata", {"k" * 128: "v" * 1024}),
-        ("metadata", {f"k{i}": "v" for i in range(64)}),
+        ("metadata", {"k" * 1024: "v" * 32_768}),
+        ("metadata", {f"k{i}": "v" for i in range(1024)}),
         ("weight", 0),
         ("weight", 65_535),
         ("zone", None),
@@ -209,8 +208,8 @@ def test_an_address_is_kept_in_one_form(given: str, kept: str) -> None:
 
 def test_a_record_that_is_too_large_as_a_whole_is_refused() -> None:
     """Values within their own limits can be too large together. The error names `metadata`."""
-    with pytest.raises(TooLarge, match="the limit is 8192") as caught:
-        read(metadata={f"k{i}": "v" * 500 for i in range(20)})
+    with pytest.raises(TooLarge, match="the limit is 57344") as caught:
+        read(metadata={f"k{i}": "v" * 500 for i in range(120)})
     assert caught.value.field == "metadata"
 
 

@@ -40,8 +40,12 @@ from gossamer.peers.model import (
     MemberInfo,
     Registration,
     check_weight,
+    host_in,
+    is_wildcard,
     numeric,
+    shown_address,
     split_name,
+    zone_in,
 )
 from gossamer.peers.system.http import HttpError, current_caller, shorten
 
@@ -73,6 +77,7 @@ _KEPT = {
     "id": str, "warning": int, "override": bool, "tags": [str], "tagged": {...: _PLACE},
     "node": {"Node!": str, "Address!": str, "ID": str, "TaggedAddresses": _TEXTS, "Meta": _TEXTS},
     "checks": {...: dict.fromkeys(("id", "type", "status", "name", "notes"), str)},
+    "address": str,
     "stated": [dict.fromkeys(("id!", "status!", "name", "notes", "output"), str)],
 }  # fmt: skip
 
@@ -171,16 +176,20 @@ def read_service(
     if node is not None:
         kept["node"] = node
         address = address or node["Address"]
+    # The agent takes any text, such as a URL; the registry refuses a wildcard, as the agent does.
+    host = address if not address or is_wildcard(address.strip("[]")) else host_in(address)
+    if host != address:
+        kept["address"] = address
     registration = Registration(
         service=name,
         namespace=namespace or None,
-        id=f"{own_id.replace('/', ':')}@{address or place}",
+        id=f"{own_id}@{address or place}".replace("/", ":").strip(),
         port=fields["port"],
-        address=address,
+        address=host,
         tags=tags,
         metadata=metadata,
         weight=weights.get("passing", 1),
-        zone=said.get("zone"),
+        zone=zone_in(said.get("zone")),
         scheme="https" if said.get("secure") == "true" else None,
         source="http",
     )
@@ -421,8 +430,9 @@ def show_service(instance: Instance, node: Node) -> dict[str, Any]:
     """Return an instance as a service of a node."""
     kept = unpack(instance.foreign)
     metadata = dict(instance.metadata)
-    is_home = "home" in kept and instance.address == node.address
-    address = "" if is_home else instance.address
+    address = shown_address(instance.address, kept.get("address"))
+    if "home" in kept and address == node.address:
+        address = ""
     tagged = {
         name: {"Address": instance.address, "Port": port} for name, port in instance.ports.items()
     }

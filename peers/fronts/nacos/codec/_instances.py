@@ -16,7 +16,10 @@ from gossamer.peers.model import (
     BadInput,
     Instance,
     Registration,
+    host_in,
+    shown_address,
     split_name as split_namespace,
+    zone_in,
 )
 
 from ._names import DEFAULT_CLUSTER, as_flag, check_length, full_name, refused, split_name
@@ -26,12 +29,12 @@ JSON_LENGTH = 128 * 1024
 
 _WEIGHT_MOST = 10_000
 # Pairs of metadata that are looked at; those with null do not count for the registry.
-_PAIRS_MOST = 16 * METADATA_PAIRS
+_PAIRS_MOST = 2 * METADATA_PAIRS
 # In seconds: the lease of an instance that lives with a connection.
 _LEASE = 30.0
 # Other interfaces store other texts in `Registration.foreign`.
 _MARK = "nacos"
-_KEPT = {"cluster": (str,), "weight": (int, float), "holder": (str,)}
+_KEPT = {"cluster": (str,), "weight": (int, float), "holder": (str,), "ip": (str,)}
 _BROKEN: Mapping[str, Any] = {}
 # In milliseconds: Nacos' defaults, and the metadata with which a client sets others.
 _TIMES = {
@@ -68,6 +71,8 @@ def read_instance(
     enabled = as_flag(fields.get("enabled", fields.get("enable")))
     healthy = as_flag(fields.get("healthy"))
     kept: dict[str, object] = {}
+    if (host := host_in(ip)) != ip:
+        kept["ip"] = ip
     if cluster != DEFAULT_CLUSTER:
         kept["cluster"] = cluster
     if weight != (whole := _whole(weight)):
@@ -81,13 +86,13 @@ def read_instance(
         service=name,
         namespace=namespace or None,
         # The registry's usual id, so that an instance may be registered in other ways too.
-        id=f"{name}-{ip}-{port}",
-        address=ip,
+        id=f"{name}-{ip}-{port}".replace("/", ":"),
+        address=host,
         port=port,
         tags=() if cluster in {DEFAULT_CLUSTER, "None"} else (cluster,),
         metadata=metadata,
         weight=whole,
-        zone=metadata.get("zone"),
+        zone=zone_in(metadata.get("zone")),
         scheme="https" if metadata.get("secure") == "true" else None,
         ttl=min(max(lease, TTL_LEAST), TTL_MOST) if is_ephemeral else None,
         status="OUT_OF_SERVICE" if not enabled else "UP" if healthy else "DOWN",
@@ -191,7 +196,11 @@ def show_host(instance: Instance) -> dict[str, Any]:
     name = full_name(*split_name(name))
     cluster = kept.get("cluster", DEFAULT_CLUSTER)
     is_own = instance.foreign.startswith(_MARK)
-    ip = instance.address if is_own else instance.ip or instance.address
+    ip = (
+        shown_address(instance.address, kept.get("ip"))
+        if is_own
+        else instance.ip or instance.address
+    )
     metadata = dict(instance.metadata)
     if not is_own:
         if instance.zone is not None:

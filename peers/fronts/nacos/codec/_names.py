@@ -2,6 +2,7 @@
 
 `orders` of the group `DEFAULT_GROUP` is the service `orders`, and that of the group `shop` is
 `shop@@orders`, as Nacos writes it too.
+In the registry a slash ends the namespace, so a similar sign stands for one in a name.
 """
 
 import re
@@ -17,12 +18,14 @@ NAME_LENGTH = 512
 """The longest name of anything in a request; Nacos has this limit for services."""
 
 _MARK = "@@"
+_SLASH = "\N{DIVISION SLASH}"
 # Nacos has the same characters for the names of groups and namespaces, and of configurations.
 _WORD = re.compile(r"[A-Za-z0-9_.:-]+", re.ASCII)
 
 
 def registry_name(group: str, name: str) -> str:
     """Return the name of a service in the registry."""
+    name = name.replace("/", _SLASH)
     return name if group in {"", DEFAULT_GROUP} else full_name(group, name)
 
 
@@ -33,6 +36,7 @@ def full_name(group: str, name: str) -> str:
 
 def split_name(name: str) -> tuple[str, str]:
     """Return the group and the name in a name with or without a group."""
+    name = name.replace(_SLASH, "/")
     group, mark, rest = name.partition(_MARK)
     return (group, rest) if mark else (DEFAULT_GROUP, name)
 

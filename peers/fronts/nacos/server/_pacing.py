@@ -9,7 +9,7 @@ from gossamer.peers.system.http import FairScheduler, encode_json
 
 # In seconds.
 _SLICE = 0.005
-# Items of a list that are encoded at once; an instance may have 8 KiB.
+# Items of a list that are encoded at once; few instances have more than 8 KiB.
 _ITEMS = 200
 _NESTED = frozenset({dict, list})
 

@@ -1,7 +1,9 @@
 """The protect thresholds of services: keys such as `nacos-protect/public/DEFAULT_GROUP/orders`."""
 
-from gossamer.peers.fronts.nacos.codec import PUBLIC
-from gossamer.peers.model import SERVICE_LENGTH, BadInput, check_name
+from hashlib import sha256
+
+from gossamer.peers.fronts.nacos.codec import PUBLIC, registry_name
+from gossamer.peers.model import KV_KEY_BYTES, SERVICE_LENGTH, BadInput, check_name
 from gossamer.peers.model.api import KeyValueAccess
 
 from ._naming import Service
@@ -47,5 +49,7 @@ def _read_share(text: str) -> float:
 
 
 def _key(service: Service) -> str:
-    name = check_name("serviceName", service.name, SERVICE_LENGTH)
-    return f"{_PREFIX}/{service.namespace or PUBLIC}/{service.group}/{name}"
+    name = check_name("serviceName", registry_name("", service.name), SERVICE_LENGTH)
+    start = f"{_PREFIX}/{service.namespace or PUBLIC}/"
+    key = f"{start}{service.group}/{name}"
+    return key if len(key.encode()) <= KV_KEY_BYTES else start + sha256(key.encode()).hexdigest()

@@ -147,7 +147,7 @@ def read_service(fields: Fields) -> Service:
     check_length("serviceName", name)
     if not group or not name:
         raise BadInput("serviceName", "Param 'serviceName' is illegal, groupName can't be empty")
-    if "/" in name or any(each.isspace() for each in name):
+    if any(each.isspace() for each in name):
         raise refused("serviceName")
     return Service(read_namespace(fields), check_word("groupName", group), name)
 

@@ -59,7 +59,7 @@ async def test_the_token_of_consuls_clients_has_the_rights_of_its_file(
         ("agent/service/register", {"Name": "x", "Port": 80, "Check": {"TCP": "127.0.0.1:1"}}, 400),
         (
             "agent/service/register",
-            {"Name": "x", "Port": 80, "Check": {"Notes": "n" * 2000, "TTL": 9}},
+            {"Name": "x", "Port": 80, "Check": {"Notes": "n" * 50_000, "TTL": 9}},
             400,
         ),
         (

@@ -33,13 +33,16 @@ DOCUMENTS: list[tuple[dict[str, Any], str]] = [
     (instance(securePort={"$": 0, "@enabled": "true"}), "port must be"),
     (instance(instanceId="a/b"), "id must not contain '/'"),
     (instance(instanceId=".."), "id must not contain"),
-    (instance(instanceId="x" * 257), "id must have at most 256 characters"),
+    (instance(instanceId="x" * 1025), "id must have at most 1024 characters"),
     (instance(instanceId="or\u200bders"), "id must not contain the invisible character U+200B"),
     (instance(hostName="no host", ipAddr="300.0.0.1"), "address '300.0.0.1' is neither"),
-    (instance(metadata={f"k{n}": "x" for n in range(65)}), "metadata must have at most 64 pairs"),
-    (instance(metadata={"k" * 129: "x"}), "metadata key must have at most 128 characters"),
-    (instance(metadata={"key": "x" * 1025}), "metadata value of key must have at most 1024"),
-    (instance(metadata={f"k{n}": "x" * 1000 for n in range(9)}), "the instance has "),
+    (
+        instance(metadata={f"k{n}": "x" for n in range(1025)}),
+        "metadata must have at most 1024 pairs",
+    ),
+    (instance(metadata={"k" * 1025: "x"}), "metadata key must have at most 1024 characters"),
+    (instance(metadata={"key": "x" * 32_769}), "metadata value of key must have at most 32768"),
+    (instance(metadata={f"k{n}": "x" * 1000 for n in range(58)}), "the instance has "),
     (instance(homePageUrl="http://" + "x" * 1600), "The URLs, virtual addresses and data center"),
 ]
 

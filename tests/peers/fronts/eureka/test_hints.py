@@ -16,9 +16,12 @@ from gossamer.peers.system.http import HttpFront
 @pytest.mark.parametrize(
     ("changes", "limit"),
     [
-        ({"metadata": {"notes": "x" * 1100}}, "at most 1024 characters, not 1100"),
-        ({"metadata": {f"k{number}": "" for number in range(70)}}, "at most 64 pairs, not 70"),
-        ({"statusPageUrl": "http://" + "x" * 1900}, "the limit is 1536"),
+        ({"metadata": {"notes": "x" * 33_000}}, "at most 32768 characters, not 33000"),
+        (
+            {"metadata": {f"k{number}": "" for number in range(1030)}},
+            "at most 1024 pairs, not 1030",
+        ),
+        ({"statusPageUrl": "http://" + "x" * 50_000}, "the limit is 49152"),
         ({"port": {"$": 70_000, "@enabled": "true"}}, "a whole number from 1 to 65535"),
     ],
 )

@@ -102,7 +102,6 @@ async def test_without_tokens_any_name_may_log_in(
         ({"serviceName": ""}, "Param 'serviceName' is required."),
         ({"serviceName": "a b"}, "Param 'serviceName' is illegal"),
         ({"serviceName": "@@a"}, "groupName can't be empty"),
-        ({"serviceName": "a/b"}, "Param 'serviceName' is illegal"),
         ({"groupName": "a/b"}, "Param 'groupName' is illegal"),
         ({"ip": ""}, "Param 'ip' is required."),
         ({"ip": "a b"}, "Param 'ip' is illegal"),

@@ -99,7 +99,7 @@ async def test_an_unknown_service_is_404_and_one_without_instances_up_is_not(
         ("meta.a=1&meta.team=!", "meta.team"),
         ("tag=!", "tag"),
         ("tag=v2&tag=!&wait=5", "tag"),
-        ("tag=" + "x" * 129, "tag"),
+        ("tag=" + "x" * 1025, "tag"),
         ("near=" + "z" * 65, "near"),
         ("near=a%0Ab", "near"),
         ("all=maybe", "all"),

@@ -1,0 +1,34 @@
+"""Values that Consul and Nacos take as any text, and for which the registry has rules."""
+
+from contextlib import suppress
+from urllib.parse import urlsplit
+
+from ._errors import BadInput
+from ._validation import check_visible, check_zone, clean_address
+
+NO_HOST = "no-host.invalid"
+"""The address of an instance whose client named no host; by RFC 6761, no such name resolves."""
+
+
+def host_in(text: str) -> str:
+    """Return the text if it is an address; else the host of a URL or of HOST:PORT, or `NO_HOST`."""
+    with suppress(BadInput):
+        clean_address(text)
+        return text
+    with suppress(BadInput, ValueError):
+        return clean_address(urlsplit(text if "://" in text else f"//{text}").hostname)
+    return NO_HOST
+
+
+def shown_address(address: str, given: str | None) -> str:
+    """Return the text that a client gave as its address, unless the address has changed since."""
+    return given if given is not None and host_in(given) == address else address
+
+
+def zone_in(value: object) -> str | None:
+    """Return the zone that a value of the metadata names; None if no zone can have this name."""
+    with suppress(BadInput):
+        zone = check_zone(value)
+        check_visible("zone", zone or "")
+        return zone
+    return None

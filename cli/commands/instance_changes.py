@@ -49,9 +49,18 @@ stamp_option = click.option(
 STATUSES = ("UP", "OUT_OF_SERVICE", "DOWN", "STARTING")
 
 
+def _read_port(ctx: click.Context, param: click.Parameter, text: str | None) -> int | str | None:
+    return text if text in (None, "none") else int(click.INT.convert(text, param, ctx))
+
+
 @click.command(cls=Command, short_help="Register an instance of a service.")
 @click.argument("service", required=False, callback=not_empty, shell_complete=suggest_services)
-@click.option("--port", type=int, metavar="N", help="Port on which the instance listens.")
+@click.option(
+    "--port",
+    metavar="N",
+    callback=_read_port,
+    help="Port on which the instance listens, or 'none' if nobody calls it.",
+)
 @click.option(
     "--file",
     metavar="FILE",
@@ -119,7 +128,7 @@ STATUSES = ("UP", "OUT_OF_SERVICE", "DOWN", "STARTING")
 @namespace_option
 def register(
     service: str | None,
-    port: int | None,
+    port: int | str | None,
     file: str | None,
     ports: dict[str, int],
     scheme: str | None,

@@ -88,7 +88,9 @@ def read_registration(request: Request, present: Instance | None) -> Registratio
     """
     body = request.fields
     if "port" not in body:
-        raise HttpError(400, "The port is missing; give the one that consumers call.", "port")
+        raise HttpError(
+            400, 'The port is missing; give the one that consumers call, or "none".', "port"
+        )
     service, namespace = request.parameters["service"], None
     # Without the word, a slash in the name of a new service is usually a mistake.
     if request.arguments.get("namespace") or body.get("namespace"):
@@ -105,6 +107,8 @@ def read_registration(request: Request, present: Instance | None) -> Registratio
         _check_results(wishes.pop("checks", None))
     if present is not None:
         _check_unchanged(body, present)
+        if "owner" in body and body["port"] == present.port == 0:
+            wishes["port"] = "none"
     if is_excluded(request, _stamp(present), "If-None-Match"):
         known = request.parameters.get("id")
         raise HttpError(412, f"Instance {known!r} is registered already.", "id")

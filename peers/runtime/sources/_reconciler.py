@@ -103,7 +103,7 @@ class SourceInstance(NamedTuple):
     def key(self) -> _Key:
         """Identifies it among the offers of its source."""
         wanted = self.registration
-        return wanted.full_name, wanted.id, wanted.port if wanted.id is None else 0
+        return wanted.full_name, wanted.id, wanted.place[1] if wanted.id is None else 0
 
 
 class _Held(NamedTuple):

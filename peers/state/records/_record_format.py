@@ -50,7 +50,6 @@ from gossamer.peers.model import (
     check_namespace,
     check_override_status,
     check_pair,
-    check_port,
     check_reason,
     check_status,
     check_tags,
@@ -147,6 +146,7 @@ class Record:
     status: InstanceStatus
     address: str
     port: int
+    """0 for none, which only the large family allows."""
     tags: tuple[str, ...]
     metadata: tuple[tuple[str, str], ...]
     weight: int
@@ -504,7 +504,7 @@ def _read_texts(value: object) -> tuple[str, ...]:
 
 # Cached, since the instances of a service often have the same port, tags and metadata. So they also
 # share the memory of these.
-_port = lru_cache(maxsize=1024)(check_port)
+_port = lru_cache(maxsize=1024)(int)
 
 
 @lru_cache(maxsize=1024)

@@ -98,7 +98,7 @@ def check_size(subject: InstanceKey, record: Record) -> None:
 def _read(
     wanted: Registration, address: str, home: str | None, zone: str | None, time_ms: int
 ) -> tuple[InstanceKey, Record]:
-    port = check_port(wanted.port)
+    port = _read_port(wanted.port)
     address = clean_address(address)
     _, service = _placed(wanted)
     subject = _names(wanted, f"{service}-{address}-{port}" if wanted.id is None else wanted.id)
@@ -121,10 +121,14 @@ def _read(
     return subject, record
 
 
+def _read_port(value: object) -> int:
+    return 0 if value == "none" else check_port(value)
+
+
 def _check_all(wanted: Registration, address: str) -> None:
     """Raise one `BadInput` for all wrong fields, if there are several."""
     given: tuple[tuple[Callable[[Any], object], object], ...] = (
-        (check_port, wanted.port),
+        (_read_port, wanted.port),
         (clean_address, address),
         (lambda ip: None if ip is None else check_ip(ip), wanted.ip),
         (lambda name: _names(wanted, name or "i"), wanted.id),

@@ -234,7 +234,7 @@ class Agent:
         """Return whether a service of this peer is well, also as the status of the answer."""
         service = full_name(request.parameters["name"], request.namespace)
         statuses, pieces, of_node = set(), [], self._node_checks()
-        for each in self._catalog.lookup(service, all=True):
+        for each in self._catalog.lookup(service, all=True, portless=True):
             if each.owner == self._nodes.own and self._nodes.is_readable(each):
                 entry = self._entry(each, of_node)
                 statuses.add(entry["AggregatedStatus"])
@@ -306,7 +306,7 @@ class Agent:
         """End the same entry of the catalog at another address; nothing else would end it."""
         node, own_id = self._nodes.of(new).name, service_id(new)
         start = new.id.rpartition("@")[0]
-        for each in self._registry.lookup(new.service, all=True):
+        for each in self._registry.lookup(new.service, all=True, portless=True):
             is_near = each.id.startswith(start) and each.id != new.id
             if is_near and self._is_entry(each, node, own_id):
                 self._deregister(each)

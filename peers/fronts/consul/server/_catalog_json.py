@@ -316,7 +316,7 @@ class ListCache:
         if question.near and question.service is not None:
             self._nodes.peers()  # with the latest round trips
         later: list[tuple[float, Sequence[ListItem]]] = []
-        found_all = [self._registry.lookup(each, all=True) for each in services]
+        found_all = [self._registry.lookup(each, all=True, portless=True) for each in services]
         for instance in chain.from_iterable(found_all):
             try:
                 found = self._show(instance, question, fits)

@@ -50,7 +50,7 @@ class Nodes:
     def instances(self, namespace: str) -> Iterator[Instance]:
         """Yield all instances of a namespace."""
         for service in self._registry.services(namespace):
-            yield from self._registry.lookup(service.name, all=True)
+            yield from self._registry.lookup(service.name, all=True, portless=True)
 
     def find_instance(self, service: str, id: str) -> Instance | None:
         """Return an instance, if there is one whose fields of Consul can be read."""

@@ -72,7 +72,7 @@ class Spellings:
         small = _lower(name)
         if name != small:
             names = self._capitals.pop(small, set()) - {name}
-            if self._registry.lookup(name, all=True):
+            if self._registry.lookup(name, all=True, portless=True):
                 names.add(name)
             if names:
                 self._capitals[small] = names

@@ -89,6 +89,8 @@ def _service(given: Fields, names: Mapping[Any, Any]) -> tuple[Fields, Fields]:
             table["weight"] = read_fields(value, "weights").get("passing", 1)
         elif field not in _IGNORED:
             raise BadInput(field, f"a service of Consul has no field {shorten(field)!r}")
+    if table.get("port") in (None, 0):
+        table["port"] = "none"
     # Consul's default id is the name, which may exist on every host.
     if table.get("id") == table.get("name"):
         table.pop("id", None)

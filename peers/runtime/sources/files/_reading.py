@@ -61,7 +61,7 @@ def _name(field: str, most: int) -> Callable[[object], object]:
 
 _CHECKS: Mapping[str, Callable[[object], object]] = {
     "name": _name("name", SERVICE_LENGTH),
-    "port": check_port,
+    "port": lambda value: value == "none" or check_port(value),
     "id": _name("id", ID_LENGTH),
     "address": clean_address,
     "tags": check_tags,

@@ -216,12 +216,13 @@ class ImportFollower:
         if epoch == self._epoch:
             self.copies.confirm()
         else:
-            self._epoch = epoch
             self.copies.start_anew()
+            self._due.clear()  # the peer may have lost all copies
             self.copies.ahead = self._registry.ahead
             if self.copies.has_times:
                 self.copies.note_ends(await self._read_ends())
             self._fields = await self._read_fields()
+            self._epoch = epoch
         self.copies.life = self._registry.life
         changes, now = self._listing.take_changes(), trio.current_time()
         listed: dict[str, list[ForeignEntry]] = defaultdict(list)

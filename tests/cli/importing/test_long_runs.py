@@ -307,6 +307,15 @@ async def test_a_change_outlives_a_failure_of_the_peer(mesh: Mesh) -> None:
     assert [each["status"] for each in mesh.instances.values()] == ["DOWN"]
 
 
+async def test_copies_come_back_at_once_after_a_restart_of_the_peer(mesh: Mesh) -> None:
+    """They do not wait for their next renewal."""
+    follower = mesh.follower(ConsulRegistry(Consul(), []), UntimedCopies())
+    await follower.copy()
+    mesh.epoch, mesh.instances = 2, {}
+    await follower.copy()
+    assert len(mesh.instances) == 1
+
+
 @pytest.mark.parametrize("is_denied", [True, False])
 async def test_a_registry_that_refuses_the_login_is_not_gone(
     mesh: Mesh, autojump_clock: MockClock, is_denied: bool

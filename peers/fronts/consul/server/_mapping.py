@@ -151,10 +151,6 @@ def read_service(
         raise HttpError(400, "Missing service name", "name")
     if "/" in name:
         raise HttpError(400, "A service name has no slash: give the Namespace apart", "name")
-    if not fields.get("port"):
-        raise HttpError(
-            400, "Missing port: the registry has only services that one can connect to", "port"
-        )
     own_id = fields.get("id") or name
     address, metadata = fields.get("address") or None, fields.get("meta")
     said = metadata if isinstance(metadata, dict) else {}
@@ -184,7 +180,7 @@ def read_service(
         service=name,
         namespace=namespace or None,
         id=f"{own_id}@{address or place}".replace("/", ":").strip(),
-        port=fields["port"],
+        port=_read_port(fields),
         address=host,
         tags=tags,
         metadata=metadata,
@@ -200,6 +196,14 @@ def read_service(
     made = ids if len(checks) > 1 else [f"service:{own_id}"]
     read = tuple(read_sent_check(each, name) for each, name in zip(checks, made, strict=False))
     return SentService(own_id, registration, kept, read)
+
+
+def _read_port(fields: Fields) -> Any:
+    """Return the port of a service; since Consul 1.22 it may be the default one of several."""
+    if fields.get("port", 0) != 0:
+        return fields["port"]
+    named = [read_fields(each, "a port") for each in as_list(fields.get("ports"))]
+    return next((each.get("port") for each in named if each.get("default")), "none")
 
 
 def _read_all(fields: Fields) -> list[Fields]:

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
 const GROUP: &str = "DEFAULT_GROUP";
+const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
 struct Known(Mutex<Value>);
 
@@ -62,7 +63,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     let known = Arc::new(Known(Mutex::new(json!({}))));
 
-    naming.register_instance(text("service"), None, own("1")).await?;
+    // The SDK begins with any server, and refuses requests until it has found one that answers.
+    while naming.register_instance(text("service"), None, own("1")).await.is_err() {
+        tokio::time::sleep(PAUSE).await;
+    }
     naming.subscribe(text("service"), None, vec![], known.clone()).await?;
     // The SDK keeps the first text that it reads from listeners, even if there was none before.
     let (reader, name) = (settings.clone(), text("setting"));
@@ -72,7 +76,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 reader.add_listener(name, GROUP.into(), known.clone()).await.unwrap();
                 return known.notify(first);
             }
-            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            tokio::time::sleep(PAUSE).await;
         }
     });
     let mut lines = BufReader::new(stdin()).lines();

@@ -1,6 +1,6 @@
 """Plans of health checks, as a registration has them; the package `health` runs them."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import (
     TYPE_CHECKING,
     Annotated,
@@ -23,6 +23,23 @@ if TYPE_CHECKING:
 
 class LocalRegistry(Protocol):
     """The registry as a peer has it in memory."""
+
+    @property
+    def name(self) -> str:
+        """The name of the peer in the mesh."""
+        ...
+
+    def instances(self, namespace: str = "") -> Iterable["Instance"]:
+        """Return all instances of a namespace."""
+        ...
+
+    def node_checks(self) -> Iterable["Instance"]:
+        """Return the instances that stand for the checks of Consul's nodes."""
+        ...
+
+    def fault_of(self, peer: str) -> str:
+        """Return why a peer is out of service; empty if it serves, or is unknown."""
+        ...
 
     def lookup(self, service: str) -> "Lookup":
         """Return the instances of a service that are `UP`."""
@@ -99,7 +116,7 @@ class CheckPlan:
     deregister_after: float | None = None
     """The seconds of `critical` without a break after which the instance ends; None for never."""
     consul: bool = False
-    """Whether results count as at an agent of Consul: without any backoff."""
+    """Whether results count as at Consul's agents: the first at once, and no backoff."""
 
     def __post_init__(self) -> None:
         seconds, row = (_CONSUL_MOST, _CONSUL_MOST) if self.consul else (SECONDS_MOST, _ROW_MOST)

@@ -71,6 +71,8 @@ class CheckDefinition(TypedDict, total=False):
     verify: bool
     server_name: Annotated[str, "The name that the certificate must have, in place of the host."]
     redirects: Annotated[str, "`host` follows redirects within the host, and `any` all."]
+    consul_node: Annotated[str, "For an alias: a node, whose checks count too."]
+    consul_id: Annotated[str, "For an alias: the id of a service at that node, or at this peer."]
     consul: Annotated[bool, "Whether the check runs by the rules of Consul's agents."]
 
 

@@ -9,6 +9,7 @@ With `consul`, all times are allowed, and a wrong target gives a check that fail
 import json
 from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, NamedTuple
 from urllib.parse import SplitResult, unquote, urlsplit
 
@@ -33,6 +34,7 @@ from gossamer.peers.model import (
 from gossamer.peers.system.inputs import nearest
 
 from ._base import CheckAddress
+from ._consul_alias import NodeAliasCheck
 from ._consul_kinds import BrokenCheck, ExtendedCheck
 from ._function import FunctionCheck, is_generator
 from ._grpc import GrpcCheck, PingCheck
@@ -95,7 +97,7 @@ def stays_at(plan: CheckPlan, address: str | None, ip: str | None) -> bool:
     None means the address of the peer; `ip` counts if the address is a host name.
     """
     check: object = plan.check
-    if isinstance(check, TtlCheck | AliasCheck | BrokenCheck):
+    if isinstance(check, TtlCheck | AliasCheck | NodeAliasCheck | BrokenCheck):
         return True
     if isinstance(check, ExtendedCheck):
         if check.redirects == "any":
@@ -189,11 +191,11 @@ def read_check(given: object) -> CheckPlan:
     try:
         check = known.read(fields[kind], fields)
     except BadInput as error:
-        # The error of `grpc` says that this peer lacks a package.
-        is_target = kind in _TARGETS and isinstance(fields[kind], str) and error.field != "grpc"
-        if not (is_consul and is_target):
+        if not (is_consul and kind in _TARGETS and isinstance(fields[kind], str)):
             field = error.field if error.field in fields else kind
             raise BadInput(field or kind, str(error)) from None
+        if kind == "grpc":
+            GrpcCheck()  # it raises if the reason is a package that this peer lacks
         check = BrokenCheck(str(error))
     return _plan(kind, known, _extend(check, fields), fields)
 
@@ -300,8 +302,9 @@ def _grpc(value: object, options: _Options) -> Check:
 
 
 def _script(value: object, options: _Options) -> Check:
+    needed = 1 if options.get("consul") else None
     words = ["/bin/sh", "-c", value] if isinstance(value, str) else value
-    if not isinstance(words, list | tuple) or not words or not all(words):
+    if not isinstance(words, list | tuple) or not words or not all(words[:needed]):
         raise BadInput("script", "script must be a line for the shell, or a list of words")
     return CommandCheck(tuple(words), warning=_WARNING)
 
@@ -314,7 +317,13 @@ def _alias(value: object, options: _Options) -> Check:
     if not isinstance(value, str):
         raise BadInput("alias", "alias must be SERVICE, or SERVICE/ID for one instance")
     service, slash, name = value.partition("/")
-    return AliasCheck(service, name if slash else None)
+    given = _read_options(options, "consul_node", "consul_id")
+    if not given:
+        return AliasCheck(service, name if slash else None)
+    otherwise = None
+    with suppress(BadInput):  # the id alone may be enough
+        otherwise = AliasCheck(service, name if slash else None)
+    return NodeAliasCheck(given.get("consul_node"), given.get("consul_id"), otherwise)
 
 
 def _process(value: object, options: _Options) -> Check:
@@ -338,10 +347,10 @@ def _read_options(options: _Options, *names: str) -> dict[str, Any]:
     for name in ("tls", "verify"):
         if name in names and name in options:
             _is(name, options[name])
-    for name in ("method", "body", "send"):
-        if name in names and name in options:
-            most = 65_536 if options.get("consul") else 4096
-            check_text(name, options[name], most, least=0, layout=True)
+    for name in ("method", "body", "send", "consul_node", "consul_id"):
+        is_free = name == "body" and options.get("consul") and isinstance(options.get(name), str)
+        if name in names and name in options and not is_free:
+            check_text(name, options[name], 4096, least=0, layout=True)
     return {name: options[name] for name in names if name in options}
 
 
@@ -371,6 +380,6 @@ _KINDS: Mapping[str, _CheckKind] = {
     "h2ping": _CheckKind(_h2ping, _TLS),
     "script": _CheckKind(_script, _TIMED, {"timeout": _SCRIPT_TIMEOUT}),
     "ttl": _CheckKind(_ttl, _ALL, _AT_ONCE),
-    "alias": _CheckKind(_alias, _ALL, {"every": 1.0, **_AT_ONCE}),
+    "alias": _CheckKind(_alias, (*_ALL, "consul_node", "consul_id"), {"every": 1.0, **_AT_ONCE}),
     "process": _CheckKind(_process, (*_ALL, "interval", "started"), {"every": 1.0, **_AT_ONCE}),
 }

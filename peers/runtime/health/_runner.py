@@ -76,10 +76,12 @@ class CheckVerdict:
         fall: int,
         warn: int | None = None,
         status: CheckStatus = "starting",
-        backoff: bool = True,
+        consul: bool = False,
     ) -> None:
-        """Without `backoff` flapping has no effect, and only a start has shorter intervals."""
-        self._backoff = backoff
+        """With `consul`, the first result decides, flapping has no effect, and only a start has
+        shorter intervals.
+        """
+        self._backoff = not consul
         self.status = status
         self._rise = rise
         self._fall = fall
@@ -98,7 +100,9 @@ class CheckVerdict:
             self._is_good, self._row, self._row_began = is_good, 0, now
         self._row += 1
         self.patience = 0.0
-        if is_good:
+        if self.status == "starting" and not self._backoff:
+            self.status = result
+        elif is_good:
             self._improve(result, now)
         elif self._row >= self._fall:
             if self._backoff and self.status in {"passing", "warning"}:
@@ -270,7 +274,7 @@ class CheckRunner:
             fall=plan.fall,
             warn=plan.warn,
             status=chart.admit(plan.name),
-            backoff=not plan.consul,
+            consul=plan.consul,
         )
         self._critical_since: float | None = None
         # The longest patience that was reported since then.

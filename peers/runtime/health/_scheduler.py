@@ -2,7 +2,7 @@
 
 import json
 import random
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -95,11 +95,6 @@ _Subject = tuple[str, str]
 
 class CheckOwner(LocalRegistry, Protocol):
     """The peer that has registered the instances."""
-
-    @property
-    def name(self) -> str:
-        """Its name in the mesh."""
-        ...
 
     @property
     def host(self) -> str:
@@ -354,6 +349,19 @@ class _KnownIn(NamedTuple):
 
     known: LocalRegistry
     namespace: str
+
+    @property
+    def name(self) -> str:
+        return self.known.name
+
+    def instances(self, namespace: str = "") -> Iterable[Instance]:
+        return self.known.instances(self.namespace)
+
+    def node_checks(self) -> Iterable[Instance]:
+        return self.known.node_checks()
+
+    def fault_of(self, peer: str) -> str:
+        return self.known.fault_of(peer)
 
     def lookup(self, service: str) -> Lookup:
         return self.known.lookup(full_name(service, self.namespace))

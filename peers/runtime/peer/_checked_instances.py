@@ -1,13 +1,15 @@
 """This peer's own instances, as its health checks see and change them."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from gossamer.gossip import Gossip
-from gossamer.peers.model import CheckState, Instance, KnownStatus, Lookup
+from gossamer.peers.model import CheckState, Instance, KnownStatus, Lookup, split_name
 from gossamer.peers.runtime.health import gravest
 from gossamer.peers.state.registry import Registry
 
 from ._lifecycle import Lifecycle
+
+_NODE_CHECKS = "consul-nodes/check"
 
 
 class CheckedInstances:
@@ -39,6 +41,28 @@ class CheckedInstances:
     def look_at(self, service: str, id: str) -> Instance | None:
         """Return a known instance of any peer and status; otherwise None."""
         return self._registry.find(service, id)
+
+    def instances(self, namespace: str = "") -> Iterable[Instance]:
+        """Return all instances of a namespace."""
+        for service in self._registry.snapshots:
+            if split_name(service)[0] == namespace:
+                yield from self._registry.lookup(service, all=True, portless=True)
+
+    def node_checks(self) -> Iterable[Instance]:
+        """Return the instances that stand for the checks of Consul's nodes."""
+        if not self._registry.knows(_NODE_CHECKS):
+            return ()
+        return self._registry.lookup(_NODE_CHECKS, all=True, portless=True)
+
+    def fault_of(self, peer: str) -> str:
+        """Return why a peer is out of service; empty if it serves, or is unknown."""
+        member = self._gossip.members.get(peer)
+        if member is not None and member.status.label == "dead":
+            return f"peer {peer} is dead"
+        is_known = member is not None or peer == self.name
+        if is_known and self._registry.maintenances[peer] is not None:
+            return f"peer {peer} is in maintenance"
+        return ""
 
     def report(
         self, service: str, id: str, status: KnownStatus, checks: Sequence[CheckState]

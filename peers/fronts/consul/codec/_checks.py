@@ -32,13 +32,13 @@ _KINDS: Mapping[str, Mapping[str, str]] = {
     "grpc": {**_TLS, "grpcusetls": "tls"},
     "script": _TIMED,
     "h2ping": _TLS,
-    "alias": {},
+    "alias": {"aliasnode": "consul_node"},
 }
 _OTHER_NAMES = {"args": "script", "scriptargs": "script", "aliasservice": "alias"}
 # `namespaces_in` reads the namespace.
 _KNOWN = {
     *_KINDS, *(field for fields in _KINDS.values() for field in fields),
-    "aliasnode", "checkid", "deregistercriticalserviceafter", "disableredirects",
+    "checkid", "deregistercriticalserviceafter", "disableredirects",
     "dockercontainerid", "h2pingusetls", "id", "name", "namespace", "notes", "outputmaxsize",
     "partition", "proxygrpc", "proxyhttp", "serviceid", "shell", "status", "token",
 }  # fmt: skip
@@ -50,6 +50,8 @@ _TINY = re.compile(r"([0-9]{1,20}(?:\.[0-9]{0,20})?)(ns|[uµμ]s)")
 _LEAST = {"interval": 1.0, "deregistercriticalserviceafter": 60.0}
 _SHORTEST = 0.01
 _TIMEOUT = "10s"
+# Go writes these headers itself.
+_FRAMING = ("content-length", "transfer-encoding")
 # Go connects to its own host if an address has no host, or that of all interfaces.
 _NO_HOST = re.compile(r"(?i)(https?://(?:[^/@]*@)?|)(0\.0\.0\.0|\[::\]|(?=:[0-9]))(?=[:/?]|$)")
 
@@ -74,6 +76,8 @@ def read_check(fields: Fields, names: Mapping[Any, Any], *, may_leave: bool = Tr
     for field in given.keys() - _KNOWN:
         raise BadInput("checks", f"peers cannot run a check with {shorten(field)!r}")
     check_texts(given, "http", "udp", "h2ping", "alias", "aliasnode", "dockercontainerid")
+    if "aliasnode" in given:
+        given.setdefault("alias", "")
     kinds = [each for each in _KINDS if each in given]
     if not kinds:
         raise BadInput("checks", "Invalid check: TTL must be > 0 for TTL checks")
@@ -91,8 +95,7 @@ def read_check(fields: Fields, names: Mapping[Any, Any], *, may_leave: bool = Tr
     if "headers" in check:
         check["headers"] = _headers(check["headers"])
     if kind == "alias":
-        service = names.get(given[kind], given[kind])
-        check[kind] = service if service == given[kind] else f"{service}/{given[kind]}"
+        check |= _alias(given[kind], names, is_here="aliasnode" not in given)
     elif kind == "script" and "dockercontainerid" in given:
         check[kind] = ["docker", "exec", "--", given["dockercontainerid"], *as_list(given[kind])]
     elif kind not in {"ttl", "script"}:
@@ -107,6 +110,13 @@ def read_check(fields: Fields, names: Mapping[Any, Any], *, may_leave: bool = Tr
         if "disableredirects" not in given:
             check["redirects"] = "any" if may_leave else "host"
     return check
+
+
+def _alias(id: str, names: Mapping[Any, Any], *, is_here: bool) -> Fields:
+    """Return the target of an alias; at this peer it may also be the name of a service."""
+    service = names.get(id, id)
+    otherwise = "" if not is_here else service if service == id else f"{service}/{id}"
+    return {"alias": otherwise, **({"consul_id": id} if id else {})}
 
 
 def _duration(field: str, value: object) -> object:
@@ -134,7 +144,7 @@ def _with_host(target: object) -> object:
     found = _NO_HOST.match(target)
     if found is None:
         return target
-    host = "[::1]" if found[2] == "[::]" else "127.0.0.1"
+    host = "localhost" if found[2] == "[::]" else "127.0.0.1"
     return f"{found[1]}{host}{target[found.end() :]}"
 
 
@@ -142,5 +152,6 @@ def _headers(value: object) -> dict[str, str]:
     if isinstance(value, dict):
         lists = {name: as_list(texts) for name, texts in value.items()}
         if all(isinstance(each, str) for texts in lists.values() for each in texts):
-            return {name: ", ".join(texts) for name, texts in lists.items() if texts}
+            sent = (name for name in lists if lists[name] and name.lower() not in _FRAMING)
+            return {name: ", ".join(lists[name]) for name in sent}
     raise BadInput("checks", 'header must be names with lists of texts, as in {"Accept": ["a"]}')

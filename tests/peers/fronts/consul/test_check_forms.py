@@ -10,7 +10,8 @@ import trio
 from real.http_services import HttpService, http_services
 from samples.certificates import certificate_for
 from trio.testing import MockClock
-from vendors.consul import Client
+from vendors.consul import Client, open_client
+from virtual.whole_peers import Town
 
 from gossamer.peers import BadInput, Peer
 from gossamer.peers.fronts.consul.codec import read_check, read_fields
@@ -53,7 +54,7 @@ def web() -> Iterator[HttpService]:
         ({**TCP, "TCP": ":1"}, TCP),
         ({**TCP, "TCP": "0.0.0.0:1"}, TCP),
         (http("http://0.0.0.0/a b", TCP="a:1"), http("http://127.0.0.1/a%20b")),
-        (http("https://me@[::]:1?a"), http("https://me@[::1]:1?a")),
+        (http("https://me@[::]:1?a"), http("https://me@localhost:1?a")),
     ],
 )
 def test_forms_of_a_check_mean_the_same(check: dict[str, Any], same: dict[str, Any]) -> None:
@@ -92,9 +93,47 @@ async def test_a_pass_counts_at_once_after_many_failures(
 
 def test_failures_are_counted_at_the_interval() -> None:
     """So `FailuresBeforeCritical` tolerates as long an outage as at an agent."""
-    verdict = CheckVerdict(rise=1, fall=3, status="passing", backoff=False)
+    verdict = CheckVerdict(rise=1, fall=3, status="passing", consul=True)
     verdict.apply_result("critical", 0.0)
     assert verdict.pause(10.0, is_awaited=False) == 10.0
+
+
+def test_the_first_result_decides_whatever_the_thresholds() -> None:
+    verdict = CheckVerdict(rise=3, fall=3, consul=True)
+    verdict.apply_result("passing", 0.0)
+    assert verdict.status == "passing"
+
+
+async def test_an_alias_finds_a_service_that_comes_later(
+    client: Client, autojump_clock: MockClock
+) -> None:
+    await client.register(Name="web", Port=80, Check={"AliasService": "db-1"})
+    await trio.sleep(1)
+    assert await client.passing("web") == []
+    await client.register(Name="db", ID="db-1", Port=81)
+    await trio.sleep(3)
+    assert await client.passing("web") == ["web"]
+
+
+async def test_an_alias_follows_another_node(
+    town: Town, client: Client, autojump_clock: MockClock
+) -> None:
+    """The service with the same id at this peer does not count."""
+    await client.register(Name="db", ID="db-1", Port=81)
+    checks = [{"AliasNode": "p2"}, {"AliasNode": "p2", "AliasService": "db-1"}]
+
+    async def statuses() -> list[str]:
+        await trio.sleep(3)
+        return [each["Status"] for each in await client.read("health/checks/web")]
+
+    async with open_client(await town.start(2)) as other:
+        await other.register(
+            Name="db", ID="db-1", Port=82, Check={"TTL": "1m", "Status": "warning"}
+        )
+        await client.register(Name="web", Port=80, Checks=checks)
+        assert await statuses() == ["passing", "warning"]
+        await other.done("agent/maintenance?enable=true")
+        assert await statuses() == ["critical", "critical"]
 
 
 @pytest.mark.parametrize("check", [http("localhost:80/health"), {**TCP, "TCP": "localhost"}])

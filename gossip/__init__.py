@@ -15,6 +15,7 @@ from .state import (
     VERSION_LIMIT as VERSION_LIMIT,
     Address as Address,
     AddressShared as AddressShared,
+    Answered as Answered,
     Capability as Capability,
     Capacity as Capacity,
     ClockDiffers as ClockDiffers,
@@ -139,6 +140,7 @@ if TYPE_CHECKING:
     from .join import SplitFailure as SplitFailure, SplitProgress as SplitProgress
     from .messages import MARK_SIZE as MARK_SIZE
     from .replication import RecordTooLarge as RecordTooLarge, WriteAck as WriteAck
+    from .sync import QuestionCall as QuestionCall
 else:
     # Imported on use: a program that only asks a peer needs the types above, and no protocol.
     _HOMES = {
@@ -149,6 +151,7 @@ else:
         "messages": "MARK_SIZE",
         "join": "SplitProgress SplitFailure",
         "replication": "WriteAck RecordTooLarge",
+        "sync": "QuestionCall",
         "envelope": (
             "FINGERPRINT_SIZE KEY_ID_MOST PLAIN PROOF_SIZE RING_LIMIT SECRET_SIZE Key KeyRing "
             "Seal check_key_id describe_key key_label"

@@ -32,7 +32,15 @@ from .membership import (
 )
 from .paths import OutOfReach, PathFaults, SelfReachability
 from .replication import AbsentOwners, HeartbeatForwarder, LocalState, Replicas, WriteAcks
-from .sync import AntiEntropy, ContactPings, Exchanges, Fetches, MissingParts, SyncContext
+from .sync import (
+    AntiEntropy,
+    ContactPings,
+    Exchanges,
+    Fetches,
+    MissingParts,
+    Questions,
+    SyncContext,
+)
 from .util import PROTOCOL, Metric, gauge, measured
 
 _STATISTICS = (
@@ -115,6 +123,7 @@ class Components:
             context, self.handshake, mesh_ids, self.seeds, self.visits, now
         )
         self.orders = SplitOrders(context, mesh_ids, self.seeds)
+        self.questions = Questions(context)
         sync_context = SyncContext(
             self.handshake,
             self.admission,
@@ -123,6 +132,7 @@ class Components:
             self.local_state,
             self.replicas,
             self.orders,
+            self.questions,
         )
         self.exchanges = Exchanges(context, sync_context, now)
         self.contacts = ContactPings(context, self.broadcaster, self.seeds)

@@ -26,6 +26,7 @@ from .state import (
     PartingOrdered,
     Reason,
 )
+from .sync import Answerer, QuestionCall
 from .util import GossipConfig, Metric, by_key
 
 
@@ -454,6 +455,14 @@ class Gossip:
         return self._components.write_acks.ask(
             self._components.local_state.part.version, wanted, now
         )
+
+    def ask(self, member: Member, question: bytes, deadline: float) -> QuestionCall:
+        """Send a question to a member's `answerer`; `Answered` follows when the call has ended."""
+        return self._components.questions.ask(member, question, deadline)
+
+    def answer_with(self, answerer: Answerer) -> None:
+        """Have `answerer` answer the questions of members; it may act on this core."""
+        self._components.questions.answerer = answerer
 
     def accept(self, sender: Address, now: float) -> Exchange:
         """Return the exchange for a stream that `sender` has opened."""

@@ -33,6 +33,7 @@ def enter_new_mesh(before: Components, order: PartingOrdered, now: float) -> Com
     after = Components(new, mesh_ids, EarlierMesh(seeds=[*seeds]), now)
     after.seeds.companions.update(order.members.values())
     after.local_state.go_on(before.local_state, now)
+    after.questions.answerer = before.questions.answerer
     after.splits.resume(before.splits, now)
     _forget_others(old, new, order, now)
     after.joining.go_on(now)

@@ -36,7 +36,7 @@ ProbeResult = Literal["alive", "gone", "silence"]
 REFUSAL = "refused"
 """The driver's reason when the other host refused the stream: no process listens on that port."""
 
-Purpose = Literal["join", "heal", "repair", "fetch", "probe", "part", "inbound"]
+Purpose = Literal["join", "heal", "repair", "fetch", "probe", "part", "question", "inbound"]
 
 FRAME_LIMIT = 1024 * 1024
 # A peer of another cluster, or with another key or version, gets an answer:

@@ -11,7 +11,7 @@ The following is frozen, so that peers of different versions understand each oth
                update replaces all earlier ones of that origin and kind
     entries    kinds 1, 3 and 4, and the items of each (_updates.py); 0 and 2 are not entries,
                3 and 4 are not updates, and a kind from 5 on may become either
-    frames     kinds 0 to 16, and the items of each (_frames.py)
+    frames     kinds 0 to 18, and the items of each (_frames.py)
     records    see peers/state/records/_record_format.py
 
 The items that may be missing behind those of the first version (in pings, acks, OPEN, HELLO and
@@ -76,6 +76,7 @@ from ._frames import (
     SEED_TEXT_LIMIT as SEED_TEXT_LIMIT,
     SEEDS_TOLD as SEEDS_TOLD,
     Another as Another,
+    Answer as Answer,
     Ask as Ask,
     Busy as Busy,
     Denial as Denial,
@@ -93,6 +94,7 @@ from ._frames import (
     Open as Open,
     Order as Order,
     PartEntries as PartEntries,
+    Question as Question,
     StreamAck as StreamAck,
     StreamProbe as StreamProbe,
     Want as Want,

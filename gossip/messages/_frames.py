@@ -44,6 +44,7 @@ SEED_TEXT_LIMIT = 300
 """Limit for the text of a seed, in bytes; longer ones are cut."""
 _MEETING_LIMIT = (1 << 64) - 1
 _LOST_MOST = 20_000
+_QUESTION_SIZE = 768 * 1024
 
 
 @slotted
@@ -342,9 +343,33 @@ class Obeyed:
         return [16, self.seeds]
 
 
+@slotted
+class Question:
+    """[17, bytes]: a question for a layer above the core; it is sent in place of ASK."""
+
+    KIND: ClassVar[int] = 17
+    data: bytes
+
+    def items(self) -> list[object]:
+        """Return the items on the wire."""
+        return [17, self.data]
+
+
+@slotted
+class Answer:
+    """[18, bytes]: the answer of that layer."""
+
+    KIND: ClassVar[int] = 18
+    data: bytes
+
+    def items(self) -> list[object]:
+        """Return the items on the wire."""
+        return [18, self.data]
+
+
 Frame = (
     StreamProbe | StreamAck | Another | Open | Busy | Hello | Members | Heads | Want | PartEntries
-    | Done | EpochRefused | Foreign | Ask | Denied | Order | Obeyed
+    | Done | EpochRefused | Foreign | Ask | Denied | Order | Obeyed | Question | Answer
 )  # fmt: skip
 
 
@@ -458,6 +483,8 @@ _READERS: dict[int, tuple[int, Callable[[list[object]], Frame]]] = {
     Denied.KIND: (2, _denied),
     Order.KIND: (3, _order),
     Obeyed.KIND: (1, _obeyed),
+    Question.KIND: (1, lambda items: Question(blob(items[0], _QUESTION_SIZE))),
+    Answer.KIND: (1, lambda items: Answer(blob(items[0], _QUESTION_SIZE))),
 }
 LAST_KIND = max(_READERS)
 """Frames of higher kinds are from a later version."""

@@ -14,6 +14,7 @@ from ._address import (
 from ._events import (
     NEVER_PARTED as NEVER_PARTED,
     AddressShared as AddressShared,
+    Answered as Answered,
     ClockDiffers as ClockDiffers,
     ClockRefused as ClockRefused,
     ConditionChanged as ConditionChanged,

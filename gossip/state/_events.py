@@ -425,6 +425,11 @@ class LeasesRenewed:
 
 
 @slotted
+class Answered:
+    """A call from `Gossip.ask` has finished, with or without an answer."""
+
+
+@slotted
 class RenewalsHeard:
     """An owner renewed the leases with these marks, for which this peer forwarded heartbeats."""
 
@@ -477,4 +482,5 @@ Event = (
     | LeaveCompleted
     | LeasesRenewed
     | RenewalsHeard
+    | Answered
 )

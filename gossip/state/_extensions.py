@@ -45,6 +45,8 @@ class Capability(IntFlag):
     """The peer can be moved to a mesh of its own by an order."""
     LARGE_INSTANCES = 8
     """The peer shows instances that exceed the limits of the first families of records."""
+    COMPARE_AND_SET = 16
+    """The peer knows the frames of questions, and decides about conditional writes of keys."""
 
 
 class MemberFlags(IntFlag):

@@ -4,3 +4,4 @@ from ._anti_entropy import AntiEntropy as AntiEntropy, ContactPings as ContactPi
 from ._fetches import Fetches as Fetches, MissingParts as MissingParts
 from ._open_exchanges import SILENCE as SILENCE, Exchanges as Exchanges, explain as explain
 from ._push_pull import SyncContext as SyncContext, SyncExchange as SyncExchange
+from ._questions import Answerer as Answerer, QuestionCall as QuestionCall, Questions as Questions

@@ -53,6 +53,7 @@ from gossamer.gossip.messages import (
     Order,
     PartEntries,
     PingFlags,
+    Question,
     StreamAck,
     StreamProbe,
     Want,
@@ -62,6 +63,7 @@ from gossamer.gossip.state import Address, Member, decode_member_update
 from gossamer.gossip.util import Malformed, blob, frozen
 
 from ._member_lists import MemberExchange
+from ._questions import Questions
 from ._state_diff import HeadComparison, HeadTable, PartExchange, parse_heads
 
 
@@ -88,6 +90,7 @@ class SyncContext:
     own: LocalState
     replicas: Replicas
     orders: SplitOrders
+    questions: Questions
 
 
 T = TypeVar("T")
@@ -406,6 +409,14 @@ class SyncExchange(Exchange):
         self._put(self._sync_context.orders.handle_order(frame, self._opener, self.greeting, now))
         self.fail(UNWELCOME, now)
 
+    def _on_question(self, frame: Question, now: float) -> None:
+        """Answer a question, which comes in place of ASK."""
+        if self._me.aside:  # a complete exchange would count as the end of the name conflict
+            self._reject(Busy(_BUSY_LEAST), now)
+            return
+        self._put(self._sync_context.questions.handle(frame, self._opener, now))
+        self._finish(now)
+
     # Ending
 
     def _on_farewell(self, _frame: Done, now: float) -> None:
@@ -471,6 +482,7 @@ _STEPS: dict[ExchangeState, dict[type[Frame], _Step]] = {
         **_AT_ANY_TIME,
         Ask: SyncExchange._on_ask,
         Order: SyncExchange._on_order,
+        Question: SyncExchange._on_question,
         **_REFUSALS,
         Done: SyncExchange._on_farewell,
     },

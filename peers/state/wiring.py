@@ -10,13 +10,13 @@ program reads none.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
-from gossamer.gossip import STRICT, Event, Gossip, PreviousLife, Quarantine
-from gossamer.peers.model import RegistryConfig
+from gossamer.gossip import STRICT, Event, Gossip, Malformed, PreviousLife, Quarantine
+from gossamer.peers.model import KEYS_ON_DISK, RegistryConfig
 from gossamer.peers.state.records import (
     KEY_NOTICE,
     KEY_VALUES,
@@ -29,6 +29,7 @@ from gossamer.peers.state.registry import OwnChange, Registry
 
 if TYPE_CHECKING:
     from gossamer.peers.state.kv import Core, KeyValueStore
+    from gossamer.peers.state.kv.compare_and_set import CompareAndSet
 
 # The store warns before this peer's quota is full. Without keys, instances and remote ops may use
 # at least three quarters of the part's records and two thirds of its size, and it warns at 80 %.
@@ -58,12 +59,14 @@ def wire_stores(
     nearly_full: Callable[[str], object] = lambda _: None,
     kv_started: Callable[[KeyValueStore], object] = lambda _: None,
     kv_lock: AbstractContextManager[object] | None = None,
+    earlier_members: Collection[str] = (),
 ) -> Stores:
     """Return the registry and the store of a core; add them to its followers.
 
     Both use `mesh` in place of the core, if you give one: it may add the records from a disk.
     `families` has the readers of further records.
     Give `kv_lock` if several threads use the store.
+    `earlier_members` are the other members that this peer's disk knows.
     """
     core, config = mesh or gossip, config or RegistryConfig()
 
@@ -83,7 +86,28 @@ def wire_stores(
         kv_started(store)
         return store
 
-    kv = LazyStore(gossip, make_store, kv_lock or nullcontext(), instances=config.instances)
+    def has_keys() -> bool:
+        lacks = any(each.code == KEYS_ON_DISK for each in gossip.reasons)
+        return registry.readiness.joined and not (lacks or registry.readiness.is_restoring())
+
+    def make_cas() -> CompareAndSet:
+        from gossamer.peers.state.kv.compare_and_set import CompareAndSet
+
+        return CompareAndSet(gossip, kv.start(), has_keys, bool(earlier_members), now)
+
+    def answer(question: bytes, when: float) -> bytes | None:
+        try:
+            return kv.compare_and_set().decider.answer_bytes(question, when)
+        except Malformed:
+            raise
+        except Exception as error:
+            quarantine.set_aside(error, "compare-and-set")
+            raise Malformed("a question that this peer cannot handle") from error
+
+    gossip.answer_with(answer)
+    kv = LazyStore(
+        gossip, make_store, make_cas, kv_lock or nullcontext(), instances=config.instances
+    )
     registry = Registry(
         core,
         wall=wall,
@@ -110,6 +134,7 @@ class LazyStore:
         self,
         gossip: Gossip,
         make: Callable[[], KeyValueStore],
+        make_cas: Callable[[], CompareAndSet],
         starting: AbstractContextManager[object],
         *,
         instances: int,
@@ -119,6 +144,8 @@ class LazyStore:
         self._make = make
         self._instances = instances
         self._store: KeyValueStore | None = None
+        self._make_cas = make_cas
+        self._cas: CompareAndSet | None = None
         self._starting = starting
 
     def start(self) -> KeyValueStore:
@@ -128,6 +155,12 @@ class LazyStore:
                 if self._store is None:
                     self._store = self._make()
         return self._store
+
+    def compare_and_set(self) -> CompareAndSet:
+        """Return the mechanism for compare-and-set, which starts with its first use."""
+        if self._cas is None:
+            self._cas = self._make_cas()
+        return self._cas
 
     @property
     def has_own(self) -> bool:
@@ -141,12 +174,15 @@ class LazyStore:
     @property
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
-        return inf if self._store is None else self._store.deadline
+        deadline = inf if self._store is None else self._store.deadline
+        return deadline if self._cas is None else min(deadline, self._cas.deadline)
 
     def tick(self, now: float) -> None:
         """As `KeyValueStore.tick`."""
         if self._store is not None:
             self._store.tick(now)
+        if self._cas is not None:
+            self._cas.tick(now)
 
     def handle_all(self, events: Sequence[Event], now: float) -> None:
         """As `KeyValueStore.handle_all`."""
@@ -154,6 +190,8 @@ class LazyStore:
             self.start()
         if self._store is not None:
             self._store.handle_all(events, now)
+        if self._cas is not None:
+            self._cas.tick(now)
 
     def restore_from_disk(self, now: float) -> None:
         """As `KeyValueStore.restore_from_disk`."""

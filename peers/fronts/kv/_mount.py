@@ -28,7 +28,7 @@ from gossamer.peers.model import (
     one_name,
     read_duration,
 )
-from gossamer.peers.model.api import Catalog, KeyValueAccess
+from gossamer.peers.model.api import Catalog, KeyValueAccess, expect_stamp
 from gossamer.peers.system.http import (
     SECURING,
     Answer,
@@ -62,7 +62,7 @@ WHY = (
     "in a partition the mesh would give a lock to both sides; use a lease of"
     " Kubernetes, etcd, Consul or a database"
 )
-ASKS_FOR_LOCK = frozenset({"acquire", "release", "cas", "session"})
+ASKS_FOR_LOCK = frozenset({"acquire", "release", "session"})
 """Parameters by which clients of other stores request a lock."""
 
 
@@ -132,6 +132,9 @@ _ENDS = (
     Parameter("ttl", "After how many seconds the key ends; you can also write 5m.", float),
     Parameter("instance", "The instance with which a key ends, as SERVICE/ID."),
 )
+_CAS = Parameter(
+    "cas", "Only if the value has this stamp in the whole mesh; with 0, only if there is none."
+)
 _IF_MATCH = Parameter("If-Match", "The ETags of which the value must have one at this peer, or *.")
 _IF_NONE_MATCH = Parameter("If-None-Match", "With *: only if the key has no value at this peer.")
 _IF_NEWER = Parameter(
@@ -180,7 +183,7 @@ class KeyValueMount:
             refusals={304: "The client has the value.", 404: "The key has no value."},
         )
         writing = Contract(
-            query=(*_ENDS, *SECURING),
+            query=(*_ENDS, _CAS, *SECURING),
             headers=(_IF_MATCH, _IF_NONE_MATCH),
             body=bytes,
             answer=KeyValueJson,
@@ -194,7 +197,7 @@ class KeyValueMount:
             refusals={404: _NO_INSTANCE, 409: _NO_DISK},
         )
         deleting = Contract(
-            query=SECURING,
+            query=(_CAS, *SECURING),
             headers=(_IF_MATCH,),
             statuses=(204,),
             refusals={404: "The key has no value.", 409: _NO_DISK, 412: _CHANGED},
@@ -300,10 +303,12 @@ class KeyValueMount:
         """Write the body as the value of a key, with its content type.
 
         Of two writes the later one wins, at whichever peers they were made. `If-Match` is checked
-        at this peer alone, and is no lock.
+        at this peer alone, and is no lock. With `cas`, one peer of the mesh decides.
         """
         key = request.parameters["key"]
         before = self._kv.stamp(key)
+        if "cas" in request.arguments:
+            return self._change_if(catalog, request, request.body)
         secured = read_securing(catalog.securing, request)
         written = self._kv.put(
             key,
@@ -341,6 +346,8 @@ class KeyValueMount:
 
     def _delete(self, catalog: Catalog, request: Request) -> Answer:
         """Delete a key."""
+        if "cas" in request.arguments:
+            return self._change_if(catalog, request, None)
         key = request.parameters["key"]
         secured = read_securing(catalog.securing, request)
         if self._kv.delete(key, stamp=_wanted(request, self._kv.stamp(key))):
@@ -357,6 +364,32 @@ class KeyValueMount:
             raise _missing(key)
 
         return Pending(refuse, abandoned=True, is_short=True)
+
+    def _change_if(self, catalog: Catalog, request: Request, value: bytes | None) -> Pending:
+        key, query = request.parameters["key"], request.arguments
+        if request.header(b"if-match") or request.header(b"if-none-match"):
+            raise HttpError(400, "Give either cas or a header If-Match, not both.", "cas")
+        expected, secured = expect_stamp(query["cas"]), read_securing(catalog.securing, request)
+        is_secured = isinstance(secured(Response(204)), Pending)
+        change = partial(self._kv.change_if, key, value, expected, holds_copy=is_secured)
+        if value is not None:
+            ttl, instance = _read_ttl(query.get("ttl")), query.get("instance")
+            change = partial(
+                change, content_type=_content_type(request), ttl=ttl, instance=instance
+            )
+
+        async def wait() -> Response:
+            written = await change()
+            if written is None:
+                raise _missing(key)
+            response = Response(204)
+            if value is not None:
+                status = 201 if expected.or_missing else 200
+                response = json_response(written.to_json(), status, headers=_stamp(written))
+            answer = secured(response)
+            return await answer.wait() if isinstance(answer, Pending) else response
+
+        return Pending(wait, abandoned=False, is_short=True)
 
     async def _send_changes(self, catalog: Catalog, prefix: str, send: Send) -> None:
         is_marked = False

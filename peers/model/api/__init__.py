@@ -17,7 +17,9 @@ from gossamer.gossip import (
     measured as measured,
 )
 
+from ._expected import CAS_WITHIN as CAS_WITHIN, Expected as Expected, expect_stamp as expect_stamp
 from ._keyword_arguments import (
+    CasFields as CasFields,
     DeregisterFields as DeregisterFields,
     EndFields as EndFields,
     OverrideFields as OverrideFields,

@@ -56,10 +56,17 @@ class PutAllFields(EndFields, _Author, total=False):
     """The keyword arguments of `kv.put_all`."""
 
 
-class ValueFields(EndFields, total=False):
+class _Typed(EndFields, total=False):
+    content_type: Annotated[str | None, "The type of the value, such as `application/json`."]
+
+
+class CasFields(_Typed, _Author, total=False):
+    """The keyword arguments of `kv.put` that go with `cas`."""
+
+
+class ValueFields(_Typed, total=False):
     """The arguments of one value, as callers over HTTP give them."""
 
-    content_type: Annotated[str | None, "The type of the value, such as `application/json`."]
     stamp: Annotated[
         str | None,
         "Write only if the value at this peer has this stamp, or if there is none and the stamp is"

@@ -209,6 +209,11 @@ def _deleted(key: str, result: bool, **_: Any) -> Sequence[str]:
     return [f"deleted the key {key}"] if result else []
 
 
+def _swapped(key: str, result: Any, **_: Any) -> Sequence[str]:
+    did = "deleted" if result and result.is_deleted else "wrote"
+    return [f"{did} the key {key}"] if result else []
+
+
 _READ_KEY = "kv:read:{key}"
 # For all keys that may be under the prefix.
 _READ_PREFIX = "kv:read:{prefix}"
@@ -229,6 +234,8 @@ KEY_VALUES: Operations = {
     # The guard asks for the scope of each key.
     "put_all": _acts(ANYONE, _wrote_all),
     "delete": _acts(_WRITE_KEY, _deleted),
+    # For fronts; programs give `cas` to `put` and `delete`.
+    "change_if": _waits(_WRITE_KEY, _swapped, late="the change of {key!r} is not decided"),
     "watch": _acts(_READ_PREFIX),
     "changed": _waits(_READ_PREFIX, late="no key under {prefix!r} has changed"),
 }

@@ -33,7 +33,8 @@ from gossamer.peers.model import (
     spelled_out,
 )
 
-from ._keyword_arguments import DeregisterFields, OverrideFields, PutAllFields, PutFields
+from ._expected import CAS_WITHIN, Expected
+from ._keyword_arguments import CasFields, DeregisterFields, OverrideFields, PutAllFields, PutFields
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -411,6 +412,25 @@ class KeyValueAccess(Protocol):
 
         `stamp` and `by` are as for `put`.
         Raises `BadInput`, `Changed` or `Unavailable`, with nothing changed.
+        """
+        ...
+
+    @spelled_out()
+    async def change_if(
+        self,
+        key: str,
+        value: bytes | str | None,
+        expected: Expected,
+        *,
+        within: float = CAS_WITHIN,
+        holds_copy: bool = False,
+        **fields: Unpack[CasFields],
+    ) -> KeyValue | None:
+        """Write a value by compare-and-set, or delete the key if it is None; return the write.
+
+        The result is None if there was nothing to delete.
+        With `holds_copy`, `securing` covers the write, although another peer may have made it.
+        Raises the errors of `put`. After `Unavailable` for `cas`, the write may have been made.
         """
         ...
 

@@ -151,6 +151,7 @@ async def build_peer(
             nearly_full=nearly_full(config.name),
             kv_started=follow_keys,
             kv_lock=Lock(),
+            earlier_members=resources.earlier.others(config.name) if resources.earlier else (),
         )
         history = EventLog(life_id, wall())
         historian = HistoryRecorder(

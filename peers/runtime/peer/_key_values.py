@@ -1,15 +1,32 @@
 """The key-value store as programs and fronts use it: `peer.kv`."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Unpack
+from typing import TYPE_CHECKING, Any, Unpack, overload
 
 import trio
 
 from gossamer.gossip import Reason
-from gossamer.peers.model import KeyValue, check_arguments, spelled_out
-from gossamer.peers.model.api import KeyValueAccess, PutAllFields, PutFields
+from gossamer.peers.model import (
+    BadInput,
+    KeyValue,
+    Unavailable,
+    check_arguments,
+    check_by,
+    check_value,
+    spelled_out,
+)
+from gossamer.peers.model.api import (
+    CAS_WITHIN,
+    CasFields,
+    Expected,
+    KeyValueAccess,
+    PutAllFields,
+    PutFields,
+    expect_stamp,
+)
+from gossamer.peers.state.wiring import LazyStore
 
 from ._lifecycle import Lifecycle
 from ._watches import KeyWatch, Watches
@@ -28,19 +45,19 @@ class KeyValues(KeyValueAccess):
 
     def __init__(
         self,
-        store: "Callable[[], KeyValueStore]",
+        store: LazyStore,
         life: Lifecycle,
         watches: Watches,
         doubts: Callable[[], tuple[Reason, ...]] = tuple,
     ) -> None:
-        self._start = store
+        self._lazy = store
         self._life = life
         self._watches = watches
         self._doubts = doubts
 
     @cached_property
     def _store(self) -> "KeyValueStore":
-        return self._start()
+        return self._lazy.start()
 
     @property
     def reasons(self) -> tuple[Reason, ...]:
@@ -81,9 +98,34 @@ class KeyValues(KeyValueAccess):
         reasons = self._doubts()
         return replace(found, reasons=reasons) if reasons else found
 
+    @overload
+    def put(
+        self, key: str, value: bytes | str, *, cas: None = None, **fields: Unpack[PutFields]
+    ) -> KeyValue: ...
+    @overload
+    def put(
+        self, key: str, value: bytes | str, *, cas: str | int, **fields: Unpack[PutFields]
+    ) -> Coroutine[Any, Any, KeyValue]: ...
     @spelled_out()
-    def put(self, key: str, value: bytes | str, **fields: Unpack[PutFields]) -> KeyValue:
+    def put(
+        self,
+        key: str,
+        value: bytes | str,
+        *,
+        cas: str | int | None = None,
+        **fields: Unpack[PutFields],
+    ) -> KeyValue | Coroutine[Any, Any, KeyValue]:
+        """Write a value, and return it with its stamp.
+
+        With `cas`, write only if the value in the whole mesh has this stamp; 0 means a new key.
+        This waits for other peers, so await the call under trio and asyncio.
+        Raises `BadInput`, `NotFound` for the instance, `TooLarge`, `Changed` for a stamp, or
+        `Unavailable`, with nothing changed; only if its `field` is `cas`, the write may be made.
+        """
         check_arguments(fields, PutFields.__annotations__)
+        if cas is not None:
+            expected = _expected(cas, fields.pop("stamp", None))
+            return self._put_if(key, value, expected, fields)
         with self._life.acting() as now:
             return self._store.put(key, value, now=now, **fields)
 
@@ -95,9 +137,83 @@ class KeyValues(KeyValueAccess):
         with self._life.acting() as now:
             return self._store.put_all(values, now=now, **fields)
 
-    def delete(self, key: str, *, stamp: str | None = None, by: str | None = None) -> bool:
+    @overload
+    def delete(
+        self, key: str, *, stamp: str | None = None, by: str | None = None, cas: None = None
+    ) -> bool: ...
+    @overload
+    def delete(
+        self, key: str, *, by: str | None = None, cas: str | int
+    ) -> Coroutine[Any, Any, bool]: ...
+    def delete(
+        self,
+        key: str,
+        *,
+        stamp: str | None = None,
+        by: str | None = None,
+        cas: str | int | None = None,
+    ) -> bool | Coroutine[Any, Any, bool]:
+        """Delete a key; return whether it had a value.
+
+        `stamp`, `by`, `cas` and the errors are as for `put`.
+        """
+        if cas is not None:
+            return self._delete_if(key, _expected(cas, stamp), by)
         with self._life.acting() as now:
             return self._store.delete(key, stamp=stamp, by=by, now=now)
+
+    async def _put_if(
+        self, key: str, value: bytes | str, expected: Expected, fields: CasFields
+    ) -> KeyValue:
+        if value is None:  # it would delete the key
+            check_value(value)
+        written = await self.change_if(key, value, expected, **fields)
+        assert written is not None, "only a deletion can have nothing to do"
+        return written
+
+    async def _delete_if(self, key: str, expected: Expected, by: str | None) -> bool:
+        return await self.change_if(key, None, expected, by=by) is not None
+
+    @spelled_out()
+    async def change_if(
+        self,
+        key: str,
+        value: bytes | str | None,
+        expected: Expected,
+        *,
+        within: float = CAS_WITHIN,
+        holds_copy: bool = False,
+        **fields: Unpack[CasFields],
+    ) -> KeyValue | None:
+        await trio.lowlevel.checkpoint()
+        finished = trio.Event()
+        with self._life.acting() as now:
+            change = self._store.checked(
+                key,
+                value,
+                content_type=fields.get("content_type"),
+                ttl=fields.get("ttl"),
+                instance=fields.get("instance"),
+            )
+            by = None if fields.get("by") is None else check_by(fields.get("by"))
+            cas = self._lazy.compare_and_set()
+            self._life.when_over(cas.stop)
+            request = cas.begin(change, by, expected, within, finished.set, now)
+        try:
+            await finished.wait()
+        finally:
+            if not finished.is_set() and self._life.is_running:
+                with self._life.acting(publishes=False):
+                    cas.cancel(request)
+        if request.error is not None:
+            raise request.error
+        written = request.result
+        if written is not None and (holds_copy or self._life.disk) and self._life.is_running:
+            with self._life.acting(publishes=False) as now:
+                has_room = self._store.hold(key, written.stamp, now)
+            if holds_copy and not has_room:
+                raise Unavailable("the change is made, but this peer is full", field="durable")
+        return written
 
     def _delete_unseen(self, prefix: str, by: str | None) -> None:
         with self._life.acting() as now:
@@ -127,3 +243,9 @@ class KeyValues(KeyValueAccess):
 
     def _state(self, key: str) -> KeyValue:
         return self._doubt(self._store.state(key))
+
+
+def _expected(cas: str | int, stamp: str | None) -> Expected:
+    if stamp is not None:
+        raise BadInput("cas", "give either cas or stamp, not both")
+    return expect_stamp(cas)

@@ -206,7 +206,8 @@ class Lifecycle:
 
     def when_over(self, callback: Callable[[], None]) -> None:
         """Call a function when the life is aborted or has ended, perhaps twice."""
-        self._at_end.append(callback)
+        if callback not in self._at_end:
+            self._at_end.append(callback)
 
     def when_leaving(self, callback: Callable[[float], None]) -> None:
         """Call a function with the time when the peer leaves, while it can still publish."""

@@ -243,7 +243,7 @@ class Peer(Lookups, Actions):
     @property
     def kv(self) -> KeyValues:
         """The key-value store, which all peers of the mesh share."""
-        return KeyValues(self._kv.start, self._life, self._watches, lambda: self._reasons)
+        return KeyValues(self._kv, self._life, self._watches, lambda: self._reasons)
 
     def reload(self) -> None:
         """Read the files with tokens and certificates for HTTP again.

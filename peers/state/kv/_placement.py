@@ -26,7 +26,7 @@ from math import inf
 from gossamer.gossip import Capacity, RecordTooLarge, Status
 from gossamer.peers.state.records import KEY_VALUES, Deadlines, MemberFromDisk, family_of
 
-from ._chunks import chunk_key
+from ._chunks import CHUNKS, chunk_key
 from ._disk_notices import DegradedKeyReasons
 from ._eviction import Core, Eviction, RecordAges
 from ._keyspace import Keyspace
@@ -163,6 +163,18 @@ class Placement:
         self.claim(chunk, data, now)
         self._later.set(chunk, now + _OFFERED_FOR)
 
+    def hold(self, record: str, now: float) -> bool:
+        """Have a write of another peer in this peer's part too, for a limited time.
+
+        Return False if there is no room for it.
+        """
+        data = self._keyspace.wanted(record)
+        if data is None:
+            return True  # later writes have replaced it
+        self.claim(record, data, now)
+        self._later.set(record, now + _OFFERED_FOR)
+        return record in self._history_records.part.records
+
     def review(self, member: str, now: float) -> None:
         """Check all records in a member's part, since it has come or gone."""
         self._places.clear()
@@ -230,14 +242,15 @@ class Placement:
         if data is None or living:
             self._unplaced.pop(record, None)
         if data is None:
-            if me in holders and record in self._later:
+            if me in holders and record in self._later and family_of(record) == CHUNKS:
                 return  # it is on offer
             self._later.discard(record)
             if me in holders:
                 self._mesh.withdraw(record, now)
         elif me in living:
             mine = self._claim_of(me, record)
-            if not mine[0] and any(self._claim_of(name, record) > mine for name in living):
+            is_held = mine[0] or (record in self._later and family_of(record) == FAMILY)
+            if not is_held and any(self._claim_of(name, record) > mine for name in living):
                 self._mesh.withdraw(record, now)
         elif living:
             self._later.discard(record)

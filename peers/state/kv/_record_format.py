@@ -11,13 +11,14 @@ The six items are frozen; a later version adds items behind them, and peers repl
 unchanged.
 A value above 4 KiB has the form 2: instead of its bytes, the record has their number and the
 concatenated digests of its chunks; see `_chunks.py`.
-The tail has four items; null items at its end are omitted:
+The tail has five items; null items at its end are omitted:
 
 - the digest of a commit marker. Writes that were made together share a marker, which is a chunk
   that is published after them, and none of them counts before it arrives;
 - the causal context: a version vector as in Dynamo, with stamps for counters (`make_context`);
 - the concatenated ids of known conflicts that must stay conflicts;
-- the instance that the key ends with, as SERVICE/ID, see `_ephemeral.py`.
+- the instance that the key ends with, as SERVICE/ID, see `_ephemeral.py`;
+- the id of the request, if a compare-and-set made the write, see `_decider.py`.
 
 A deletion may have a time to live too. Its stamp is just above the write that it ends, and the key
 counts as deleted at the end of the time to live.
@@ -146,6 +147,7 @@ def draft(
 FAMILY = "v"
 _ITEMS = 6
 _ID_BYTES = 16
+REQUEST_BYTES = 12
 _ID = re.compile(rf"[0-9a-f]{{{2 * _ID_BYTES}}}")
 # Larger values would delay the changes of small records.
 INLINE_BYTES = 4096
@@ -183,6 +185,8 @@ class Write:
     """The ids of conflicts that stay conflicts, although its writer had seen them."""
     instance: str = field(compare=False, default="")
     """The instance that the key ends with, as SERVICE/ID."""
+    request: bytes = field(compare=False, default=b"", repr=False)
+    """The id of the compare-and-set that made it; empty for a plain write."""
 
     @property
     def written_ms(self) -> int:
@@ -246,15 +250,15 @@ def make_write(
     context: bytes = b"",
     kept_conflicts: Iterable[str] = (),
     instance: str = "",
+    request: bytes = b"",
 ) -> Write:
     """Return a new write; without a value it is a deletion."""
     form = FORM
     shown: object = value
     if value is not None and len(value) > INLINE_BYTES:
         form, shown = _LARGE_FORM, [len(value), bytes.fromhex("".join(digests(value)))]
-    tail = [
-        each or None for each in (bytes.fromhex(commit), context, _joined(kept_conflicts), instance)
-    ]
+    given = bytes.fromhex(commit), context, _joined(kept_conflicts), instance, request
+    tail = [each or None for each in given]
     while tail and tail[-1] is None:
         del tail[-1]
     data = encode([form, bytes.fromhex(base), by, content_type, shown, ttl_ms, *tail])
@@ -304,6 +308,7 @@ def read_write(id: str, data: bytes) -> Write:
         context=items.context,
         kept_conflicts=tuple(_split(items.kept_conflicts.hex(), 2 * _ID_BYTES)),
         instance=items.instance,
+        request=items.request,
     )
 
 
@@ -359,6 +364,7 @@ class _Items(NamedTuple):
     context: bytes
     kept_conflicts: bytes
     instance: str
+    request: bytes
 
 
 # Cached, since a new write is read several times: for the store, the history and the answer.
@@ -393,10 +399,12 @@ def _items(data: bytes) -> _Items:
     return _Items(base, by, content_type, value, ttl_ms, *_tail(items[_ITEMS:]))
 
 
-def _tail(items: list[object]) -> tuple[bytes, bytes, bytes, str]:
-    """Return the digest of the commit marker, the context, the kept conflicts and the instance."""
-    given: list[object] = [each or b"" for each in (*items, None, None, None, None)]
-    commit, context, kept_conflicts, instance, *_ = given
+def _tail(items: list[object]) -> tuple[bytes, bytes, bytes, str, bytes]:
+    """Return the commit marker, the context, the kept conflicts, the instance and the request."""
+    given: list[object] = [each or b"" for each in (*items, None, None, None, None, None)]
+    commit, context, kept_conflicts, instance, request, *_ = given
+    if type(request) is not bytes or len(request) != REQUEST_BYTES:
+        request = b""  # earlier versions accept any item here, and all must keep the same writes
     if type(commit) is not bytes or len(commit) not in {0, DIGEST_BYTES}:
         raise RecordRefused("the commit marker of a write is not a digest")
     if type(context) is not bytes or not is_context(context):
@@ -406,10 +414,10 @@ def _tail(items: list[object]) -> tuple[bytes, bytes, bytes, str]:
     ):
         raise RecordRefused("the conflicts that a write keeps are not ids")
     if instance == b"":
-        return commit, context, kept_conflicts, ""
+        return commit, context, kept_conflicts, "", request
     if type(instance) is not str or instance.count("/") not in {1, 2}:
         raise RecordRefused("the instance of a key is invalid")
-    return commit, context, kept_conflicts, instance
+    return commit, context, kept_conflicts, instance, request
 
 
 def _large(value: object) -> _Large:

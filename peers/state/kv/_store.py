@@ -7,9 +7,11 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from math import inf
+from typing import NamedTuple
 
 from gossamer.gossip import (
     STRICT,
+    BoundedMap,
     Event,
     Kind,
     MemberFailed,
@@ -100,6 +102,18 @@ _REPORT_EVERY = 60.0
 # In seconds, until a returned value has reached all peers. Then the first peer handles it, and
 # each further one a second later, if it is still there.
 _RETURNED_FOR = 1.0
+DECIDED_MOST = 8192
+"""The number of requests for compare-and-set whose writes a peer remembers."""
+# In milliseconds. Peers drop deletions and expired values at different times, but not this early.
+_ENDED_MS = 60_000
+
+
+class Decided(NamedTuple):
+    """The write of a compare-and-set."""
+
+    id: str
+    is_contested: bool
+    """Whether this peer had the write of another one by then, and neither had seen the other."""
 
 
 class KeyValueStore:
@@ -144,6 +158,8 @@ class KeyValueStore:
         # Keys that were unknown here, and returned from the disk of another peer.
         self._returned: Deadlines[str] = Deadlines()
         self._repeated: NoopDeletions | None = None
+        self.decided = BoundedMap[bytes, Decided](DECIDED_MOST)
+        """By the id of a request for compare-and-set: its write, whichever peer made it."""
         self._reported = 0
         self._reports_at = now
 
@@ -330,6 +346,60 @@ class KeyValueStore:
         if wanted is not None and wanted != self._keyspace.stamp(key):
             raise Changed("the value has changed since then: read the key again", field="stamp")
 
+    # Compare-and-set
+
+    def checked(
+        self,
+        key: str,
+        value: bytes | str | None,
+        *,
+        content_type: str | None = None,
+        ttl: float | None = None,
+        instance: Instance | str | None = None,
+    ) -> Draft:
+        """Return a change without making it; None deletes. Raises the errors of `put`."""
+        most = self._config.kv_value_bytes
+        wanted = self._spelled(draft(key, value, most, content_type, ttl, instance))
+        self._writer.check_capacity([wanted])
+        if wanted.instance:
+            self._ephemeral.registered_ms(wanted.instance)
+        return wanted
+
+    def write_decided(self, change: Draft, by: str, request: bytes, now: float) -> None:
+        """Make the change of a compare-and-set, which `decided` then has."""
+        wanted = self._spelled(change)
+        self._writer.check_capacity([wanted])
+        self._writer.write([wanted], by, now, request)
+
+    def latest(self, key: str, now: float) -> str:
+        """Return the id of a key's latest write, also of a recent deletion; empty if none."""
+        time_ms = self._mesh.clock.time(now)
+        for write in self._keyspace.history(self._keyspace.spellings(key)[0])[:1]:
+            ended = write.over_since(time_ms)
+            if ended is None or time_ms < ended + _ENDED_MS:
+                return write.id
+        return ""
+
+    def name_of(self, key: str) -> str:
+        """Return the name that users see for the key of a change."""
+        return self._keyspace.name_of(key)
+
+    def hold(self, key: str, stamp: str, now: float) -> bool:
+        """Copy a write into this peer's part, which can be secured; False if there is no room."""
+        return self._placement.hold(record_key(self._keyspace.spellings(key)[0], stamp), now)
+
+    def _note_decided(self, key: str, write: Write) -> None:
+        known = self.decided.get(write.request)
+        if known is not None and known.id >= write.id:
+            return
+        is_contested = any(
+            each.request not in (b"", write.request)
+            and not (each.replaces(write) or write.replaces(each))
+            and each.id not in write.kept_conflicts
+            for each in self._keyspace.history(key)
+        )
+        self.decided.keep(write.request, Decided(write.id, is_contested))
+
     # Calls of the registry and the driver
 
     def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
@@ -455,6 +525,8 @@ class KeyValueStore:
             write = with_content(write, (chunks[each] for each in write.chunks))
         if self._repeated is not None:
             self._repeated.check(key, write, now)
+        if write.request:
+            self._note_decided(key, write)
         for gone in self._keyspace.add(key, write, self._mesh.clock.time(now)):
             self._drop(gone, now)
 

@@ -97,8 +97,13 @@ class Writer:
         # Several writes together also need a commit marker.
         return Capacity(records + (records > 1), size)
 
-    def write(self, drafts: Sequence[Draft], by: str | None, now: float) -> list[KeyValue]:
-        """Publish writes: first their chunks, then the writes, then their commit marker."""
+    def write(
+        self, drafts: Sequence[Draft], by: str | None, now: float, request: bytes = b""
+    ) -> list[KeyValue]:
+        """Publish writes: first their chunks, then the writes, then their commit marker.
+
+        `request` is the id of a compare-and-set.
+        """
         me = self._mesh.name
         by = me if by is None else check_by(by)
         commit = f"{me}\n{self.stamps.next(0, now)}".encode() if len(drafts) > 1 else b""
@@ -111,7 +116,7 @@ class Writer:
             for write in self._keyspace.history(each.key)[:1]
         ]
         for each in drafts:
-            write = self._make(each, by, digest, now)
+            write = self._make(each, by, digest, now, request)
             self.first_stamp = min(self.first_stamp, write.stamp)
             if write.chunks:
                 chunks = split_into_chunks(each.value or b"")
@@ -153,7 +158,7 @@ class Writer:
         """Return the write of a deletion, without publishing it."""
         return self._make(deletion, self._mesh.name if by is None else check_by(by), "", now)
 
-    def _make(self, draft: Draft, by: str, commit: str, now: float) -> Write:
+    def _make(self, draft: Draft, by: str, commit: str, now: float, request: bytes = b"") -> Write:
         history = self._keyspace.history(draft.key)
         known = history[0].stamp if history else 0
         if draft.instance:
@@ -169,6 +174,7 @@ class Writer:
             context=make_context(self._mesh.name, ((each.context, each.stamp) for each in history)),
             kept_conflicts=self._keyspace.open_conflicts(draft.key, self._mesh.clock.time(now)),
             instance=draft.instance,
+            request=request,
         )
 
     def _publish_all(

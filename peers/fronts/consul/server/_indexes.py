@@ -45,6 +45,13 @@ def modify_index(stamp: str) -> int:
     return (ms * _PER_MS + (counter << 8) + digest) % _LIMIT
 
 
+def stamp_of(index: int, time: float) -> int:
+    """Return the first 64 bits of the stamp of a recent write with a `ModifyIndex`."""
+    latest = int(time * 1000) * _PER_MS + _AHEAD
+    ms, rest = divmod(latest - (latest - index) % _LIMIT, _PER_MS)
+    return max(ms << 16 | rest >> 8, 1)
+
+
 class Version(NamedTuple):
     """The state of an answer."""
 

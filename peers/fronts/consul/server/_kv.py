@@ -17,8 +17,8 @@ from zlib import crc32
 import trio
 
 from gossamer.peers.fronts.consul.codec import flags_of, shown_key, stored_key, value_type
-from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, KeyValue, one_name
-from gossamer.peers.model.api import Catalog, KeyValueAccess
+from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, Changed, KeyValue, one_name
+from gossamer.peers.model.api import Catalog, Expected, KeyValueAccess
 from gossamer.peers.system.http import (
     Answer,
     Headers,
@@ -33,14 +33,14 @@ from gossamer.peers.system.http import (
 )
 
 from ._catalog import check_joined, show_index
-from ._indexes import UNWRITTEN, Indexes, Version, modify_index
-from ._requests import Steps, read_flag, read_query, read_wait
+from ._indexes import UNWRITTEN, Indexes, Version, modify_index, stamp_of
+from ._requests import Steps, in_slices, read_flag, read_query, read_wait
 
 WHY_NO_LOCKS = (
     "In a partition, the mesh would give a lock to both sides: use a lease of Kubernetes,"
     " etcd or a database"
 )
-_LOCKS = ("cas", "acquire", "release")
+_LOCKS = ("acquire", "release")
 _FLAGS_MOST = (1 << 64) - 1
 # A stored page must not act in a browser as if it were the peer's own.
 _INERT: Headers = (
@@ -168,18 +168,46 @@ class KvHandlers:
         living = takewhile(lambda each: not each.is_deleted, earlier)
         return min((each.stamp for each in living), default=found.stamp)
 
-    def write(self, request: Request) -> Response:
+    def write(self, request: Request) -> Answer:
         """Write a value."""
         query, key = _read_change(request)
-        text = query.get("flags") or "0"
-        if not (text.isascii() and text.isdigit() and int(text[:21]) <= _FLAGS_MOST):
-            raise HttpError(400, f"Invalid flags: {text[:40]!r}", "flags")
-        self._kv.put(key, request.body, content_type=value_type(request.body, int(text)))
+        kind = value_type(request.body, _read_number("flags", query.get("flags") or "0"))
+        if "cas" in query:
+            return self._change_if(key, request.body, _read_number("cas", query["cas"]), kind)
+        self._kv.put(key, request.body, content_type=kind)
         return json_response(True)
 
-    def delete(self, request: Request) -> Steps:
+    def delete(self, request: Request) -> Answer:
         """Delete a key, or all that begin with it."""
         query, key = _read_change(request)
+        if "cas" not in query:
+            return in_slices(lambda _: self._delete(query, key))(request)
+        if read_flag(query, "recurse"):
+            raise HttpError(400, "Conflicting flags: cas and recurse", "cas")
+        return self._change_if(key, None, _read_number("cas", query["cas"]))
+
+    def _change_if(
+        self, key: str, value: bytes | None, index: int, kind: str | None = None
+    ) -> Pending:
+        """Write or delete a key if it has a `ModifyIndex`; 0 stands for no value."""
+        expected = Expected(None, or_missing=True)
+        if index:
+            expected = Expected(
+                lambda found: modify_index(found.stamp) == index,
+                or_missing=value is None,  # for Consul, deleting a missing key always succeeds
+                stamp=stamp_of(index, self._catalog.condition().time),
+            )
+
+        async def wait() -> Response:
+            try:
+                await self._kv.change_if(key, value, expected, content_type=kind)
+            except Changed:
+                return json_response(False)
+            return json_response(True)
+
+        return Pending(wait, abandoned=False, is_short=True)
+
+    def _delete(self, query: Query, key: str) -> Steps:
         if not read_flag(query, "recurse"):
             self._kv.delete(key)
             return json_response(True)
@@ -202,6 +230,12 @@ class KvHandlers:
         if self._delete_unseen and covers and caller.scopes.allow("kv", f"write:{key}"):
             self._delete_unseen(key, caller.name)
         return json_response(True)
+
+
+def _read_number(name: str, text: str) -> int:
+    if not (text.isascii() and text.isdigit() and len(text) <= 40 and int(text) <= _FLAGS_MOST):
+        raise HttpError(400, f"Invalid {name}: {text[:40]!r}", name)
+    return int(text)
 
 
 def _read_change(request: Request) -> tuple[Query, str]:

@@ -187,7 +187,7 @@ class ConsulMount:
             found += [(each, path, _refusal(status, why)) for each in ("GET", "PUT", "POST")]
             found.append(("DELETE", path, _refusal(status, why)))
         keys = KvHandlers(catalog, self._kv, self._delete_unseen)
-        of_keys = {"GET": keys.read, "PUT": keys.write, "DELETE": in_slices(keys.delete)}
+        of_keys = {"GET": keys.read, "PUT": keys.write, "DELETE": keys.delete}
         return [_route(*each) for each in found] + [
             _route(method, "/kv/{key...}", handler)._replace(scope=_key_scope)
             for method, handler in of_keys.items()

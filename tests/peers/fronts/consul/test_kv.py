@@ -65,7 +65,7 @@ async def test_a_query_waits_for_its_own_key(
         assert answered[0].status == 200
 
 
-@pytest.mark.parametrize("query", ["cas=0", "acquire=x", "release=x"])
+@pytest.mark.parametrize("query", ["cas=0&acquire=x", "acquire=x", "release=x"])
 async def test_locks_are_refused_with_the_reason(
     query: str, client: Client, autojump_clock: MockClock
 ) -> None:

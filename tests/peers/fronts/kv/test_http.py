@@ -233,7 +233,7 @@ async def test_keys_are_written_together(wire: Wire, peer: Peer) -> None:
 
 async def test_locks_are_refused_with_the_reason(wire: Wire) -> None:
     """During a partition, a client on each side could get the same lock."""
-    for target in ("/v1/kv/key?acquire=x", "/v1/kv/key?cas=1", "/v1/session/create", "/v1/lock/a"):
+    for target in ("/v1/kv/key?acquire=x", "/v1/session/create", "/v1/lock/a"):
         refused = await wire.ask("PUT", target, b"")
         assert refused.status in {400, 404}
         assert "would give a lock to both sides; use a lease of" in refused.json["error"]

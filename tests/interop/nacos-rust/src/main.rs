@@ -43,7 +43,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let told: Value = serde_json::from_str(&std::env::args().nth(1).unwrap())?;
     let text = |name: &str| told[name].as_str().unwrap().to_string();
     let servers: Vec<String> = serde_json::from_value(told["servers"].clone())?;
-    let mut props = ClientProps::new().server_addr(servers.join(",")).cache_dir(text("directory"));
+    // At its start the SDK tries only one of the servers, unless it is told otherwise.
+    #[allow(deprecated)]
+    let mut props = ClientProps::new().server_addr(servers.join(",")).max_retries(10);
+    props = props.cache_dir(text("directory"));
     let logs_in = !text("password").is_empty();
     if logs_in {
         props = props.auth_username("nacos").auth_password(text("password"));
@@ -63,10 +66,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     let known = Arc::new(Known(Mutex::new(json!({}))));
 
-    // The SDK begins with any server, and refuses requests until it has found one that answers.
-    while naming.register_instance(text("service"), None, own("1")).await.is_err() {
-        tokio::time::sleep(PAUSE).await;
-    }
+    naming.register_instance(text("service"), None, own("1")).await?;
     naming.subscribe(text("service"), None, vec![], known.clone()).await?;
     // The SDK keeps the first text that it reads from listeners, even if there was none before.
     let (reader, name) = (settings.clone(), text("setting"));

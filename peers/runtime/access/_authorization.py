@@ -331,6 +331,10 @@ def _check_reach(caller: Caller, wanted: Registration) -> None:
             )
 
 
+# Nacos' front changes instances as these keys say, which a scope for keys alone must not do.
+_NACOS_KEYS = "gossamer/nacos/"
+
+
 class GuardedKeyValues(Guarded):
     """The key-value store.
 
@@ -358,6 +362,8 @@ class GuardedKeyValues(Guarded):
     def _require_writing(self, caller: Caller, given: Mapping[str, Any]) -> None:
         """Require the scopes for both the present value of a key and the new one."""
         key, value, scopes = given["key"], given.get("value"), caller.scopes
+        if value is not None and key.startswith(_NACOS_KEYS):
+            caller.require("operate")
         is_shared = key.startswith(TRAFFIC_KEYS)
         has_own = is_shared and scopes.allow_own_key(key, "write")
         if not is_shared or has_own == scopes.allow("kv", f"write:{key}"):  # both scopes, or none

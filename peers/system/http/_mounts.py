@@ -28,6 +28,9 @@ class Remedies:
     body_bytes: int = 0
     """The size of the largest body for this API, if that is above the server's own limit."""
 
+    takes_multipart: bool = False
+    """Whether the API reads forms of the type `multipart/form-data`."""
+
     unknown_path: str = "use a path that is served"
     large_body: str = "send less"
     foreign_host: str = "use 127.0.0.1 or localhost"

@@ -74,7 +74,13 @@ class RequestAdmission:
         mounted = self._refusals.choose(segments)
         self._refusals.for_page = find_header(headers, b"x-requested-with") is not None
         self._answering.mount = mounted.mount.name
-        check_origin(method, headers, self._client, remedy=mounted.remedies.foreign_host)
+        check_origin(
+            method,
+            headers,
+            self._client,
+            remedy=mounted.remedies.foreign_host,
+            takes_multipart=mounted.remedies.takes_multipart,
+        )
         if for_all:
             return _answer_for_all, Request(method, (), "", headers)
         found = mounted.resolve(method, segments)
@@ -153,7 +159,8 @@ def _answer_for_all(request: Request) -> Response:
 #    `Sec-Fetch-Site` is `cross-site` or `same-site` is refused as well. Else 403.
 # 3. Such a request must not have the type `text/plain` or `multipart/form-data`. Only pages send
 #    these types, and browsers let them do so without asking the server first. The third type of
-#    forms is the one that curl declares, and is accepted. Else 415.
+#    forms is the one that curl declares, and is accepted; so is the second one, by an API whose
+#    clients send it. Else 415.
 #
 # Browsers prevent pages from reading answers of another origin, since no answer has CORS headers.
 
@@ -163,7 +170,12 @@ _FOREIGN_SITES = frozenset({b"cross-site", b"same-site"})
 
 
 def check_origin(
-    method: str, headers: Sequence[tuple[bytes, bytes]], client: RemoteEnd, *, remedy: str
+    method: str,
+    headers: Sequence[tuple[bytes, bytes]],
+    client: RemoteEnd,
+    *,
+    remedy: str,
+    takes_multipart: bool = False,
 ) -> None:
     """Raise 403 or 415 for a request that a web page of another site made.
 
@@ -199,10 +211,8 @@ def check_origin(
             "origin",
         )
     # With other methods, a browser first asks the server whether the page may send the request.
-    if method == "POST" and content_type.split(b";")[0].strip().lower() in {
-        b"text/plain",
-        b"multipart/form-data",
-    }:
+    kind = content_type.split(b";")[0].strip().lower() if method == "POST" else b""
+    if kind == b"text/plain" or (kind == b"multipart/form-data" and not takes_multipart):
         raise HttpError(
             415,
             f"A body of type {_show(content_type)} is not accepted; send application/json.",

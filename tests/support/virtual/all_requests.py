@@ -284,6 +284,10 @@ def _nacos_fields(naming: Naming) -> dict[str, Any]:
 def _nacos(port: str, route: Route, naming: Naming) -> Iterator[Http]:
     is_text = "/cs/" in route.pattern
     fields = {**_nacos_fields(Naming() if is_text else naming), "protectThreshold": 0.5}
+    fields |= {"metadata": "marker=changed", "clusterName": "DEFAULT", "checkPort": 80}
+    fields |= {"healthChecker": '{"type":"NONE"}', "useInstancePort4Check": True}
+    if "/health/" in route.pattern:  # only that of a permanent instance can be set
+        fields |= {"port": 83, "healthy": False}
     query = [*naming.at("?namespaceId", "?tenant"), *fields.items()]
     form = naming.at(".namespaceId")
     if route.pattern.endswith("/listener"):

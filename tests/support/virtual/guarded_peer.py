@@ -153,12 +153,17 @@ class GuardedPeer:
             ]
         for each in peer.kv.each(""):
             name = each.key.removeprefix(TRAFFIC_KEYS)
+            if name.startswith("gossamer/nacos/"):  # what operators have set for a service
+                found[f"{_thing('service', json.loads(each.value)['service'])} {name}"] = each
+                continue
             found[f"key {name}" if name == each.key else _thing("rules", name)] = each
         return found
 
     async def restore(self, things: Collection[str]) -> None:
         """Make things again as they were at the start, with all others of their namespace."""
         self.peer.end_maintenance()
+        for name in self.peer.kv.keys("gossamer/nacos/"):
+            self.peer.kv.delete(name)
         for namespace in NAMESPACES:
             if any(each.startswith(f"service {namespace}/") for each in things):
                 for service in self.peer.services(namespace):
@@ -196,6 +201,7 @@ class GuardedPeer:
             query = f"?{parameter}={namespace}" if namespace else ""
             answer = await self.send(port, method, target + query, body=body.encode())
             assert answer.status < 300, answer.data
+        self.peer.register("orders", namespace=namespace, address=ADDRESS, port=83, permanent=True)
 
     def touch(self) -> None:
         """Change all services and keys, so that open streams tell of them."""

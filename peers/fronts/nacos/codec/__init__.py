@@ -9,13 +9,21 @@ from ._config_keys import (
 )
 from ._instances import (
     JSON_LENGTH as JSON_LENGTH,
+    Endpoint as Endpoint,
+    edit_version as edit_version,
+    endpoint_of as endpoint_of,
     holder_of as holder_of,
+    is_healthy as is_healthy,
     is_persistent as is_persistent,
+    read_endpoint as read_endpoint,
     read_instance as read_instance,
+    read_metadata as read_metadata,
     show_host as show_host,
     silence_of as silence_of,
+    with_edit as with_edit,
 )
 from ._names import (
+    DEFAULT_CLUSTER as DEFAULT_CLUSTER,
     DEFAULT_GROUP as DEFAULT_GROUP,
     PUBLIC as PUBLIC,
     as_flag as as_flag,

@@ -5,9 +5,10 @@ Fields that the registry lacks are kept with the instance, as those of Eureka an
 
 import json
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import lru_cache
 from math import isfinite
-from typing import Any
+from typing import Any, NamedTuple
 
 from gossamer.peers.model import (
     METADATA_PAIRS,
@@ -17,6 +18,7 @@ from gossamer.peers.model import (
     Instance,
     Registration,
     host_in,
+    numeric,
     shown_address,
     split_name as split_namespace,
     zone_in,
@@ -34,7 +36,7 @@ _PAIRS_MOST = 2 * METADATA_PAIRS
 _LEASE = 30.0
 # Other interfaces store other texts in `Registration.foreign`.
 _MARK = "nacos"
-_KEPT = {"cluster": (str,), "weight": (int, float), "holder": (str,), "ip": (str,)}
+_KEPT = {"cluster": (str,), "weight": (int, float), "holder": (str,), "ip": (str,), "edit": (int,)}
 _BROKEN: Mapping[str, Any] = {}
 # In milliseconds: Nacos' defaults, and the metadata with which a client sets others.
 _TIMES = {
@@ -45,6 +47,34 @@ _TIMES = {
 _ID_GENERATOR = "preserved.instance.id.generator"
 # The check of persistent instances, with about the times of Nacos' own.
 _TCP_CHECK = {"name": "tcp", "tcp": True, "interval": 5.0, "timeout": 2.0, "rise": 1, "fall": 1}
+
+
+class Endpoint(NamedTuple):
+    """What tells the instances of a service apart for Nacos."""
+
+    address: str
+    """An IP address has its usual form, without brackets."""
+    port: int
+    cluster: str
+
+    def __str__(self) -> str:
+        return f"{self.address} {self.port} {self.cluster}"
+
+
+def read_endpoint(fields: Mapping[str, object]) -> Endpoint:
+    """Return the endpoint that a request names; raises `BadInput`."""
+    named = {name: fields.get(name) for name in ("ip", "port", "clusterName", "cluster")}
+    return endpoint_of(read_instance("any", named))
+
+
+def endpoint_of(instance: Instance | Registration) -> Endpoint:
+    """Return the endpoint of an instance of any interface, as its host shows it."""
+    address, foreign = instance.address or "", instance.foreign or ""
+    if not foreign.startswith(_MARK):
+        address = instance.ip or address
+    address = address.strip("[]")
+    cluster = _unpack(foreign).get("cluster", DEFAULT_CLUSTER)
+    return Endpoint(numeric(address) or address, instance.port or 0, cluster)
 
 
 def read_instance(
@@ -62,7 +92,7 @@ def read_instance(
         raise BadInput("ip", "Param 'ip' is required.")
     if any(each.isspace() for each in ip):
         raise refused("ip")
-    metadata = _read_metadata(fields.get("metadata"))
+    metadata = read_metadata(fields.get("metadata"))
     weight = _read_weight(fields.get("weight"))
     cluster = str(fields.get("clusterName") or fields.get("cluster") or DEFAULT_CLUSTER)
     if "," in check_length("cluster", cluster) or any(each.isspace() for each in cluster):
@@ -77,11 +107,12 @@ def read_instance(
         kept["cluster"] = cluster
     if weight != (whole := _whole(weight)):
         kept["weight"] = weight
+    if ip[0] == "[":  # Spring writes IPv6 so, and puts it into URLs as it comes back
+        kept["brackets"] = True
     if not is_ephemeral:
         kept["persistent"] = True
     elif holder:
         kept["holder"] = holder
-    lease = _LEASE if holder else _times(metadata)["ipDeleteTimeout"] / 1000
     return Registration(
         service=name,
         namespace=namespace or None,
@@ -94,12 +125,49 @@ def read_instance(
         weight=whole,
         zone=zone_in(metadata.get("zone")),
         scheme="https" if metadata.get("secure") == "true" else None,
-        ttl=min(max(lease, TTL_LEAST), TTL_MOST) if is_ephemeral else None,
+        ttl=_lease(holder, metadata) if is_ephemeral else None,
         status="OUT_OF_SERVICE" if not enabled else "UP" if healthy else "DOWN",
         checks=None if is_ephemeral else [_TCP_CHECK],  # type: ignore[list-item]
         source=source,
-        foreign=_MARK + json.dumps(kept, ensure_ascii=False, separators=(",", ":")),
+        foreign=_pack(kept),
     )
+
+
+def with_edit(
+    wanted: Registration, version: int, weight: float | None, metadata: Mapping[str, str]
+) -> Registration:
+    """Return a registration of any interface with the values of an operator."""
+    wanted = replace(wanted, metadata=metadata)
+    if weight is not None:
+        wanted = replace(wanted, weight=_whole(weight))
+    if not (wanted.foreign or "").startswith(_MARK + "{"):
+        return wanted
+    kept = {**_unpack(wanted.foreign), "edit": version}
+    if weight is not None:
+        kept["weight"] = weight
+    is_beaten = wanted.ttl is not None and wanted.source == "nacos"
+    return replace(
+        wanted,
+        zone=zone_in(metadata.get("zone")),
+        scheme="https" if metadata.get("secure") == "true" else None,
+        ttl=_lease(kept.get("holder", ""), metadata) if is_beaten else wanted.ttl,
+        foreign=_pack(kept),
+    )
+
+
+def edit_version(instance: Instance) -> int | None:
+    """Return the version that `with_edit` gave, or 0; None for an instance of another interface."""
+    is_own = instance.foreign.startswith(_MARK + "{")
+    return int(_unpack(instance.foreign).get("edit", 0)) if is_own else None
+
+
+def _lease(holder: str, metadata: Mapping[str, str]) -> float:
+    seconds = _LEASE if holder else _times(metadata)["ipDeleteTimeout"] / 1000
+    return min(max(seconds, TTL_LEAST), TTL_MOST)
+
+
+def _pack(kept: Mapping[str, object]) -> str:
+    return _MARK + json.dumps(kept, ensure_ascii=False, separators=(",", ":"))
 
 
 def _read_port(value: object) -> int:
@@ -128,7 +196,7 @@ def _whole(weight: float) -> int:
     return 0 if weight <= 0 else min(max(round(weight), 1), _WEIGHT_MOST)
 
 
-def _read_metadata(value: object) -> dict[str, str]:
+def read_metadata(value: object) -> dict[str, str]:
     """Return metadata, which is a map, JSON, or a text such as `a=1,b=2`; raises `BadInput`."""
     if isinstance(value, str) and value.strip():
         check_length("metadata", value, JSON_LENGTH)
@@ -178,6 +246,12 @@ def is_persistent(instance: Instance) -> bool:
     return instance.permanent or "persistent" in _unpack(instance.foreign)
 
 
+def is_healthy(instance: Instance) -> bool:
+    """Whether an instance is healthy; a disabled one may be so, or not."""
+    status = instance.own_status if instance.status == "OUT_OF_SERVICE" else instance.status
+    return status in {"UP", "OUT_OF_SERVICE"}
+
+
 def holder_of(instance: Instance) -> str:
     """Return the mark of the connection that an instance lives with; empty if there is none."""
     return str(_unpack(instance.foreign).get("holder", ""))
@@ -201,6 +275,8 @@ def show_host(instance: Instance) -> dict[str, Any]:
         if is_own
         else instance.ip or instance.address
     )
+    if "brackets" in kept and ":" in ip:
+        ip = f"[{ip}]"
     metadata = dict(instance.metadata)
     if not is_own:
         if instance.zone is not None:
@@ -214,7 +290,7 @@ def show_host(instance: Instance) -> dict[str, Any]:
         "port": instance.port,
         # Another interface may have changed the weight since.
         "weight": weight if _whole(weight) == instance.weight else float(instance.weight),
-        "healthy": instance.status in {"UP", "OUT_OF_SERVICE"},
+        "healthy": is_healthy(instance),
         "enabled": instance.status != "OUT_OF_SERVICE",
         "ephemeral": not is_persistent(instance),
         "clusterName": cluster,

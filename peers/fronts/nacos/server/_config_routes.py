@@ -1,13 +1,13 @@
 """Requests about configurations, with those that are held until one changes."""
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from email.utils import formatdate
 from fnmatch import translate
 from functools import partial
 from hashlib import blake2b
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import trio
 
@@ -23,7 +23,7 @@ from gossamer.peers.system.http import (
 
 from ._config_store import ConfigRevision, ConfigStore, NacosConfig
 from ._pacing import Pacer
-from ._requests import Fields, agreed_namespace, need, read_namespace, read_number
+from ._requests import Fields, agreed_namespace, need, page_of, read_namespace, read_number
 
 # In seconds: the shortest and the longest time for which a request is held, and by how much the
 # answer comes earlier than the client expects it.
@@ -34,7 +34,6 @@ _WORD, _LINE = "\x02", "\x01"
 # What marks a text for some clients alone.
 _FOR_SOME = ("betaIps", "beta", "tag")
 
-T = TypeVar("T")
 Place = tuple[str, str, str]
 """Tenant, group and name of a configuration."""
 
@@ -55,7 +54,7 @@ class ConfigurationRequests:
     def __init__(self, settings: ConfigStore) -> None:
         self._settings = settings
 
-    def get(self, _: Request, fields: Fields) -> object:
+    def get(self, request: Request, fields: Fields) -> object:
         """Return a configuration, or search for some."""
         if "search" in fields:
             return Pending(partial(self._search, fields), abandoned=False)
@@ -71,6 +70,9 @@ class ConfigurationRequests:
             (b"Encrypted-Data-Key", b""),
             (b"Last-Modified", formatdate(found.modified_ms / 1000, usegmt=True).encode()),
         )
+        if "v2" in request.segments:
+            document = {"code": 0, "message": "success", "data": found.content}
+            return Response(200, encode_json(document), b"application/json", headers)
         return Response(200, found.content.encode(), b"text/plain;charset=UTF-8", headers)
 
     def get_described(self, _: Request, fields: Fields) -> object:
@@ -99,7 +101,7 @@ class ConfigurationRequests:
             if is_group(group) and is_name(name):
                 places.append((tenant, group, name))
             await pacer.step()
-        frame, shown = _page(fields, places)
+        frame, shown = page_of(fields, places)
         items = []
         for place in shown:
             with suppress(BadInput):  # a key of another program, which no client could ask for
@@ -133,7 +135,7 @@ class ConfigurationRequests:
         past = enumerate(self._settings.past(*place))
         found = [_show_past(place, number, each) for number, each in past]
         if "nid" not in fields:
-            frame, shown = _page(fields, found)
+            frame, shown = page_of(fields, found)
             return {
                 **frame,
                 "pageItems": [{**each, "content": None, "md5": None} for each in shown],
@@ -224,25 +226,17 @@ def _show_changed(changed: list[_Known]) -> Response:
 
 
 def _matcher(fields: Fields, name: str) -> Callable[[str], object]:
+    text = check_length(name, fields.get(name, ""))
+    if text and fields["search"] == "accurate":
+        return text.__eq__
     # `fnmatchcase` would keep 32,768 patterns of clients.
-    return re.compile(translate(check_length(name, fields.get(name) or "*"))).match
+    return re.compile(translate(text or "*")).match
 
 
 def _read_place(fields: Fields) -> Place:
     # Version 3 has another word for the group.
     group = "groupName" if "groupName" in fields else "group"
     return read_namespace(fields), need(fields, group), need(fields, "dataId")
-
-
-def _page(fields: Fields, items: Sequence[T]) -> tuple[dict[str, int], Sequence[T]]:
-    """Return the numbers of the page that the client asks for, and its items."""
-    page, size = read_number(fields, "pageNo", 1), read_number(fields, "pageSize", 100)
-    frame = {
-        "totalCount": len(items),
-        "pageNumber": page,
-        "pagesAvailable": -(-len(items) // max(size, 1)),
-    }
-    return frame, items[max(page - 1, 0) * size :][:size]
 
 
 def _describe(place: Place, found: NacosConfig) -> dict[str, object]:

@@ -8,7 +8,7 @@ its client has registered it anew through another connection, perhaps at another
 end of the old connection changes nothing.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import islice
 from secrets import token_hex
@@ -16,7 +16,7 @@ from secrets import token_hex
 import trio
 
 from gossamer.peers.fronts.nacos.codec import holder_of
-from gossamer.peers.model import GossamerError, NotFound, Registration
+from gossamer.peers.model import GossamerError, Instance, NotFound, Registration
 from gossamer.peers.model.api import Catalog
 
 # In seconds.
@@ -26,13 +26,16 @@ _SLICE = 100
 
 Place = tuple[str, str]
 """The full name of a service, and the id of an instance."""
+Store = Callable[[Catalog, Registration], Instance]
+"""Registers an instance in a catalog."""
 
 
 class EphemeralInstances:
     """The instances of all connections of this peer."""
 
-    def __init__(self, catalog: Catalog) -> None:
+    def __init__(self, catalog: Catalog, store: Store) -> None:
         """`catalog` is for work between requests."""
+        self._store = store
         self._catalog = catalog
         self._marks: dict[str, str] = {}
         # By connection and service.
@@ -66,7 +69,7 @@ class EphemeralInstances:
             if holder_of(found) != mark:
                 return
             if others:
-                catalog.register_or_replace(others[next(reversed(others))])
+                self._store(catalog, others[next(reversed(others))])
             else:
                 catalog.deregister(*place, owner=found.owner, stamp=found.stamp)
 
@@ -122,4 +125,4 @@ class EphemeralInstances:
                 self._catalog.heartbeat(*place)
         except NotFound:
             # Its client does not know that it is gone, and would not register it again.
-            self._catalog.register_or_replace(wanted)
+            self._store(self._catalog, wanted)

@@ -11,10 +11,14 @@ from gossamer.peers.system.grpc import GrpcHost, GrpcLimits
 from gossamer.peers.system.http import AccessControl, HttpFront
 from gossamer.peers.system.process import Supervisor, open_listeners
 
+from ._catalog_routes import CatalogRequests
+from ._cluster_checks import ClusterChecks
 from ._config_store import ConfigStore
+from ._edit_routes import EditRequests
 from ._grpc_clients import Clients
 from ._grpc_payload import MESSAGE_BYTES
 from ._grpc_requests import Requests
+from ._instance_edits import InstanceEdits
 from ._login import NacosAccess
 from ._mount import NacosMount
 from ._naming import Naming
@@ -41,11 +45,23 @@ class NacosFront:
     ) -> None:
         """`catalog` and `kv` are the peer's own, for work between requests."""
         services = ProtectThresholds(guarded_kv, own=kv)
+        guarded = access.guard(catalog, lambda _: ())
+        edits, clusters = InstanceEdits(guarded, catalog, kv), ClusterChecks(guarded, catalog, kv)
         naming = Naming(
-            access.guard(catalog, lambda _: ()), own=catalog, protect=services.protect_threshold
+            guarded,
+            own=catalog,
+            protect=services.protect_threshold,
+            store=lambda where, wanted: edits.register(where, clusters.checked(wanted)),
         )
         settings, nacos_access = ConfigStore(guarded_kv, own=kv), NacosAccess(access)
-        self.mount = NacosMount(naming, settings, services, nacos_access)
+        self.mount = NacosMount(
+            naming,
+            settings,
+            services,
+            nacos_access,
+            edits=EditRequests(guarded, catalog, edits, clusters),
+            lists=CatalogRequests(guarded, kv, naming, services, clusters),
+        )
         self.http = HttpFront(
             [self.mount], name=self.name, access=nacos_access, supervisor=supervisor
         )

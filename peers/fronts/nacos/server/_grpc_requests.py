@@ -224,7 +224,10 @@ class Requests:
         return {}
 
     async def _remove(self, request: _Request) -> Answer:
-        self._settings.remove(*_place(request.fields))
+        place = _place(request.fields)
+        request.require("kv", f"write:{setting_key(*place)}")
+        if not request.fields.get("tag"):  # else it means a text for some clients, and none exists
+            self._settings.remove(*place)
         return {}
 
     async def _listen(self, request: _Request) -> Answer:

@@ -45,7 +45,7 @@ class NacosAccess:
         """Return the caller of a request; raise 403 for a wrong token."""
         secret = request.header(b"accesstoken")
         sent = request.query.encode(), request.body
-        if not secret and any(b"accessToken=" in each or b"password=" in each for each in sent):
+        if not secret and any(b"accessToken" in each or b"password" in each for each in sent):
             fields = read_fields(request, ("accessToken", "password"))
             secret = (fields.get("accessToken") or fields.get("password") or "").encode()
         # Without the body, which must not stay in memory for as long as the connection.

@@ -1,4 +1,4 @@
-"""Nacos' HTTP interface: version 1 in full, and the parts of versions 2 and 3 that clients use."""
+"""Nacos' HTTP interface: the parts of versions 1 to 3 that clients, exporters and scripts use."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -20,10 +20,13 @@ from gossamer.peers.system.http import (
     current_caller_anew,
     json_response,
     reading,
+    reading_any,
 )
 
+from ._catalog_routes import CatalogRequests
 from ._config_routes import ConfigurationRequests
 from ._config_store import ConfigStore
+from ._edit_routes import EditRequests
 from ._login import NacosAccess
 from ._naming import Naming
 from ._naming_routes import InstanceRequests
@@ -56,10 +59,11 @@ class NacosMount:
     prefixes = ("/nacos",)
     skips_empty = True
     remedies = Remedies(
-        unknown_path="a peer has only the paths that Nacos' clients use",
+        unknown_path="a peer has only the paths that Nacos' clients and scripts use",
         large_body=f"a configuration may have {KV_VALUE_BYTES} bytes",
         # A form needs three bytes for some characters.
         body_bytes=3 * KV_VALUE_BYTES,
+        takes_multipart=True,
     )
 
     def __init__(
@@ -68,7 +72,12 @@ class NacosMount:
         settings: ConfigStore,
         services: ProtectThresholds,
         access: NacosAccess,
+        *,
+        edits: EditRequests,
+        lists: CatalogRequests,
     ) -> None:
+        self._edits = edits
+        self._lists = lists
         self._naming = naming
         self._settings = settings
         self._services = services
@@ -79,25 +88,56 @@ class NacosMount:
         """Return the routes."""
         instances = InstanceRequests(self._naming, self._services, self._pushes)
         settings = ConfigurationRequests(self._settings)
+        edits, lists = self._edits, self._lists
+        in_both: tuple[tuple[str, str, Operation], ...] = (
+            ("POST", "instance", instances.register),
+            ("PUT", "instance", edits.replace),
+            ("PATCH", "instance", edits.patch),
+            ("DELETE", "instance", instances.deregister),
+            ("GET", "instance", instances.show),
+            ("GET", "instance/list", instances.lists),
+            ("PUT", "instance/beat", instances.beat),
+            ("PUT", "instance/metadata/batch", edits.change_metadata),
+            ("DELETE", "instance/metadata/batch", edits.change_metadata),
+            ("PUT", "health/instance", edits.set_health),
+            ("POST", "service", instances.set_service),
+            ("PUT", "service", instances.set_service),
+            ("DELETE", "service", instances.set_service),
+        )
         found: tuple[tuple[str, str, Operation], ...] = (
-            ("POST", "/v1/ns/instance", instances.register),
-            ("PUT", "/v1/ns/instance", instances.change),
-            ("PATCH", "/v1/ns/instance", instances.change),
-            ("DELETE", "/v1/ns/instance", instances.deregister),
-            ("GET", "/v1/ns/instance", instances.show),
-            ("GET", "/v1/ns/instance/list", instances.lists),
-            ("PUT", "/v1/ns/instance/beat", instances.beat),
+            *(
+                (method, f"/{version}/ns/{path}", act)
+                for version in ("v1", "v2")
+                for method, path, act in in_both
+            ),
             ("GET", "/v1/ns/service/list", instances.names),
-            ("GET", "/v1/ns/service", instances.show_service),
-            ("POST", "/v1/ns/service", instances.set_service),
-            ("PUT", "/v1/ns/service", instances.set_service),
-            ("DELETE", "/v1/ns/service", instances.set_service),
+            ("GET", "/v1/ns/service", lists.service),
+            ("PUT", "/v1/ns/cluster", edits.set_cluster),
+            ("GET", "/v1/ns/catalog/services", lists.services),
+            ("GET", "/v1/ns/catalog/service", lists.service_in_catalog),
+            ("GET", "/v1/ns/catalog/instances", lists.instances),
+            ("GET", "/v1/console/namespaces", lists.namespaces),
             ("GET", "/v1/cs/configs", settings.get),
             ("POST", "/v1/cs/configs", settings.publish),
             ("DELETE", "/v1/cs/configs", settings.remove),
             ("POST", "/v1/cs/configs/listener", settings.listen),
             ("GET", "/v1/cs/history", settings.history),
             ("GET", "/v1/console/server/state", partial(_show_state, catalog)),
+            ("GET", "/v2/ns/service/list", instances.names_described),
+            ("GET", "/v2/ns/service", lists.service_described),
+            ("GET", "/v2/ns/catalog/instances", lists.instances_by_state),
+            ("GET", "/v2/console/namespace/list", lists.namespaces),
+            ("GET", "/v2/cs/config", settings.get),
+            ("POST", "/v2/cs/config", settings.publish),
+            ("DELETE", "/v2/cs/config", settings.remove),
+            ("GET", "/v2/cs/history/list", settings.history),
+            ("GET", "/v2/cs/history", settings.history),
+            ("PUT", "/v3/admin/ns/instance", edits.replace),
+            ("PUT", "/v3/admin/ns/instance/partial", edits.patch),
+            ("PUT", "/v3/admin/ns/cluster", edits.set_cluster),
+            ("GET", "/v3/admin/ns/instance/list", lists.instances_of_cluster),
+            ("GET", "/v3/admin/ns/service/list", lists.services),
+            ("GET", "/v3/admin/core/namespace/list", lists.namespaces),
             ("POST", "/v3/client/ns/instance", instances.register_or_beat),
             ("DELETE", "/v3/client/ns/instance", instances.deregister),
             ("GET", "/v3/client/ns/instance/list", instances.list_hosts),
@@ -124,9 +164,9 @@ class NacosMount:
         """
         if path.endswith("/server/state"):
             return operation
-        if method == "GET" or path.endswith("/listener"):
+        if method == "GET" or path.endswith(("/listener", "/batch", "/cluster")):
             return partial(_when_ready, catalog, operation)
-        if method == "POST" or not path.endswith("/instance"):
+        if method == "POST" or not path.endswith(("/instance", "/partial")):
             return operation
 
         def change(request: Request, fields: Fields) -> object:
@@ -144,6 +184,7 @@ class NacosMount:
             nursery.start_soon(self._naming.follow)
             nursery.start_soon(self._settings.follow)
             nursery.start_soon(self._pushes.send)
+            nursery.start_soon(self._edits.follow)
 
     def refuse(self, error: HttpError) -> Response:
         """Return an error as Nacos does; clients only know 403 for a missing or wrong token."""
@@ -154,7 +195,9 @@ class NacosMount:
 
 
 def _route(method: str, path: str, operation: Operation, **rules: Any) -> Route:
-    handler = (plain if path.startswith("/v1") else wrapped)(operation)
+    # Version 2 has kept two answers of version 1.
+    is_plain = path.startswith("/v1") or method == "PATCH" or path.endswith("/beat")
+    handler = (plain if is_plain else wrapped)(operation)
     if rules.get("by_body"):
         handler = partial(_identified, handler)
     return Route(method, f"/nacos{path}", handler, **rules)
@@ -172,7 +215,7 @@ def _identified(handler: Handler, request: Request) -> Answer:
 
 
 def _rules(method: str, path: str) -> dict[str, Any]:
-    scope = _key_scope if "/cs/" in path else reading
+    scope = _key_scope if "/cs/" in path else reading_any if "/namespace" in path else reading
     # The client for Node.js sends its password there.
     return {"scope": scope, "by_body": method == "POST", "namespace": NAMESPACE}
 
@@ -205,7 +248,8 @@ def _probes(catalog: Catalog) -> Iterator[Route]:
         return answer
 
     is_up = partial(_when_ready, catalog, partial(show, {"status": "UP"}))
-    yield _route("GET", "/v1/ns/operator/metrics", is_up, is_open=True)
+    for path in ("/v1/ns/operator", "/v2/ns/operator", "/v3/admin/ns/ops"):
+        yield _route("GET", f"{path}/metrics", is_up, is_open=True)
     yield Route("GET", "/nacos/actuator/health", plain(is_up), is_open=True)
     for path, answer in _HEALTH.items():
         yield _route("GET", f"{path}/liveness", partial(show, answer), is_open=True)

@@ -7,12 +7,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
+from zlib import crc32
 
 import trio
 
 from gossamer.peers.fronts.nacos.codec import (
     DEFAULT_GROUP,
     PUBLIC,
+    endpoint_of,
     full_name,
     holder_of,
     is_persistent,
@@ -37,7 +39,7 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import BoundedMap, Catalog, register_lasting
 
 from ._change_callbacks import Subscribers
-from ._ephemeral_instances import EphemeralInstances
+from ._ephemeral_instances import EphemeralInstances, Store
 
 # In seconds.
 _TICK = 1.0
@@ -78,6 +80,13 @@ class _Listed(NamedTuple):
     """`lastRefTime` of this state."""
 
 
+def store_instance(catalog: Catalog, wanted: Registration) -> Instance:
+    """Register an instance; one without a lease is to outlive this peer."""
+    if wanted.ttl is None:
+        return register_lasting(catalog, wanted)
+    return catalog.register_or_replace(wanted)[0]
+
+
 class Naming:
     """The services of the mesh as clients of Nacos see them."""
 
@@ -87,15 +96,17 @@ class Naming:
         *,
         own: Catalog | None = None,
         protect: Callable[[Service], float] = lambda _: 0.0,
+        store: Store = store_instance,
     ) -> None:
         """`catalog` checks the rights of the present caller; `own` is for work between requests.
 
-        `protect` returns the protect threshold of a service.
+        `protect` returns the protect threshold of a service, and `store` registers an instance.
         """
         self._catalog = catalog
         self._protect = protect
         self._own = own or catalog
-        self._lives = EphemeralInstances(self._own)
+        self._lives = EphemeralInstances(self._own, store)
+        self._register = store
         self._listed = BoundedMap[str, _Listed](_LISTS)
         self._subscribers = Subscribers[str]()
         # The namespaces with instances that send their beats to this peer.
@@ -135,7 +146,9 @@ class Naming:
             found.append(self._read(service, each, mark))
             yield
         former = self._lives.of(holder, name)
-        for registration in found:
+        taken: dict[str, int] = {}
+        for sent in found:
+            registration = self._with_free_id(sent, mark, taken)
             place = name, self._store(registration).id
             former.discard(place)
             if registration.ttl is not None:
@@ -144,6 +157,23 @@ class Naming:
         for place in former:
             self._lives.end(holder, place, self._catalog)
             yield
+
+    def _with_free_id(self, wanted: Registration, mark: str, taken: dict[str, int]) -> Registration:
+        """Return a registration that replaces no other one of its batch, nor of another cluster.
+
+        `taken` counts the ids of the batch.
+        """
+        usual, cluster = str(wanted.id), endpoint_of(wanted).cluster
+        longer = f"{usual}-{crc32(cluster.encode(errors='replace')):08x}"
+        chosen = usual
+        with suppress(NotFound):
+            found = self._own.find(wanted.full_name, usual)
+            is_other = usual in taken or holder_of(found) not in {"", mark}
+            if is_other and endpoint_of(found).cluster != cluster:
+                chosen = longer
+        count = taken[chosen] = taken.get(chosen, 0) + 1
+        chosen += f"-{count}" if count > 1 else ""
+        return wanted if chosen == usual else replace(wanted, id=chosen)
 
     def holds(self, holder: str, service: Service) -> bool:
         """Whether a connection has instances of a service."""
@@ -164,10 +194,9 @@ class Naming:
         return found
 
     def _store(self, wanted: Registration) -> Instance:
-        if wanted.ttl is None:
-            return register_lasting(self._catalog, wanted)
-        instance, _ = self._catalog.register_or_replace(wanted)
-        self._beaten.add(wanted.namespace or "")
+        instance = self._register(self._catalog, wanted)
+        if wanted.ttl is not None:
+            self._beaten.add(wanted.namespace or "")
         return instance
 
     def deregister(
@@ -190,19 +219,6 @@ class Naming:
         if is_meant:
             with suppress(NotFound):
                 self._catalog.deregister(name, str(sent.id))
-
-    def change(self, service: Service, wanted: Mapping[str, object]) -> None:
-        """Change an instance, if there is one: its metadata is merged, and the rest replaced."""
-        name = service.in_registry()
-        sent = read_instance(name, wanted)
-        with suppress(NotFound):
-            found = self._own.find(name, str(sent.id))
-            fields = {**wanted, "ephemeral": not is_persistent(found)}
-            fields["metadata"] = {**found.metadata, **(sent.metadata or {})}
-            fields.setdefault("clusterName", show_host(found)["clusterName"])
-            fields.setdefault("healthy", found.own_status != "DOWN")
-            changed = read_instance(name, fields, holder=holder_of(found))
-            self._catalog.register_or_replace(replace(changed, checks=None, is_change=True))
 
     def has(self, service: Service, wanted: Mapping[str, object]) -> bool:
         """Whether this peer knows an instance."""

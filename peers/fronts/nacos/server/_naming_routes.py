@@ -7,30 +7,28 @@ from typing import Any
 from gossamer.peers.fronts.nacos.codec import (
     DEFAULT_GROUP,
     JSON_LENGTH,
-    PUBLIC,
     as_flag,
     check_length,
     full_name,
+    read_endpoint,
 )
-from gossamer.peers.model import BadInput, NotFound
+from gossamer.peers.model import BadInput, NotFound, host_in, numeric
 from gossamer.peers.system.http import HttpError, Request
 
 from ._naming import Naming
 from ._protect_thresholds import ProtectThresholds
 from ._requests import (
     Fields,
-    need,
     read_changed_service,
     read_clusters,
     read_namespace,
     read_number,
     read_service,
+    read_weight,
 )
 from ._udp_push import UdpPushes
 
 _TAKEN, _UNKNOWN = 10200, 20404
-# Nacos' own range; gRPC has none.
-_WEIGHT_MOST = 10_000
 
 
 class InstanceRequests:
@@ -57,11 +55,6 @@ class InstanceRequests:
             raise HttpError(200, "instance not found", document=document)
         return "ok"
 
-    def change(self, _: Request, fields: Fields) -> str:
-        """Change an instance: metadata is merged, and a missing weight becomes 1."""
-        self._naming.change(read_changed_service(fields), _read_host(fields))
-        return "ok"
-
     def deregister(self, _: Request, fields: Fields) -> str:
         """End an instance; it is no error if there is none."""
         self._naming.deregister(read_changed_service(fields), _read_host(fields), holder=None)
@@ -86,28 +79,27 @@ class InstanceRequests:
             "lightBeatEnabled": True,
         }
 
-    def show(self, _: Request, fields: Fields) -> object:
+    def show(self, request: Request, fields: Fields) -> object:
         """Return one instance."""
-        service, cluster = (
-            read_service(fields),
-            read_clusters(fields.get("clusterName") or "DEFAULT"),
-        )
-        ip, port = need(fields, "ip"), need(fields, "port")
+        service, sent = read_service(fields), read_endpoint(fields)
         name = full_name(service.group, service.name)
-        hosts = [each for each in self._naming.hosts(service) if each["clusterName"] == cluster]
+        hosts = [
+            each for each in self._naming.hosts(service) if each["clusterName"] == sent.cluster
+        ]
         if not hosts:
-            raise NotFound(f"no ips found for cluster {cluster} in service {name}")
-        found = next(
-            (each for each in hosts if (each["ip"], str(each["port"])) == (ip, port)), None
-        )
-        if found is None:
-            raise NotFound("no matched ip found!")
-        kept = ("ip", "port", "clusterName", "weight", "healthy", "instanceId", "metadata")
-        return {"service": name, **{name: found[name] for name in kept}}
+            raise NotFound(f"no ips found for cluster {sent.cluster} in service {name}")
+        for each in hosts:
+            address = host_in(each["ip"]).strip("[]")
+            if each["port"] == sent.port and (numeric(address) or address) == sent.address:
+                kept = ("ip", "port", "clusterName", "weight", "healthy", "instanceId", "metadata")
+                word = "service" if "v1" in request.segments else "serviceName"
+                return {word: name, **{field: each[field] for field in kept}}
+        raise NotFound("no matched ip found!")
 
     def lists(self, request: Request, fields: Fields) -> dict[str, object]:
         """Return the instances of a service; with `udpPort`, the client also gets changes."""
-        service, clusters = read_service(fields), read_clusters(fields.get("clusters", ""))
+        word = "clusters" if "v1" in request.segments else "clusterName"
+        service, clusters = read_service(fields), read_clusters(fields.get(word, ""))
         found = self._naming.show(
             service, clusters=clusters, healthy_only=as_flag(fields.get("healthyOnly"), False)
         )
@@ -132,22 +124,12 @@ class InstanceRequests:
         count, names = self._naming.names(read_namespace(fields), group, page=page, size=size)
         return {"count": count, "doms": names}
 
-    def show_service(self, _: Request, fields: Fields) -> object:
-        """Return the settings of a service."""
-        service = read_service(fields)
-        clusters = {str(each["clusterName"]) for each in self._naming.hosts(service)}
-        return {
-            "namespaceId": service.namespace or PUBLIC,
-            "groupName": service.group,
-            "name": service.name,
-            "protectThreshold": self._services.protect_threshold(service),
-            "metadata": {},
-            "selector": {"type": "none", "contextType": "NONE"},
-            "clusters": [
-                {"name": each, "healthChecker": {"type": "TCP"}, "metadata": {}}
-                for each in sorted(clusters)
-            ],
-        }
+    def names_described(self, _: Request, fields: Fields) -> object:
+        """Return the names of services, as version 2 does."""
+        page, size = read_number(fields, "pageNo", 1), read_number(fields, "pageSize", 20)
+        group = fields.get("groupName") or DEFAULT_GROUP
+        count, names = self._naming.names(read_namespace(fields), group, page=page, size=size)
+        return {"count": count, "services": names}
 
     def set_service(self, request: Request, fields: Fields) -> str:
         """Set the protect threshold of a service; its end removes it."""
@@ -159,10 +141,5 @@ class InstanceRequests:
 
 
 def _read_host(fields: Fields) -> Fields:
-    try:
-        is_allowed = 0 <= float(fields.get("weight") or 1) <= _WEIGHT_MOST
-    except ValueError:
-        is_allowed = True  # `read_instance` refuses it
-    if not is_allowed:
-        raise BadInput("weight", "instance format invalid: The weights range from 0.0 to 10000.0")
+    read_weight(fields)  # gRPC has no such range
     return fields

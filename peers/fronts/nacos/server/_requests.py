@@ -1,7 +1,8 @@
 """Reads the parameters of Nacos' clients, which are in the query, in a form, or in both."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from typing import NamedTuple, TypeVar
 from urllib.parse import unquote_to_bytes
 
 from gossamer.peers.fronts.nacos.codec import (
@@ -35,6 +36,7 @@ from gossamer.peers.system.http import (
     translating,
 )
 
+from ._multipart import boundary_of, read_parts
 from ._naming import Service
 from ._pacing import Pacer, is_long
 
@@ -44,6 +46,8 @@ _NAME_BYTES = 1024
 _MANY_ESCAPES = 10_000
 # Nacos allows 64 characters for the name of a cluster.
 _CLUSTERS_LENGTH = 1024
+# Nacos' own range; gRPC has none.
+_WEIGHT_MOST = 10_000
 _NAMESPACE_FIELDS = ("namespaceId", "tenant", "namespace")
 # The statuses of errors, with the codes of version 2 and 3 of the interface.
 _STATUSES: tuple[tuple[type[GossamerError], int, int, str], ...] = (
@@ -55,10 +59,19 @@ _STATUSES: tuple[tuple[type[GossamerError], int, int, str], ...] = (
     (GossamerError, 500, 30000, "server error"),
 )
 
+T = TypeVar("T")
 Fields = Mapping[str, str]
 """The parameters of a request."""
 Operation = Callable[[Request, Fields], object]
 """Carries out a request; a text is answered as such by version 1, and anything else as JSON."""
+
+
+class Steps(NamedTuple):
+    """The answer of an operation that may take long; other tasks run between its steps."""
+
+    steps: Iterable[object]
+    document: object
+    """The answer, which the steps may fill."""
 
 
 def read_fields(request: Request, only: Collection[str] | None = None) -> Fields:
@@ -67,12 +80,20 @@ def read_fields(request: Request, only: Collection[str] | None = None) -> Fields
     `namespaceId` is the request's one namespace, however the client has named it.
     """
     found: dict[str, str] = {}
-    for text in (request.query.encode(), request.body):
-        for name, value in _read_form(text, only):
+    for pairs in (_read_form(request.query.encode(), only), _read_body(request, only)):
+        for name, value in pairs:
             found.setdefault(name, value)
     named = [found.pop(name, "") for name in _NAMESPACE_FIELDS]
     found["namespaceId"] = request.namespace or (PUBLIC if PUBLIC in named else "")
     return found
+
+
+def _read_body(request: Request, only: Collection[str] | None) -> Iterator[tuple[str, str]]:
+    boundary = boundary_of(request.header(b"content-type")) if request.body else None
+    if boundary is None:
+        return _read_form(request.body, only)
+    parts = read_parts(request.body, boundary, _PARAMETERS_MOST)
+    return (each for each in parts if only is None or each[0] in only)
 
 
 def _read_form(text: bytes, only: Collection[str] | None) -> Iterator[tuple[str, str]]:
@@ -107,7 +128,7 @@ def _check_namespace(value: object) -> str:
 NAMESPACE = NamespaceNames(
     query=_NAMESPACE_FIELDS,
     header=b"tenant",
-    body=lambda request: [value for _, value in _read_form(request.body, _NAMESPACE_FIELDS)],
+    body=lambda request: [value for _, value in _read_body(request, _NAMESPACE_FIELDS)],
     default=PUBLIC,
     check=_check_namespace,
 )
@@ -137,6 +158,30 @@ def read_number(fields: Fields, name: str, otherwise: int | None = None) -> int:
     if not text.isascii() or not text.isdigit():
         raise BadInput(name, f'For input string: "{shorten(text)}"')
     return int(text[:9])
+
+
+def read_weight(fields: Fields) -> float | None:
+    """Return the weight in a request; None if it has none."""
+    if not (text := fields.get("weight")):
+        return None
+    try:
+        weight = float(text)
+    except ValueError:
+        raise BadInput("weight", f'For input string: "{shorten(text)}"') from None
+    if not 0 <= weight <= _WEIGHT_MOST:
+        raise BadInput("weight", "instance format invalid: The weights range from 0.0 to 10000.0")
+    return weight
+
+
+def page_of(fields: Fields, items: Sequence[T]) -> tuple[dict[str, int], Sequence[T]]:
+    """Return the numbers of the page that the client asks for, and its items."""
+    page, size = read_number(fields, "pageNo", 1), read_number(fields, "pageSize", 100)
+    frame = {
+        "totalCount": len(items),
+        "pageNumber": page,
+        "pagesAvailable": -(-len(items) // max(size, 1)),
+    }
+    return frame, items[max(page - 1, 0) * size :][:size]
 
 
 def read_service(fields: Fields) -> Service:
@@ -180,7 +225,24 @@ def plain(operation: Operation) -> Handler:
 
 
 def _answer_plain(operation: Operation, request: Request) -> Answer:
-    found = operation(request, read_fields(request))
+    return _answer(operation(request, read_fields(request)), _as_plain)
+
+
+def _answer(found: object, form: Callable[[object], Answer]) -> Answer:
+    if not isinstance(found, Steps):
+        return form(found)
+
+    async def work() -> Response:
+        await Pacer().run(found.steps)
+        answer = form(found.document)
+        done = await answer.wait() if isinstance(answer, Pending) else answer
+        assert isinstance(done, Response), "a document is not streamed"
+        return done
+
+    return Pending(work, abandoned=False)
+
+
+def _as_plain(found: object) -> Answer:
     if isinstance(found, str):
         return Response(200, found.encode(), b"text/plain;charset=UTF-8")
     return found if isinstance(found, Answer) else _respond(found)
@@ -207,7 +269,10 @@ def wrapped(operation: Operation) -> Handler:
 
 
 def _answer_wrapped(operation: Operation, request: Request) -> Answer:
-    found = operation(request, read_fields(request))
+    return _answer(operation(request, read_fields(request)), _as_wrapped)
+
+
+def _as_wrapped(found: object) -> Answer:
     if isinstance(found, Answer):
         return found
     return _respond({"code": 0, "message": "success", "data": found})

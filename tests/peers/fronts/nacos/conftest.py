@@ -4,7 +4,18 @@ import pytest
 from vendors.nacos import Client, open_client
 from virtual.whole_peers import Town, open_town
 
-from gossamer.peers import Peer
+from gossamer.peers import HttpCheck, Peer, TcpCheck
+
+
+@pytest.fixture(autouse=True)
+def _unreachable(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the checks of persistent instances fail without a connection to their addresses."""
+
+    async def fail(*_: object) -> str:
+        raise ConnectionRefusedError
+
+    for each in (TcpCheck, HttpCheck):
+        monkeypatch.setattr(each, "run", fail)
 
 
 @pytest.fixture

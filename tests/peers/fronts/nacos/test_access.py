@@ -133,7 +133,7 @@ async def test_errors_of_version_3_have_a_code(client: Client, autojump_clock: M
 
 @pytest.mark.parametrize(
     ("method", "path", "status"),
-    [("GET", "nowhere", 404), ("POST", "v1/ns/instance/list", 501), ("GET", "v2/ns/instance", 404)],
+    [("GET", "nowhere", 404), ("POST", "v1/ns/instance/list", 501), ("GET", "v2/ns/client", 404)],
 )
 async def test_unknown_paths_and_methods_get_advice(
     client: Client, autojump_clock: MockClock, method: str, path: str, status: int

@@ -66,6 +66,7 @@ _CONSTANT = re.compile(
     r"""
     consul\ \w+\ /v1/(session|txn|event|query|acl|agent/(join|force-leave|leave)).*
     | .*/(peerreplication/.*|datacenters|coordinate/nodes|openapi.json|convergence)
+    | nacos\ GET\ .*/(namespaces|namespace/list)  # no markers; see test_catalog_routes.py
     | nacos\ HealthCheckRequest | .*(:listeners|\ Listener)
     """,
     re.VERBOSE,

@@ -285,6 +285,6 @@ def _read_entry(instance: Mapping[str, Any]) -> ForeignEntry:
     with suppress(HttpError, BadInput):  # the copy of the instance reports it
         registration = _read_registration(instance)
         name = str(registration.id)
-        place = (registration.address, registration.port) if registration.port else None
+        place = registration.place if registration.place[1] else None
     key = instance["ServiceName"], name
     return ForeignEntry(key, "UP", instance["ModifyIndex"], instance, place)

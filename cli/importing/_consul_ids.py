@@ -2,7 +2,8 @@
 
 A service that moves to the mesh then replaces its own copy, and not that of another node.
 
-- The usual id is `ID@ADDRESS`. Of several nodes with that id, the later ones get longer ids.
+- The usual id is `ID@ADDRESS`. Of several nodes with that id, the later ones get longer ids:
+  with the port, if the service names an address that all hosts can reach, and else with the node.
 - An instance keeps its id while Consul lists it. After a restart of the command, the mesh shows who
   had a longer one.
 - A service that has moved may have another id, so its address and port count too. A loopback
@@ -49,10 +50,17 @@ class ConsulIds:
         places = Counter(each.place for each in entries)
         given = {}
         for (usual, longer), entry in listed.items():
+            by_port = _with_port(entry) if places[entry.place] == 1 else None
             if (earlier := before.get((usual, longer))) is not None:
                 name = earlier.key[1]
-            elif usual in taken or longer in shown or self._is_other(shown.get(usual), entry):
+            elif longer in shown:
                 name = longer
+            elif (
+                usual in taken
+                or (by_port in shown and by_port not in taken)
+                or self._is_other(shown.get(usual), entry)
+            ):
+                name = longer if by_port is None or by_port in taken else by_port
             else:
                 name = usual
             taken.add(name)
@@ -80,6 +88,12 @@ class ConsulIds:
 
 def _longer(entry: ForeignEntry) -> str:
     return longer_id(entry.key[1], entry.document["Node"], entry.document["ServiceID"])
+
+
+def _with_port(entry: ForeignEntry) -> str | None:
+    if entry.place is None or not entry.document.get("ServiceAddress") or _is_local(entry):
+        return None
+    return longer_id(entry.key[1], str(entry.place[1]), entry.document["ServiceID"])
 
 
 def _age(entry: ForeignEntry) -> int:

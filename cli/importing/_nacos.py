@@ -259,7 +259,7 @@ class NacosRegistry:
         status = "UP" if host["healthy"] else "DOWN"
         try:
             read = read_instance(service, host)
-            name, place = str(read.id), (read.address, read.port) if read.port else None
+            name, place = str(read.id), read.place if read.place[1] else None
         except BadInput:  # the copy of the instance reports it
             name, place = "{}#{}#{}".format(*_place(host)), None
         before = self.listing.entries.get((service, name))

@@ -225,12 +225,13 @@ class Consul:
     async def ask(self, path: str, **_: object) -> Answer:
         if self.failure is not None:
             raise self.failure
-        service = {"ServiceID": "shop", "ServiceName": "shop", "ServicePort": 80, "ModifyIndex": 5}
+        service = {"ServiceID": "shop", "ServiceName": "shop", "ModifyIndex": 5}
         answers = {
             "catalog/nodes": [{"ID": "", "Node": each} for each in self.nodes],
             "catalog/services": {"consul": [], "shop": []},
             "catalog/service/shop": [
                 {**service, "Node": node, "Address": "192.0.2.9", "ServiceAddress": address}
+                | {"ServicePort": 80 if address == "localhost" else 80 + int(node[1:])}
                 for node, address in self.nodes.items()
             ],
             "health/state/any": self.checks,
@@ -242,10 +243,13 @@ class Consul:
         return Answer(self.index, answers.get(path))
 
 
-async def test_two_nodes_with_one_id_and_address_are_two_copies(mesh: Mesh) -> None:
+@pytest.mark.parametrize(("address", "end"), [("localhost", "n2"), ("172.17.0.2", "82")])
+async def test_two_nodes_with_one_id_and_address_are_two_copies(
+    mesh: Mesh, address: str, end: str
+) -> None:
     """The later one keeps its id when the first ends, also after a restart of the command."""
     consul = Consul()
-    consul.nodes = {"n1": "localhost", "n2": "localhost"}
+    consul.nodes = {"n1": address, "n2": address}
 
     def start() -> ImportFollower:
         registry = ConsulRegistry(consul, [], partial(look_up, mesh))
@@ -253,11 +257,11 @@ async def test_two_nodes_with_one_id_and_address_are_two_copies(mesh: Mesh) -> N
 
     await start().copy()
     ids = sorted(each["id"] for each in mesh.instances.values())
-    assert ids == ["shop@localhost", "shop@localhost@n2"]
+    assert ids == [f"shop@{address}", f"shop@{address}@{end}"]
     del consul.nodes["n1"]
     follower = start()
     await follower.copy()
-    assert follower.copies.copied.keys() == {("shop", "shop@localhost@n2")}
+    assert follower.copies.copied.keys() == {("shop", ids[1])}
 
 
 async def test_a_service_that_has_moved_does_not_stand_for_that_of_another_node(mesh: Mesh) -> None:

@@ -12,7 +12,7 @@ from gossamer.peers.model import (
     check_names,
     check_text,
 )
-from gossamer.peers.state.records._record_format import Record, decode_record, encode_record
+from gossamer.peers.state.records._record_format import Record, decode_record, encode_instance
 from gossamer.peers.state.registry._record_builder import read_override, read_registration
 
 VALID: dict[str, Any] = {
@@ -176,7 +176,7 @@ def test_bad_input_is_refused_by_field(field: str, value: object) -> None:
 def test_input_at_the_limit_is_taken(field: str, value: object) -> None:
     """Values at the limits are accepted, and other peers can read the record."""
     record = read(**{field: value})
-    assert decode_record(encode_record(record)) == record
+    assert decode_record(encode_instance(("orders", "one"), record)) == record
 
 
 def test_an_address_that_is_refused_is_refused_with_the_remedy() -> None:
@@ -254,7 +254,7 @@ def test_what_is_taken_here_is_taken_elsewhere(changes: dict[str, Any]) -> None:
         subject, record = read_wanted(1, **changes)
     except (BadInput, TooLarge):
         return
-    assert decode_record(encode_record(record)) == record
+    assert decode_record(encode_instance(("orders", "one"), record)) == record
     assert check_names(*subject) == subject
 
 
@@ -293,7 +293,7 @@ def test_names_with_characters_that_nobody_sees_are_refused(hidden: str, named: 
 
     assert dict(read(metadata={"note": name}).metadata) == {"note": name}
     record = replace(read(), tags=(name,), zone=name)
-    assert decode_record(encode_record(record)) == record
+    assert decode_record(encode_instance(("orders", "one"), record)) == record
     assert check_names(name, name) == (name, name)
 
 

@@ -43,7 +43,7 @@ DOCUMENTS: list[tuple[dict[str, Any], str]] = [
     (instance(metadata={"k" * 1025: "x"}), "metadata key must have at most 1024 characters"),
     (instance(metadata={"key": "x" * 32_769}), "metadata value of key must have at most 32768"),
     (instance(metadata={f"k{n}": "x" * 1000 for n in range(58)}), "the instance has "),
-    (instance(homePageUrl="http://" + "x" * 1600), "The URLs, virtual addresses and data center"),
+    (instance(homePageUrl="http://" + "x" * 50_000), "The URLs, virtual addresses and data center"),
 ]
 
 LETTERS = json.dumps({"instance": instance()}).encode()

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _SECTIONS = {
     "Common options": ("name", "join", "bind", "http", "data_dir", "key_file", "zone", "config"),
-    "Mesh and network": ("advertise", "cluster", "profile", "bootstrap_wait"),
+    "Mesh and network": ("advertise", "cluster", "region", "profile", "bootstrap_wait"),
     "Access to HTTP": (
         "http_token_file", "http_cert", "http_key", "http_client_ca", "allow_scripts",
     ),
@@ -81,6 +81,11 @@ _SECTIONS = {
     "--cluster",
     metavar="NAME",
     help="Name of the mesh; peers with another one stay apart.  [default: default]",
+)
+@click.option(
+    "--region",
+    metavar="NAME",
+    help="Region of the mesh, which is the datacenter for clients of Consul.",
 )
 @click.option("--zone", metavar="Z", help="Zone of the peer, and default zone of its instances.")
 @click.option(

@@ -10,7 +10,7 @@ Users get objects of a `late_dataclass`, which `copy` and `pickle` support fully
 """
 
 from collections.abc import Callable
-from dataclasses import FrozenInstanceError, dataclass, field, fields, make_dataclass
+from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields, make_dataclass
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, TypeVar, dataclass_transform
 
@@ -101,7 +101,15 @@ def _refuse_change(self: Any, name: str, *value: object) -> None:
 
 @dataclass(frozen=True, slots=True)
 class _Fixed:
-    """Has the methods for `copy` and `pickle`, which are the same in all fixed dataclasses."""
+    """Has the method for `copy` and `pickle`, which is the same in all fixed dataclasses."""
+
+
+def _set_state(self: Any, state: list[object]) -> None:
+    """Restore an object; the pickle of an earlier version lacks the fields that were added."""
+    for number, each in enumerate(fields(self)):
+        if number < len(state) or each.default is not MISSING:
+            value = state[number] if number < len(state) else each.default
+            object.__setattr__(self, each.name, value)
 
 
 def _late_dataclass(
@@ -115,8 +123,7 @@ def _late_dataclass(
         for name in ("__init__", "__repr__", "__eq__", "__hash__"):
             setattr(made, name, _Late(made, name, is_fixed=True))
         made.__setattr__ = made.__delattr__ = _refuse_change
-        for name in ("__getstate__", "__setstate__"):
-            setattr(made, name, vars(_Fixed)[name])
+        made.__getstate__, made.__setstate__ = vars(_Fixed)["__getstate__"], _set_state
         # A program may derive a fixed dataclass of its own.
         made.__dataclass_params__.frozen = True
         fixed: type[Made] = made

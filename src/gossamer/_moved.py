@@ -30,6 +30,7 @@ _MOVED = {
     "peer._watch": "runtime.peer._watches",
     "selection": "balancing.policies",
     "settings": "runtime.settings",
+    "settings._fields": "runtime.settings._validation",
     "testing": "sdk.testing",
 }
 _PATHS = {_PEERS + earlier: _PEERS + present for earlier, present in sorted(_MOVED.items())} | {

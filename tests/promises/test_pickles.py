@@ -75,3 +75,11 @@ def test_public_classes_name_their_public_module(name: str) -> None:
 def test_a_traceback_names_the_error_as_you_import_it() -> None:
     error = gossamer.BadInput("port", "no such port")
     assert traceback.format_exception_only(error) == ["gossamer.BadInput: no such port\n"]
+
+
+def test_settings_from_before_a_new_setting_get_its_default() -> None:
+    config = gossamer.PeerConfig(name="a")
+    restored = object.__new__(gossamer.PeerConfig)
+    restored.__setstate__(config.__getstate__()[:-1])
+    assert restored == config
+    assert import_module("gossamer.peers.settings._fields").DefaultName

@@ -28,6 +28,7 @@ from gossamer.peers.model import ALL_NAMESPACES, DnsConfig, Instance, Lookup, sp
 from gossamer.peers.model.api import Address, BoundedMap, Catalog
 from gossamer.peers.system.http import ResponseCache
 
+from ._consul import host_of
 from ._messages import HEAD, DnsQuery, encode_name
 from ._names import (
     Asked,
@@ -77,6 +78,8 @@ class DnsTable:
     def __init__(self) -> None:
         self.peers: dict[str, tuple[str, str | None]] = {}
         """The address and the zone of each, by its name in lower case."""
+        self.hosts: dict[str, str] = {}
+        """The addresses of other nodes in Consul's catalog, by their names in lower case."""
         self.zones: set[str] = set()
         """In lower case."""
         self.names: dict[str, dict[tuple[str, str], None]] = {}
@@ -125,11 +128,14 @@ class Directory:
                     table.zones.add(member.zone.lower())
             yield
         for service in self._catalog.services(ALL_NAMESPACES):
-            for instance in self._catalog.lookup(service.name, portless=True):
-                if instance.ip is not None:
+            for instance in self._catalog.lookup(service.name, all=True, portless=True):
+                if instance.status == "UP" and instance.ip is not None:
                     table.note(instance.ip, instance.service, "service")
-                if instance.zone:
+                if instance.status == "UP" and instance.zone:
                     table.zones.add(instance.zone.lower())
+                # Names of peers and hosts have no namespace, so only the default one adds any.
+                if "/" not in service.name and (node := host_of(instance)) is not None:
+                    table.hosts[node[0].lower()] = node[1]
                 yield
 
 
@@ -163,14 +169,14 @@ class Domain(NamedTuple):
 
     labels: tuple[str, ...]
     wire: bytes
-    mesh: str | None = None
-    """The word for the whole mesh where the name of a zone may stand."""
+    mesh: tuple[str, ...] = ()
+    """The words for the whole mesh where the name of a zone may stand."""
 
     @classmethod
-    def of(cls, text: str) -> "Domain":
+    def of(cls, text: str, region: str | None = None) -> "Domain":
         """Return the domain of a name."""
         # Consul's default name of a datacenter.
-        mesh = "dc1" if text == "consul" else None
+        mesh = ("dc1", region or "dc1") if text == "consul" else ()
         return cls(tuple(text.split(".")), encode_name(dns.name.from_text(text)), mesh)
 
 
@@ -203,15 +209,21 @@ class DnsAnswers:
     """Answers questions from the registry."""
 
     def __init__(
-        self, catalog: Catalog, config: DnsConfig, *, zone: str | None, own: Callable[[], Address]
+        self,
+        catalog: Catalog,
+        config: DnsConfig,
+        *,
+        zone: str | None,
+        own: Callable[[], Address],
+        region: str | None = None,
     ) -> None:
-        """`zone` is the peer's, and `own` returns its address."""
+        """`zone` and `region` are the peer's, and `own` returns its address."""
         self._catalog = catalog
         self._config = config
         self._zone = zone
         self._own = own
         names = dict.fromkeys((config.domain, "consul") if config.consul else (config.domain,))
-        self._domains = [Domain.of(name) for name in names]
+        self._domains = [Domain.of(name, region) for name in names]
         self._directory = Directory(catalog)
         self._kept = ResponseCache[bytes, KeptReply](size=_KEPT_BYTES)
         self._absent: dict[tuple[bytes, int], DnsReply] = {}
@@ -286,6 +298,10 @@ class DnsAnswers:
         if kept is not None and kept.found is found:
             return kept.reply
         if not found:
+            mesh = question.domain.mesh
+            if mesh and any(asked == AskedService(("consul",), each) for each in (None, *mesh)):
+                # Programs find a server of Consul by this name, and each peer is one.
+                return self._of_address(question, read_address(self._own()[0]))
             return self._without_service(question)
         if asked.is_between:
             return self._without_records(question)
@@ -432,7 +448,7 @@ class DnsAnswers:
 
     async def _of_directory(self, question: AskedName) -> DnsReply | None:
         table = await self._directory.read()
-        zones = table.zones | {question.domain.mesh}
+        zones = table.zones | {*question.domain.mesh}
         match question.asked:
             case AskedZone(zone):
                 return (
@@ -442,8 +458,11 @@ class DnsAnswers:
                 )
             case AskedPeer(name, zone) if name in table.peers:
                 host, where = table.peers[name]
-                if zone in (None, question.domain.mesh, (where or "").lower()):
+                if zone in (None, *question.domain.mesh, (where or "").lower()):
                     return self._of_address(question, read_address(host))
+            case AskedPeer(name, zone) if name in table.hosts:
+                if zone in (None, *question.domain.mesh):
+                    return self._of_address(question, read_address(table.hosts[name]))
             case AskedOwner(address):
                 return self._of_owner(question, table, address)
         return self._without_name(question)

@@ -1,7 +1,7 @@
 """The instances that answer a question about a service, and their DNS records."""
 
 import struct
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import NamedTuple
 
@@ -10,6 +10,7 @@ import dns.rdatatype
 
 from gossamer.peers.model import Instance, Lookup
 
+from ._consul import weight_of
 from ._messages import encode_name
 from ._names import AskedService
 from ._reply_cache import ASKED, DnsRecord, encode
@@ -19,11 +20,17 @@ Offered = Sequence[tuple[Instance, int]]
 
 
 def choose(
-    found: Lookup, tag: str, asked: AskedService, *, mesh: str | None, near: str | None, least: int
+    found: Lookup,
+    tag: str,
+    asked: AskedService,
+    *,
+    mesh: Collection[str],
+    near: str | None,
+    least: int,
 ) -> Offered:
     """Return the instances that match a question; none if the name does not exist.
 
-    `mesh` is the word for all zones. If the zone `near` has `least` usable instances, only these
+    `mesh` has the words for all zones. If the zone `near` has `least` usable instances, only these
     are returned, unless the question names a zone.
     """
     instances: Sequence[Instance] = found
@@ -31,7 +38,7 @@ def choose(
         instances = [each for each in instances if _has_tag(each, tag)]
     if asked.zone is not None:
         there = _in_zone(instances, asked.zone)
-        instances = instances if asked.zone == mesh and not there else there
+        instances = instances if asked.zone in mesh and not there else there
     offered = _at_asked_port(instances, asked)
     if asked.zone is None and near is not None and least:
         mine = {each.id for each in _in_zone(instances, near)}
@@ -109,7 +116,7 @@ class DnsOffer(NamedTuple):
         name = b"" if address else encode_name(dns.name.from_text(instance.address))
         pairs = (f"{key}={value}".encode() for key, value in instance.metadata.items())
         texts = tuple(each for each in pairs if len(each) <= _TEXT_BYTES)
-        return cls(address, name, port, instance.weight, instance.verified, texts)
+        return cls(address, name, port, weight_of(instance), instance.verified, texts)
 
 
 def addresses(offers: Sequence[DnsOffer], version: int, ttl: int) -> list[DnsRecord]:

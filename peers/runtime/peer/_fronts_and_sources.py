@@ -110,7 +110,9 @@ def _dns(peer: Peer) -> Front:
 
     config = peer.config
     _refuse_itself(config)
-    return DnsFront(config.dns_config(), zone=config.zone, own=lambda: peer.address)
+    return DnsFront(
+        config.dns_config(), zone=config.zone, own=lambda: peer.address, region=config.region
+    )
 
 
 def _refuse_itself(config: PeerConfig) -> None:

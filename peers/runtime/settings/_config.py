@@ -1,6 +1,7 @@
 """The configuration of a peer: arguments, flags, variables or a TOML file, with the same names."""
 
 import os
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import field, fields, replace
 from functools import partial
@@ -57,6 +58,7 @@ SEED_LIMIT = 64
 _PROFILES = ("local", "lan", "wan")
 # Settings of the core that are fields of `PeerConfig`.
 _NOT_PROTOCOL = ("name", "cluster", "zone", "bootstrap_wait")
+_REGION = r"(?!-)[a-z0-9_-]{1,63}(?<!-)"
 # Represents a missing name; no name can have this character.
 _UNNAMED = "\0"
 # Settings that are tables of other settings.
@@ -213,6 +215,11 @@ class PeerConfig:
 
     log_level: str = "info"
     """The lowest level that the command line logs; for embedded peers, as `log_format`."""
+
+    # The last one, since pickles have the settings by their position.
+    region: str | None = None
+    """The name of the region in which the mesh runs, such as `eu1`; clients of Consul see it as the
+    datacenter. Give all peers of a mesh the same one."""
 
     if not TYPE_CHECKING:  # type checkers find a wrong name themselves
 
@@ -381,6 +388,7 @@ class PeerConfig:
             partial(check_word, "name", self.name),
             partial(check_word, "cluster", self.cluster),
             self._check_zone,
+            self._check_region,
             partial(check_text, "dns_domain", self.dns_domain, NAME_LIMIT),
             self._check_bind,
             self._check_join,
@@ -401,6 +409,16 @@ class PeerConfig:
     def _check_zone(self) -> None:
         if self.zone is not None:
             check_visible("zone", check_text("zone", self.zone, ZONE_LENGTH))
+
+    def _check_region(self) -> None:
+        if self.region is None:
+            return
+        if not isinstance(self.region, str) or not re.fullmatch(_REGION, self.region):
+            raise ConfigError(
+                "region",
+                "region must be a name such as eu1, with at most 63 small letters, digits, '-' and"
+                " '_', since it is a part of names in DNS",
+            )
 
     def _check_bind(self) -> None:
         parse_bind(self.bind)

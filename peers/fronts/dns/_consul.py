@@ -1,0 +1,42 @@
+"""What clients of Consul have said about an instance, as far as DNS shows it.
+
+Any client can write `foreign`, so nothing here relies on its form.
+"""
+
+import json
+from typing import Any
+
+from gossamer.peers.model import Instance
+
+_MARK = "consul"
+
+
+def weight_of(instance: Instance) -> int:
+    """Return the weight of an instance; with a warning it is Consul's `Weights.Warning`."""
+    has_warning = any(each.status == "warning" for each in instance.checks)
+    if not (has_warning or '"status":"warning"' in instance.foreign):
+        return instance.weight
+    kept = _read(instance)
+    stated, weight = kept.get("stated"), kept.get("warning", 1)
+    if isinstance(stated, list):
+        has_warning |= any(isinstance(e, dict) and e.get("status") == "warning" for e in stated)
+    is_valid = bool(kept) and type(weight) is int and weight >= 0
+    return int(weight) if has_warning and is_valid else instance.weight
+
+
+def host_of(instance: Instance) -> tuple[str, str] | None:
+    """Return name and address of the node, if the instance was registered for another host."""
+    match _read(instance).get("node") if '"node":' in instance.foreign else None:
+        case {"Node": str(name), "Address": str(address)}:
+            return name, address
+    return None
+
+
+def _read(instance: Instance) -> dict[str, Any]:
+    if not instance.foreign.startswith(_MARK):
+        return {}
+    try:
+        kept = json.loads(instance.foreign.removeprefix(_MARK))
+    except (ValueError, RecursionError):
+        return {}
+    return kept if isinstance(kept, dict) else {}

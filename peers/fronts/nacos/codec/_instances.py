@@ -74,7 +74,9 @@ def endpoint_of(instance: Instance | Registration) -> Endpoint:
         address = instance.ip or address
     address = address.strip("[]")
     cluster = _unpack(foreign).get("cluster", DEFAULT_CLUSTER)
-    return Endpoint(numeric(address) or address, instance.port or 0, cluster)
+    return Endpoint(
+        numeric(address) or address, 0 if instance.port == "none" else instance.port, cluster
+    )
 
 
 def read_instance(
@@ -119,7 +121,7 @@ def read_instance(
         # The registry's usual id, so that an instance may be registered in other ways too.
         id=f"{name}-{ip}-{port}".replace("/", ":"),
         address=host,
-        port=port,
+        port=port or "none",
         tags=() if cluster in {DEFAULT_CLUSTER, "None"} else (cluster,),
         metadata=metadata,
         weight=whole,

@@ -116,7 +116,7 @@ class CatalogRequests:
         return Steps(listing(), items if is_full and is_old else frame)
 
     def _count(self, service: Service) -> dict[str, object]:
-        found = self._catalog.lookup(service.in_registry(), all=True)
+        found = self._catalog.lookup(service.in_registry(), all=True, portless=True)
         healthy = sum(map(is_healthy, found))
         is_low = bool(found) and healthy / len(found) <= self._thresholds.protect_threshold(service)
         return {

@@ -75,7 +75,7 @@ class ClusterChecks:
     def setting(self, service: str, cluster: str, wanted: Mapping[str, Any]) -> Iterator[None]:
         """Set what `get` returns, and then the checks of the instances, one in each step."""
         self._keys.put({"service": service, "subject": cluster, **wanted})
-        for each in self._own.lookup(service, all=True):
+        for each in self._own.lookup(service, all=True, portless=True):
             with suppress(NotFound):
                 found = self._own.find(service, each.id)
                 is_meant = found.source == "nacos" and endpoint_of(found).cluster == cluster

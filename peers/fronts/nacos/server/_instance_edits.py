@@ -66,7 +66,7 @@ class InstanceEdits:
     def instances(self, service: str) -> dict[Endpoint, list[str]]:
         """Return the ids of the instances of a service, from whichever interface."""
         found: dict[Endpoint, list[str]] = {}
-        for each in self._own.lookup(service, all=True):
+        for each in self._own.lookup(service, all=True, portless=True):
             found.setdefault(endpoint_of(each), []).append(each.id)
         return found
 

@@ -182,7 +182,7 @@ class Naming:
     def _read(self, service: Service, wanted: Mapping[str, object], mark: str) -> Registration:
         found = read_instance(service.in_registry(), wanted, holder=mark)
         # As in Nacos, a service is ephemeral or persistent as a whole.
-        others = self._own.lookup(found.full_name, all=True)
+        others = self._own.lookup(found.full_name, all=True, portless=True)
         other = next((each for each in others if each.source == "nacos"), None)
         if other is not None and is_persistent(other) == (found.ttl is not None):
             kinds = ("persistent", "ephemeral") if found.ttl else ("ephemeral", "persistent")
@@ -276,7 +276,7 @@ class Naming:
             if namespace and not services:
                 self._beaten.discard(namespace)
             for service in services:
-                found = self._own.lookup(service.name, all=True)
+                found = self._own.lookup(service.name, all=True, portless=True)
                 for each in found:
                     if each.source == "nacos" and each.ttl and each.own_status == "UP":
                         self._mark_if_silent(each)
@@ -345,7 +345,7 @@ class Naming:
 
     def _list(self, service: Service) -> _Listed:
         name = service.in_registry()
-        found, last = self._catalog.lookup(name, all=True), self._listed.get(name)
+        found, last = self._catalog.lookup(name, all=True, portless=True), self._listed.get(name)
         protect = self._protect(service)
         if last is not None and (last.found.index, last.protect) == (found.index, protect):
             return last

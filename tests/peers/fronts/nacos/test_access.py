@@ -107,7 +107,6 @@ async def test_without_tokens_any_name_may_log_in(
         ({"ip": "a b"}, "Param 'ip' is illegal"),
         ({"port": "x"}, "the value should be between 0 and 65535"),
         ({"port": 65_536}, "the value should be between 0 and 65535"),
-        ({"port": 0}, "port must be"),
         ({"weight": -1}, "The weights range from 0.0 to 10000.0"),
         ({"weight": "nan"}, "The weights range from 0.0 to 10000.0"),
         ({"weight": "x"}, 'For input string: "x"'),

@@ -31,6 +31,9 @@ class Remedies:
     takes_multipart: bool = False
     """Whether the API reads forms of the type `multipart/form-data`."""
 
+    own_hosts: bytes = b""
+    """A pattern of names for `Host` that only this peer's own DNS answers, and no public one."""
+
     unknown_path: str = "use a path that is served"
     large_body: str = "send less"
     foreign_host: str = "use 127.0.0.1 or localhost"

@@ -80,6 +80,7 @@ class RequestAdmission:
             self._client,
             remedy=mounted.remedies.foreign_host,
             takes_multipart=mounted.remedies.takes_multipart,
+            own_hosts=mounted.remedies.own_hosts,
         )
         if for_all:
             return _answer_for_all, Request(method, (), "", headers)
@@ -151,7 +152,8 @@ def _answer_for_all(request: Request) -> Response:
 #    rebinding), and the browser then takes the peer for the page's own server. TLS prevents that,
 #    since the peer has no certificate for evil.example. Without TLS, `Host` must be an IP address,
 #    `localhost`, `*.localhost`, or a name without a dot, which is a local one (/etc/hosts). This
-#    holds for all requests to a loopback listener, and for changes with an `Origin`. Else 403.
+#    holds for all requests to a loopback listener, and for changes with an `Origin`. An API may
+#    add names that no public DNS has. Else 403.
 # 2. A request other than GET, HEAD or OPTIONS that has an `Origin` must come from the same host and
 #    port to which it is sent, and from a page with TLS if it has TLS itself. Browsers send
 #    `Origin` with every such request, programs never do. Proxies name the original host in
@@ -176,6 +178,7 @@ def check_origin(
     *,
     remedy: str,
     takes_multipart: bool = False,
+    own_hosts: bytes = b"",
 ) -> None:
     """Raise 403 or 415 for a request that a web page of another site made.
 
@@ -195,7 +198,8 @@ def check_origin(
             content_type = value
     changes = method not in _SAFE
     can_be_rebound = client.loopback or (changes and origin)
-    if can_be_rebound and host and not client.encrypted and not is_local(host):
+    is_foreign = can_be_rebound and host and not client.encrypted and not is_local(host)
+    if is_foreign and not re.fullmatch(own_hosts, host.lower()):
         why = "listens on loopback" if client.loopback else "has no TLS here"
         raise HttpError(
             403, f"This peer {why} and does not answer to {_show(host)}; {remedy}.", "host"

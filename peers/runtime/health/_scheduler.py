@@ -14,6 +14,7 @@ from gossamer.peers.model import (
     UNNAMED,
     BadInput,
     Check,
+    CheckDefinition,
     CheckPlan,
     CheckRun,
     CheckState,
@@ -213,9 +214,9 @@ class CheckScheduler:
         found = {} if self._kept is None else self._kept.found
         for (service, name), document in found.items():
             try:
-                self.start_checks(
-                    self._owner.find(service, name), read_checks(json.loads(document))
-                )
+                instance, definitions = self._owner.find(service, name), json.loads(document)
+                self.start_checks(instance, read_checks(definitions))
+                self._wards[instance.service, instance.id].resumed[:] = definitions
             # A later version may have written the document.
             except (GossamerError, ValueError) as error:
                 extra = {"peer": self._owner.name, "event": "Check", "about": (service, name)}
@@ -238,9 +239,10 @@ class CheckScheduler:
             ward = None
         if ward is None:
             ward = _InstanceChecks(
-                CheckStates(_OwnInstance(self._owner, instance), instance.checks), {}
+                CheckStates(_OwnInstance(self._owner, instance), instance.checks), {}, []
             )
             self._wards[subject] = ward
+        ward.resumed.clear()
         before = dict(ward.running)
         for name, earlier in before.items():
             if earlier.course.plan not in plans:
@@ -258,6 +260,11 @@ class CheckScheduler:
             )
             ward.running[plan.name] = running = _Running(course, trio.CancelScope())
             self._nursery.start_soon(self._follow, subject, running)
+
+    def resumed(self, service: str, id: str) -> Sequence[CheckDefinition]:
+        """Return the definitions of an instance's checks, if they have come from the disk."""
+        ward = self._wards.get((one_name(service), one_name(id)))
+        return () if ward is None else ward.resumed
 
     def runs(self, service: str, id: str) -> tuple[CheckRun, ...]:
         """Return the results of the last runs; none if this peer runs no check of the instance."""
@@ -428,3 +435,4 @@ class _InstanceChecks(NamedTuple):
 
     chart: CheckStates
     running: dict[str, _Running]
+    resumed: list[CheckDefinition]

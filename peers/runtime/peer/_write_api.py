@@ -9,6 +9,7 @@ import trio
 from gossamer.gossip import Gossip, Status
 from gossamer.peers.model import (
     BadInput,
+    CheckDefinition,
     CheckFields,
     CheckPlan,
     CheckRun,
@@ -172,6 +173,18 @@ class Actions(Changing, Operator):
                 field="id",
             )
         return found
+
+    def _check_definitions(self, service: str, id: str) -> Sequence[CheckDefinition]:
+        checks = self._checks.started
+        return () if checks is None else checks.resumed(service, id)
+
+    def _withdraw(self, service: str, id: str) -> None:
+        with self._life.acting() as now:
+            self._registry.withdraw(service, id, now)
+        self._checks.end(service, id)
+
+    def _names_at(self, owner: str) -> Sequence[tuple[str, str]]:
+        return self._registry.finding.names(owner)
 
     def report_check(
         self, service: str, id: str, check: str, status: CheckStatus, *, output: str | None = None

@@ -59,6 +59,10 @@ class InstanceFinder:
                 if found is not None:
                     yield found
 
+    def names(self, owner: str) -> list[InstanceKey]:
+        """Return the names of an owner's instances, also of those that lookups do not show."""
+        return list(self._view.instances_of(owner))
+
     def count(self, name: str) -> int:
         """Return the number of an owner's instances; if it has left, only of those still shown."""
         owner = self._view.owner(name)

@@ -273,6 +273,12 @@ class Registry:
         self._commit(now)
         return shown
 
+    def withdraw(self, service: str, id: str, now: float) -> None:
+        """End only this peer's record of an instance; those of other peers go on."""
+        self._advance_leases(now)
+        self._own.withdraw(self._view.spelled((service, id), self._mesh.name), now)
+        self._commit(now)
+
     def heartbeat(self, service: str, id: str, now: float) -> None:
         """Renew a lease here or at the owner; if the owner is gone, take the instance over.
 

@@ -10,19 +10,18 @@ They make every change through the caller's catalog, which checks the scopes.
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Protocol
-from zlib import crc32
 
 from gossamer.peers.model import (
-    CheckState,
+    ALL_NAMESPACES,
     CheckStatus,
     Instance,
     MemberInfo,
     NotFound,
-    Registration,
     full_name,
+    one_name,
     split_name,
 )
-from gossamer.peers.model.api import BoundedMap, Catalog, Reading, register_lasting
+from gossamer.peers.model.api import Catalog, Reading
 from gossamer.peers.system.http import (
     HttpError,
     Pending,
@@ -31,28 +30,29 @@ from gossamer.peers.system.http import (
     current_caller,
     encode_json,
     json_response,
-    shorten,
 )
 
-from ._catalog import check_joined
-from ._local_id_index import OWN_MOST, IdIndex, may_change
+from ._local_id_index import IdIndex, may_change
 from ._mapping import (
     DATACENTER,
     Document,
     SentCheck,
     SentService,
+    check_of,
     check_status,
     node_id,
-    read_host_service,
     read_sent_check,
     read_service,
-    service_id,
     show_checks,
     show_own,
     sum_up,
+    unpack,
 )
+from ._node_checks import NodeChecks
 from ._nodes import Nodes
+from ._own_services import OwnServices
 from ._requests import Steps, done, read_body, read_fields_of, read_flag, read_query
+from ._sidecar import SUFFIX, free_port, make_sidecar, read_sidecar
 
 _CODES = {"passing": 200, "warning": 429, "critical": 503, "maintenance": 503}
 _MEMBER_STATUSES = {"alive": 1, "suspect": 1, "left": 3, "dead": 4}
@@ -66,7 +66,7 @@ class Maintenance(Protocol):
 
 
 class Agent:
-    """The handlers of requests below `/v1/agent`, and of changes of the catalog."""
+    """The handlers of requests below `/v1/agent`."""
 
     def __init__(
         self,
@@ -75,57 +75,63 @@ class Agent:
         nodes: Nodes,
         ids: IdIndex,
         maintenance: Maintenance,
+        *,
+        own: OwnServices,
+        node_checks: NodeChecks,
     ) -> None:
         self._catalog = catalog
         self._registry = registry
         self._nodes = nodes
         self._ids = ids
         self._maintenance = maintenance
-        # By service and id in the registry: the last registration with all checks, since a client
-        # can add and remove single ones.
-        self._sent = BoundedMap[tuple[str, str], SentService](OWN_MOST)
+        self._own = own
+        self._of_node = node_checks
 
     # Services
 
     def register(self, request: Request) -> Steps:
         """Register a service, or replace it; checks that are not in the body stay."""
         replaces = read_flag(read_query(request), "replace-existing-checks")
-        sent = read_service(read_body(request), request.namespace, self._nodes.own)
+        body = read_body(request)
+        sent = read_service(body, request.namespace, self._nodes.own)
         current_caller().require("register", sent.fields.full_name)  # refusals show taken ids
         yield from self._ids.load()
-        present = self._ids.replaced_by(sent)
-        if present is not None and not replaces:
-            earlier = self._sent.get((present.service, present.id))
-            sent = sent if earlier is None else sent.beside(earlier.checks)
-        self._register(sent, present, replaces=replaces)
+        services = [sent]
+        if "more" in sent.kept and (given := read_sidecar(body)) is not None:
+            given.setdefault("port", self._sidecar_port(request.namespace, sent.id + SUFFIX))
+            services.append(make_sidecar(given, sent, self._nodes.own))
+            current_caller().require("register", services[-1].fields.full_name)
+        for each in map(self._own.place, services):
+            present = self._ids.replaced_by(each)
+            earlier = None if present is None or replaces else self._own.sent_for(present)
+            self._register(each if earlier is None else each.beside(earlier.checks), present)
         return done()
 
-    def _register(
-        self, sent: SentService, present: Instance | None, *, replaces: bool = True
-    ) -> None:
-        self._ids.check_free(sent, present)
-        namespace = sent.fields.namespace or ""
-        sent = sent._replace(checks=tuple(self._aim(each, namespace) for each in sent.checks))
-        if any("ttl" in each.definition for each in sent.checks):
-            # The client reports here from now on, so this peer must become the owner. It would
-            # only keep a reserve if the registration were equal to that at another peer.
-            sent = sent._replace(kept={**sent.kept, "at": crc32(self._nodes.own.encode())})
-        is_bare = present is not None and present.checks and not (replaces or sent.checks)
-        if present is not None and is_bare and present == self._anywhere(sent.fields):
-            # An earlier life of this peer has received the checks, which still run.
-            self._ids.keep(self._catalog.register_or_replace(sent.over(present))[0], ())
-            return
-        instance, _ = self._catalog.register_or_replace(sent.registration)
-        place = instance.service, instance.id
-        self._sent.keep(place, sent)
-        self._ids.keep(instance, (each.id for each in sent.checks))
-        if present is not None and (present.service, present.id) != place:
-            self._deregister(present)
-        self._report_first_statuses(instance, sent.checks, present)
+    def _sidecar_port(self, namespace: str, id: str) -> int:
+        if (present := self._ids.recall(namespace, id)) is not None:
+            return present.port
+        own = self._nodes.own
+        return free_port(e.port for e in self._nodes.instances(ALL_NAMESPACES) if e.owner == own)
 
-    def _deregister(self, instance: Instance) -> None:
-        self._catalog.deregister(instance.service, instance.id)
-        self._sent.pop((instance.service, instance.id), None)
+    def _register(self, sent: SentService, present: Instance | None) -> None:
+        namespace, service = sent.fields.namespace or "", one_name(sent.fields.full_name)
+        # As at an agent, a check whose id is used again moves.
+        taken = [
+            (holder, each.id)
+            for each in sent.checks
+            if present is None or check_of(present, each.id) is None
+            if (holder := self._ids.check_holder(namespace, each.id, service)) is not None
+        ]
+        of_node = [found for each in sent.checks if (found := self._of_node.find(each.id))]
+        if of_node:
+            current_caller().require("operate")
+        sent = sent._replace(checks=tuple(self._aim(each, namespace) for each in sent.checks))
+        instance = self._own.register(self._catalog, sent, present)
+        for holder, check_id in taken:
+            self._remove_check(holder, str(check_of(holder, check_id)))
+        for check in of_node:
+            self._of_node.remove(check)
+        self._of_node.apply(instance)
 
     def _aim(self, check: SentCheck, namespace: str) -> SentCheck:
         """Return a check whose alias, if it has one, names an instance and not an id of Consul."""
@@ -137,26 +143,13 @@ class Agent:
             alias = f"{split_name(found.service)[1]}/{found.id}"
         return check._replace(definition={**check.definition, "alias": alias})
 
-    def _report_first_statuses(
-        self, instance: Instance, checks: Sequence[SentCheck], before: Instance | None
-    ) -> None:
-        """Report the first statuses of checks with a TTL, which otherwise wait for their client."""
-        known = {} if before is None else {each.name: each for each in before.checks}
-        new = {each.name for each in instance.checks if each.status == "starting"}
-        for each in checks:
-            name, status, output = each.definition["name"], each.status, ""
-            if status is None and before is not None and name in new:
-                earlier = known.get(name, CheckState(name, "starting"))
-                status = "critical" if earlier.status == "starting" else earlier.status
-                output = earlier.output
-            if "ttl" in each.definition and status is not None:
-                self._catalog.report_check(
-                    instance.service, instance.id, name, status, output=output
-                )
-
     def deregister(self, request: Request) -> Response:
-        """End a service of this peer."""
-        self._deregister(self._ids.find(request.namespace, request.parameters["id"]))
+        """End a service of this peer, and its sidecar."""
+        found = self._ids.find(request.namespace, request.parameters["id"])
+        sidecar = self._ids.recall(request.namespace, request.parameters["id"] + SUFFIX)
+        self._own.deregister(self._catalog, found)
+        if sidecar is not None and "sidecar" in unpack(sidecar.foreign) and may_change(sidecar):
+            self._own.deregister(self._catalog, sidecar)
         return done()
 
     def set_maintenance(self, request: Request) -> Response:
@@ -166,7 +159,7 @@ class Agent:
         if is_on:
             self._catalog.set_status(found.service, found.id, "OUT_OF_SERVICE", reason=reason)
         else:
-            self._catalog.clear_status(found.service, found.id)
+            self._of_node.apply(self._catalog.clear_status(found.service, found.id))
         return done()
 
     def set_node_maintenance(self, request: Request) -> Pending:
@@ -187,32 +180,34 @@ class Agent:
     # Checks
 
     def add_check(self, request: Request) -> Steps:
-        """Add a check to a service of this peer."""
+        """Add a check to a service of this peer, or to the peer itself."""
         fields = read_fields_of(request, "a check")
         if not fields.get("name"):
             raise HttpError(400, "Missing check name", "name")
         service = fields.pop("serviceid", None)
-        if not service:
-            raise HttpError(
-                501, "A peer has no checks of its own, since peers watch each other: add ServiceID"
-            )
         yield from self._ids.load()
-        found = self._ids.find(request.namespace, str(service))
+        found = self._ids.find(request.namespace, str(service)) if service else None
         check = read_sent_check(fields, str(fields["name"]))
-        sent = self._sent_for(found)
-        self._register(sent._replace(checks=(check,)).beside(sent.checks), found)
+        if found is not None:
+            sent = self._sent_for(found)
+            self._register(sent._replace(checks=(check,)).beside(sent.checks), found)
+            return done()
+        holder = self._ids.check_holder(request.namespace, check.id, self._nodes.own)
+        self._of_node.add(self._aim(check, ""))
+        if holder is not None:
+            self._remove_check(holder, str(check_of(holder, check.id)))
         return done()
 
     def remove_check(self, request: Request) -> Response:
-        """End one check of a service."""
-        found, name = self._ids.find_check(request.namespace, request.parameters["id"])
-        sent = self._sent_for(found)
-        rest = tuple(each for each in sent.checks if each.definition["name"] != name)
-        left, _ = self._catalog.register_or_replace(sent._replace(checks=rest).registration)
-        self._sent.keep((found.service, found.id), sent._replace(checks=rest))
-        if left.own_status == "DOWN" and all(each.status != "critical" for each in left.checks):
-            self._catalog.report(left.service, left.id, "UP")  # only this check was critical
+        """End one check of a service, or of this peer."""
+        if (check := self._of_node.find(request.parameters["id"])) is not None:
+            self._of_node.remove(check)
+        else:
+            self._remove_check(*self._ids.find_check(request.namespace, request.parameters["id"]))
         return done()
+
+    def _remove_check(self, found: Instance, name: str) -> None:
+        self._own.remove_check(self._catalog, found, self._sent_for(found), name)
 
     def report(self, status: CheckStatus, request: Request) -> Response:
         """Renew a check with a TTL, whose client says how the service is."""
@@ -227,6 +222,9 @@ class Agent:
         return done()
 
     def _report(self, request: Request, status: CheckStatus, output: str) -> None:
+        if (check := self._of_node.find(request.parameters["id"])) is not None:
+            self._of_node.report(check, status, output)
+            return
         found, name = self._ids.find_check(request.namespace, request.parameters["id"])
         self._catalog.report_check(found.service, found.id, name, status, output=output)
 
@@ -262,7 +260,7 @@ class Agent:
 
     def _node_checks(self) -> Sequence[Document]:
         own = self._nodes.peers()[self._nodes.own]
-        return [each for each in own.checks if each["CheckID"] != "serfHealth"]
+        return [*own.checks[1:], *own.own_checks]
 
     # This peer and the others
 
@@ -290,76 +288,14 @@ class Agent:
             return json_response([])
         return json_response(list(map(_show_member, self._registry.each_member())))
 
-    # Services of other hosts
-
-    def register_in_catalog(self, request: Request) -> Response:
-        """Register a service of a host without an agent; it stays until it is deregistered."""
-        fields = read_fields_of(request, "a registration")
-        wanted = read_host_service(fields, request.namespace, self._anywhere)
-        if fields["node"] in self._nodes.peers():  # it runs beside an agent, not on another host
-            self._catalog.register_or_replace(wanted)
-        else:
-            self._end_earlier_addresses(register_lasting(self._catalog, wanted))
-        return json_response(True)
-
-    def _end_earlier_addresses(self, new: Instance) -> None:
-        """End the same entry of the catalog at another address; nothing else would end it."""
-        node, own_id = self._nodes.of(new).name, service_id(new)
-        start = new.id.rpartition("@")[0]
-        for each in self._registry.lookup(new.service, all=True, portless=True):
-            is_near = each.id.startswith(start) and each.id != new.id
-            if is_near and self._is_entry(each, node, own_id):
-                self._deregister(each)
-
-    def _is_entry(self, instance: Instance, node: object, id: object) -> bool:
-        """Whether an instance is on a node, and has this id if one is given."""
-        if not self._nodes.is_readable(instance) or (id and service_id(instance) != id):
-            return False
-        return self._nodes.of(instance).name == node
-
-    def deregister_in_catalog(self, request: Request) -> Steps:
-        """End a service of any node, or all services of a node that is no living peer."""
-        fields = read_fields_of(request, "a deregistration")
-        node, wanted = fields.get("node"), fields.get("serviceid")
-        if not node:
-            raise HttpError(400, "Must provide node", "node")
-        if fields.get("checkid") and not wanted:
-            raise HttpError(501, "The registry has no checks without their service: register again")
-        if not wanted and any(
-            each.name == node and each.status in {"alive", "suspect"}
-            for each in self._registry.each_member()
-        ):
-            raise HttpError(403, f"{shorten(str(node))} is a living peer: give a ServiceID", "node")
-        found = []
-        for each in self._nodes.instances(request.namespace):
-            if self._is_entry(each, node, wanted):
-                found.append(each)
-            yield
-        if wanted:  # another client's service may have the same id
-            found = list(filter(may_change, found)) or found
-        if not (wanted and found):
-            check_joined(self._registry)  # else services that it has not received yet would stay
-        for each in found:  # a refusal must come before the first change
-            current_caller().require("register", each.service)
-            yield
-        for each in found:
-            with suppress(NotFound):  # it has ended meanwhile
-                self._deregister(each)
-            yield
-        return json_response(True)
-
-    def _anywhere(self, wanted: Registration) -> Instance | None:
-        """Return the instance that a registration replaces, whichever peer has it now."""
-        return self._nodes.find_instance(wanted.full_name, str(wanted.id))
-
     def _sent_for(self, instance: Instance) -> SentService:
         current_caller().require("register", instance.service)
-        found = self._sent.get((instance.service, instance.id))
+        found = self._own.sent_for(instance)
         if found is None:
             raise HttpError(
                 500,
-                "This peer did not receive the service from a client of Consul since its start:"
-                " register the service again, with all checks",
+                "This peer did not receive the service from a client of Consul: register it again,"
+                " with all checks",
             )
         return found
 

@@ -8,7 +8,7 @@ the caller may read the namespace. One follower serves all namespaces, and can b
 """
 
 import re
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
@@ -139,6 +139,8 @@ class ListCache:
         self._filtered = ResponseCache[ListQuery, EncodedList](size=_FILTERED_BYTES)
         self._begun = 0
         self._waiting: dict[ListQuery, _Waiting] = {}
+        # Requests for one service, whose list also shows what its nodes have.
+        self._of_services_waiting: set[trio.CancelScope] = set()
         self._due = trio.Event()
         self._spellings = Spellings(registry, self._note_change)
         self.indexes = Indexes(lambda: registry.condition().time)
@@ -167,7 +169,7 @@ class ListCache:
         Raises `Unavailable` when the peer stops.
         """
         if question.service is not None:
-            await self._spellings.changed(question.service, known.seen)
+            await self._service_changed(question.service, known.seen)
             return
         waiting = self._waiting.setdefault(question, _Waiting(known.version.content))
         waiting.number += 1
@@ -180,14 +182,30 @@ class ListCache:
             if not waiting.number and self._waiting.get(question) is waiting:
                 del self._waiting[question]
 
+    async def _service_changed(self, service: str, seen: Any) -> None:
+        indexes, version = seen
+        with trio.CancelScope() as scope:
+            self._of_services_waiting.add(scope)
+            try:
+                if version != self._nodes.shared_version:
+                    scope.cancel()
+                await self._spellings.changed(service, indexes)
+            finally:
+                self._of_services_waiting.remove(scope)
+
     async def follow(self) -> None:
         """Wake requests that wait for lists about all services, until the peer stops."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._spellings.follow)
             nursery.start_soon(self._follow_members)
+            shared = self._nodes.shared_version
             while True:
                 await self._due.wait()
                 self._due = trio.Event()
+                if shared != self._nodes.shared_version:
+                    shared = self._nodes.shared_version
+                    for scope in self._of_services_waiting:
+                        scope.cancel()
                 for question, waiting in list(self._waiting.items()):
                     # Patterns can take seconds or be refused: their requests search themselves.
                     is_cheap = "matches" not in question.where
@@ -203,10 +221,9 @@ class ListCache:
             self._due.set()
 
     def _seen(self, question: ListQuery) -> object:
-        version = self._nodes.version
         if question.service is not None:
-            return self._spellings.indexes(question.service)
-        return self._registry.index(None) + version
+            return self._spellings.indexes(question.service), self._nodes.shared_version
+        return self._registry.index(None), self._nodes.version
 
     def _is_new(self, question: ListQuery) -> Callable[[EncodedList], bool]:
         # Round trips change without an index.
@@ -220,7 +237,7 @@ class ListCache:
         holders: dict[str | None, tuple[int, Instance]] = {}
         asked = question
         if question.kind in _OF_NODE:
-            question = question._replace(name=(yield from self._node_name(question)))
+            question = question._replace(name=self._node_name(question))
         for number, item in enumerate(self._items(question), 1):
             if item is not None:
                 piece = encode_json(item.document)
@@ -264,18 +281,11 @@ class ListCache:
         before = b'{"Node":%b,"Services":' % encode_json(node.document)
         return (before + b"{", b"}}") if is_object else (before + b"[", b"]}")
 
-    def _node_name(self, question: ListQuery) -> Generator[None, None, str]:
+    def _node_name(self, question: ListQuery) -> str:
         """Return the name of the node that is asked for, in its own case; empty without one."""
-        names, small = set(self._nodes.peers()), question.name.lower()
-        if question.name not in names:
-            for number, each in enumerate(self._nodes.instances(question.namespace), 1):
-                if self._nodes.is_readable(each):
-                    names.add(self._nodes.of(each).name)
-                if number % (4 * _SLICE) == 0:
-                    yield
-        if question.name in names:
-            return question.name
-        return min((each for each in names if each.lower() == small), default="")
+        self._nodes.peers()  # with the latest round trips
+        found = self._nodes.find(question.namespace, question.name)
+        return "" if found is None else found.name
 
     def _items(self, question: ListQuery) -> Iterator[ListItem | None]:
         """Yield the items of a list, and None after other work, such as an instance without any."""
@@ -286,29 +296,33 @@ class ListCache:
         if question.service is not None:
             yield from self._of_services(self._spellings.of(question.service), question, fits)
             return
-        peers, hosts = self._nodes.peers(), set[str | None]()
         if kind == "agent/checks":
-            checks = peers[self._nodes.own].checks[1:]
+            own = self._nodes.peers()[self._nodes.own]
+            checks = (*own.checks[1:], *own.own_checks)
             yield from (ListItem(each["CheckID"], each) for each in checks if fits(each))
         if kind in {"catalog/nodes", "health/node", "health/state"}:
-            for node in peers.values():
-                for each in [node.document] if kind == "catalog/nodes" else node.checks:
+            for node in self._nodes.every(question.namespace):
+                checks = (*node.checks, *node.own_checks)
+                for each in [node.document] if kind == "catalog/nodes" else checks:
                     is_asked = _has_meta(node, question) and _fits(each, question, fits)
                     yield ListItem(None, each) if is_asked else None
-        for service in self._registry.services(question.namespace):
+                yield None
+        if kind == "catalog/nodes":
+            return
+        names = {each.name for each in self._registry.services(question.namespace)}
+        if kind.startswith("health"):
+            names |= self._nodes.lost_services(question.namespace)
+        for service in sorted(names):
             tags: dict[str, None] | None = None
-            for item in self._of_services([service.name], question, fits):
+            for item in self._of_services([service], question, fits):
                 if item is not None and kind == "catalog/services":
                     tags = tags or {}
                     tags |= dict.fromkeys(item.document)
                     yield None
-                elif item is not None and kind == "catalog/nodes":
-                    yield None if item.name in hosts else ListItem(None, item.document)
-                    hosts.add(item.name)
                 else:
                     yield item
             if tags is not None:
-                yield ListItem(split_name(service.name)[1], list(tags))
+                yield ListItem(split_name(service)[1], list(tags))
 
     def _of_services(
         self, services: Sequence[str], question: ListQuery, fits: Predicate
@@ -316,7 +330,11 @@ class ListCache:
         if question.near and question.service is not None:
             self._nodes.peers()  # with the latest round trips
         later: list[tuple[float, Sequence[ListItem]]] = []
-        found_all = [self._registry.lookup(each, all=True, portless=True) for each in services]
+        found_all: list[Iterable[Instance]] = [
+            self._registry.lookup(each, all=True, portless=True) for each in services
+        ]
+        if question.kind.startswith("health"):
+            found_all.append(self._nodes.lost(services[0], exact=question.service is None))
         for instance in chain.from_iterable(found_all):
             try:
                 found = self._show(instance, question, fits)
@@ -347,14 +365,13 @@ class ListCache:
         if question.kind.startswith("agent"):
             return self._show_own(instance, question.kind, fits)
         kind, node = question.kind, self._nodes.of(instance)
-        if not _has_meta(node, question) or (kind in _OF_NODE and node.name != question.name):
+        if not _has_meta(node, question) or (
+            kind in _OF_NODE and node.name.lower() != question.name.lower()
+        ):
             return ()
         own = {each.lower() for each in tags_of(instance)} if question.tags else set()
         if not own.issuperset(question.tags):
             return ()
-        if kind == "catalog/nodes":
-            is_asked = not node.checks and fits(node.document)  # peers have checks
-            return (ListItem(node.name, node.document),) if is_asked else ()
         if kind in _SERVICES_OF_NODE:
             shown = show_service(instance, node)
             item = ListItem(shown["ID"], shown, instance)
@@ -368,12 +385,13 @@ class ListCache:
             if kind == "catalog/services":
                 return (ListItem(None, tags_of(instance)),)
             return (ListItem(None, shown),)
-        checks = show_checks(instance, node.name)
+        checks, is_lost = show_checks(instance, node.name), self._nodes.is_lost(instance)
         if kind != "health/service":
             return [ListItem(None, each) for each in checks if _fits(each, question, fits)]
         # Lookups show an instance of a dead peer only as long as it is to be called.
         # The instances of a peer in maintenance have checks that say so.
-        checks = [*({**each, "Status": "passing"} for each in node.checks[:1]), *checks]
+        alive = [each if is_lost else {**each, "Status": "passing"} for each in node.checks[:1]]
+        checks = [*alive, *node.own_checks, *checks]
         if question.passing and any(each["Status"] != "passing" for each in checks):
             return ()
         entry = {"Node": node.document, "Service": show_service(instance, node), "Checks": checks}
@@ -391,7 +409,7 @@ def _has_meta(node: Node, question: ListQuery) -> bool:
 
 def _fits(document: Document, question: ListQuery, fits: Predicate) -> bool:
     """Whether a node or a check meets the conditions."""
-    if question.kind == "health/node" and document["Node"] != question.name:
+    if question.kind == "health/node" and document["Node"].lower() != question.name.lower():
         return False
     if question.kind == "health/state" and question.name not in {"any", document["Status"]}:
         return False

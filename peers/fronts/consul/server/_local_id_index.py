@@ -4,7 +4,7 @@ Within a namespace, an id belongs to the service that registered it first at thi
 
 - A service's id passes to another service only if the caller may change both. Consul's agent
   renames a service in this way.
-- A check's id passes only to another instance of the same service.
+- So does a check's id, and the service that had it loses that check.
 
 Any other use is refused before anything changes. Other interfaces do not know these rules, so two
 instances can still have one id. Then a caller gets the one that it may change.
@@ -72,6 +72,11 @@ class IdIndex:
         for each in checks:
             self._checks.keep((namespace, each), place)
 
+    def recall(self, namespace: str, id: str) -> Instance | None:
+        """Return the service that has registered with an id, without a search."""
+        found = self._recall(self._services, namespace, id)
+        return found if found is not None and service_id(found) == id else None
+
     def replaced_by(self, sent: SentService) -> Instance | None:
         """Return the instance that a registration replaces; raise 403 if it is another client's."""
         service = one_name(sent.fields.full_name)
@@ -84,22 +89,19 @@ class IdIndex:
             self._refuse("ID", sent.id, service, holder)
         return present
 
-    def check_free(self, sent: SentService, present: Instance | None) -> None:
-        """Raise 403 or 409 if another service has the id of one of these checks."""
-        service = one_name(sent.fields.full_name)
-        for each in sent.checks:
-            holder = self._recall(self._checks, sent.fields.namespace or "", each.id)
-            if holder is None or holder.service == service or check_of(holder, each.id) is None:
-                continue
-            if present is None or check_of(present, each.id) is None:
-                self._refuse("CheckID", each.id, service, holder)
+    def check_holder(self, namespace: str, id: str, service: str) -> Instance | None:
+        """Return the instance that has a check; raise 403 if a service may not take it away."""
+        holder = self._recall(self._checks, namespace, id)
+        if holder is None or check_of(holder, id) is None:
+            return None
+        if not may_change(holder):
+            self._refuse("CheckID", id, service, holder)
+        return holder
 
     def _refuse(self, field: str, id: str, service: str, holder: Instance) -> NoReturn:
         self.report("refused", id, service, holder)
         # The caller may have no right to the name of the other service.
         sentence = f"Another service at this peer has the {field} {shorten(id)!r}: choose another"
-        if may_change(holder):
-            raise HttpError(409, sentence, field.lower())
         raise current_caller().refuse(sentence)
 
     def report(self, did: str, id: str, service: str, holder: Instance) -> None:
@@ -168,7 +170,7 @@ class IdIndex:
         return found
 
     def _is_own(self, instance: Instance) -> bool:
-        is_here = instance.owner == self._nodes.own
+        is_here = instance.owner == self._nodes.own or '"peer":' in instance.foreign
         return is_here and self._nodes.is_readable(instance) and self._nodes.is_own(instance)
 
     def _recall(self, places: _Places, namespace: str, id: str) -> Instance | None:
@@ -177,7 +179,10 @@ class IdIndex:
 
     def _at(self, service: str, id: str) -> Instance | None:
         found = self._nodes.find_instance(service, id)
-        return found if found is not None and found.owner == self._nodes.own else None
+        if found is None or not self._nodes.is_at_home(found):
+            return None
+        # After a change of its tags at another peer, only this peer's record has the checks.
+        return found if found.owner == self._nodes.own else self._nodes.own_record(found)
 
 
 def may_change(instance: Instance) -> bool:

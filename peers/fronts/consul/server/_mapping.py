@@ -2,9 +2,7 @@
 
 docs/guides/integrate/consul.md has the same as a table.
 
-Consul needs an id to be unique only within a node, and many programs use one id on every host. So
-the id in the registry is `ID@ADDRESS`. A service that registers again at another peer, after its
-own has died, is still the same instance.
+`_registry_ids.py` has the rules for ids.
 
 Fields that the registry lacks are kept with the instance, as Eureka's are. Every client of
 the native interface can write them too, so `unpack` checks their form.
@@ -68,6 +66,13 @@ _IGNORED = {
     "connect", "contenthash", "createindex", "datacenter", "kind", "locality", "modifyindex",
     "partition", "peername", "ports", "proxy", "socketpath", "token",
 }  # fmt: skip
+# Of these, the ones that are given back.
+_MORE = {
+    "connect": "Connect", "kind": "Kind", "locality": "Locality", "ports": "Ports",
+    "proxy": "Proxy", "socketpath": "SocketPath",
+}  # fmt: skip
+BY_NODE_CHECK = "a check of its node"
+"""The author of the override that a critical check of a whole node gives to its services."""
 _STATUSES: tuple[CheckStatus, ...] = ("passing", "warning", "critical")
 
 # The form of the kept fields. `...` stands for any name, and a name with `!` is required.
@@ -76,6 +81,11 @@ _PLACE = {...: str | int | None}
 _KEPT = {
     "id": str, "warning": int, "override": bool, "tags": [str], "tagged": {...: _PLACE},
     "node": {"Node!": str, "Address!": str, "ID": str, "TaggedAddresses": _TEXTS, "Meta": _TEXTS},
+    "ns": str, "peer": str,
+    "more": {
+        "Kind": str, "SocketPath": str, "Connect": dict, "Proxy": dict, "Locality": _TEXTS,
+        "Ports": [{"Name": str, "Port!": int}],
+    },
     "checks": {...: dict.fromkeys(("id", "type", "status", "name", "notes"), str)},
     "address": str,
     "stated": [dict.fromkeys(("id!", "status!", "name", "notes", "output"), str)],
@@ -117,16 +127,6 @@ class SentService(NamedTuple):
             foreign=pack_foreign({**self.kept, **({"checks": said} if said else {})}),
         )
 
-    def over(self, present: Instance) -> Registration:
-        """Return the registration for an instance whose checks go on as they are."""
-        said = unpack(present.foreign).get("checks", {})
-        return replace(
-            self.fields,
-            status=present.own_status,
-            foreign=pack_foreign({**self.kept, "checks": said}),
-            is_change=True,
-        )
-
     def beside(self, others: Sequence[SentCheck]) -> "SentService":
         """Return the service with more checks; of two with one id, its own one stays."""
         own = {each.id for each in self.checks}
@@ -146,6 +146,7 @@ def read_service(
     for field in fields:
         if field not in _SERVICE | _IGNORED:
             raise HttpError(400, f"Request decode failed: unknown field {shorten(field)!r}", field)
+    more = None if _MORE.keys().isdisjoint(fields) else _read_more(fields)
     name = fields.get("name")
     if not name:
         raise HttpError(400, "Missing service name", "name")
@@ -165,7 +166,10 @@ def read_service(
     if fields.get("enabletagoverride"):
         kept["override"] = True
     if fields.get("taggedaddresses"):
-        kept["tagged"] = _read_map(fields, "taggedaddresses", _PLACE)
+        places = _read_map(fields, "taggedaddresses", _PLACE)
+        kept["tagged"] = {name: _read_place(each) for name, each in places.items()}
+    if more:
+        kept["more"] = more
     tags, others = split_tags(fields.get("tags", ()))
     if others:
         kept["tags"] = others
@@ -190,7 +194,7 @@ def read_service(
         source="http",
     )
     checks = [
-        each for each in _read_all(fields) if set_fields(each)
+        each for each in read_all_checks(fields) if set_fields(each)
     ]  # some clients send an empty one
     ids = [f"service:{own_id}:{number}" for number in range(1, len(checks) + 1)]
     made = ids if len(checks) > 1 else [f"service:{own_id}"]
@@ -206,7 +210,34 @@ def _read_port(fields: Fields) -> Any:
     return next((each.get("port") for each in named if each.get("default")), "none")
 
 
-def _read_all(fields: Fields) -> list[Fields]:
+def _read_place(given: Fields) -> Document:
+    fields = read_fields(given, "a tagged address")
+    return {"Address": fields.get("address") or "", "Port": fields.get("port") or 0}
+
+
+def _read_more(fields: Fields) -> Document:
+    """Return the fields that a peer only gives back."""
+    more = {shown: fields[name] for name, shown in _MORE.items() if fields.get(name)}
+    if "Connect" in more:
+        more["Connect"] = (
+            {"Native": True} if read_fields(more["Connect"], "Connect").get("native") else {}
+        )
+    if "Ports" in more:
+        ports = [read_fields(each, "a port") for each in as_list(more["Ports"])]
+        more["Ports"] = [
+            {
+                "Name": each.get("name", ""),
+                "Port": each.get("port"),
+                "Default": bool(each.get("default")),
+            }
+            for each in ports
+        ]
+    if not _has_form(more, _KEPT["more"]):
+        raise HttpError(400, "Request decode failed: a field has a value of another type")
+    return more
+
+
+def read_all_checks(fields: Fields) -> list[Fields]:
     given = [*as_list(fields.get("check")), *as_list(fields.get("checks"))]
     if len(given) > _CHECKS_MOST:
         raise HttpError(400, f"A request may have {_CHECKS_MOST} checks: send fewer", "checks")
@@ -223,31 +254,15 @@ def read_host_service(
     Its client runs the checks, and sends their results; `find` returns the instance that has the
     earlier ones.
     """
-    check_texts(fields, "node", "address", "id")
-    if not fields.get("node") or not fields.get("address"):
-        raise HttpError(400, "Must provide node and address", "node")
-    if not fields.get("service"):
-        raise HttpError(
-            501, "The registry has no nodes without a service: register a Service with the Node"
-        )
-    node = {
-        "ID": fields.get("id"),
-        "Node": fields["node"],
-        "Address": fields["address"],
-        "TaggedAddresses": _read_map(fields, "taggedaddresses", str),
-        "Meta": _read_map(fields, "nodemeta", str),
-    }
+    node = read_host(fields)
     service = _without_null(read_fields(fields["service"], "a service"))
     service["name"] = service.pop("service", None)
-    sent = read_service(service, namespace, "", _without_null(node))
+    sent = read_service(service, namespace, "", node)
     present = find(sent.fields)
     earlier = () if present is None else unpack(present.foreign).get("stated", ())
     stated = {each["id"]: each for each in earlier}
-    for check in _read_all(fields):
-        check_texts(check, "checkid", "name", "notes", "output")
-        kept = {name: check[name] for name in ("name", "notes", "output") if check.get(name)}
-        kept["id"] = check.get("checkid") or check.get("name") or f"service:{sent.id}"
-        kept["status"] = check_status(check.get("status") or "critical")
+    for check in read_all_checks(fields):
+        kept = read_stated(check, sent.id)
         stated[kept["id"]] = kept
     is_up = all(each["status"] != "critical" for each in stated.values())
     return replace(
@@ -255,6 +270,33 @@ def read_host_service(
         status="UP" if is_up else "DOWN",
         foreign=pack_foreign({**sent.kept, "stated": list(stated.values())}),
     )
+
+
+def read_host(fields: Fields) -> Document:
+    """Return the node in a request to the catalog."""
+    check_texts(fields, "node", "address", "id")
+    if not fields.get("node") or not fields.get("address"):
+        raise HttpError(400, "Must provide node and address", "node")
+    node = {
+        "ID": fields.get("id"),
+        "Node": fields["node"],
+        "Address": fields["address"],
+        "TaggedAddresses": _read_map(fields, "taggedaddresses", str),
+        "Meta": _read_map(fields, "nodemeta", str),
+    }
+    return _without_null(node)
+
+
+def read_stated(check: Fields, service: str | None) -> Document:
+    """Return a check in a request to the catalog; one without a name is named after its service."""
+    check_texts(check, "checkid", "name", "notes", "output")
+    kept = {name: check[name] for name in ("name", "notes", "output") if check.get(name)}
+    service = check.get("serviceid") or service
+    kept["id"] = check.get("checkid") or check.get("name") or (service and f"service:{service}")
+    if not kept["id"]:
+        raise HttpError(400, "Missing check name", "name")
+    kept["status"] = check_status(check.get("status") or "critical")
+    return kept
 
 
 def read_sent_check(fields: Fields, made: str) -> SentCheck:
@@ -355,6 +397,8 @@ class Node(NamedTuple):
     checks: Sequence[Document] = ()
     distance: float = float("inf")
     """The round trip from this peer in seconds, if it has measured one."""
+    own_checks: Sequence[Document] = ()
+    """The checks that clients have registered for it; `checks` are those that every peer has."""
 
 
 def show_peer(member: MemberInfo, *, is_self: bool) -> Node:
@@ -451,6 +495,7 @@ def show_service(instance: Instance, node: Node) -> dict[str, Any]:
         tagged |= {f"lan_ipv{version}": own, f"wan_ipv{version}": own}
     tagged |= kept.get("tagged", {})
     return {
+        **kept.get("more", {}),
         "ID": service_id(instance),
         "Service": split_name(instance.service)[1],
         "Tags": tags_of(instance),
@@ -478,12 +523,21 @@ def show_in_catalog(instance: Instance, node: Node) -> dict[str, Any]:
     return {
         **{name: host[name] for name in ("ID", "Node", "Address", "Datacenter", "TaggedAddresses")},
         "NodeMeta": host["Meta"],
-        "ServiceKind": "",
+        "ServiceKind": service.get("Kind", ""),
         "ServiceID": service["ID"],
         "ServiceName": service["Service"],
         **{
             f"Service{name}": service[name]
-            for name in ("Tags", "Address", "TaggedAddresses", "Weights", "Meta", "Port")
+            for name in (
+                "Tags",
+                "Address",
+                "TaggedAddresses",
+                "Weights",
+                "Meta",
+                "Port",
+                "Ports",
+                "Proxy",
+            )
             if name in service
         },
         "ServiceEnableTagOverride": service["EnableTagOverride"],
@@ -507,6 +561,9 @@ def show_checks(instance: Instance, node: str) -> list[Document]:
 
     usual = f"Service '{service}' check"
     override, since = instance.override, _moment(instance.updated_at)
+    effective = instance.status
+    if is_down_with_node(instance):  # the check of the node says so
+        override, effective = None, instance.own_status
     found = []
     for state in instance.checks:
         said = known.get(state.name, {"name": state.name})
@@ -536,13 +593,16 @@ def show_checks(instance: Instance, node: str) -> list[Document]:
                 since=since,
             )
         )
-    elif not found or (
-        instance.status != "UP" and all(each["Status"] != "critical" for each in found)
-    ):
-        status = "passing" if instance.status == "UP" else "critical"
+    elif not found or (effective != "UP" and all(each["Status"] != "critical" for each in found)):
+        status = "passing" if effective == "UP" else "critical"
         check = f"service:{own_id}" if not found else f"_service_status:{own_id}"
         found.append(show(check, usual, status, output=instance.output, since=since))
     return sorted(found, key=lambda each: str(each["CheckID"]))
+
+
+def is_down_with_node(instance: Instance) -> bool:
+    """Whether an instance has an override because a check of its node is critical."""
+    return instance.override is not None and instance.override.by == BY_NODE_CHECK
 
 
 def check_id(name: str, instance: Instance) -> str:

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 
+import trio
+
 from gossamer.peers.fronts.consul.codec import DEFAULT_NAMESPACE
 from gossamer.peers.model import (
     KV_VALUE_BYTES,
@@ -44,11 +46,15 @@ from gossamer.peers.system.http import (
 from ._agent import Agent, Maintenance
 from ._catalog import CatalogHandlers, show_index
 from ._catalog_json import ListCache
+from ._catalog_writes import CatalogWrites
 from ._kv import WHY_NO_LOCKS, DeleteUnseen, KvHandlers
 from ._local_id_index import IdIndex
 from ._mapping import DATACENTER
-from ._nodes import Nodes
+from ._node_checks import NodeChecks
+from ._nodes import Nodes, OwnRegistry
+from ._own_services import OwnServices
 from ._requests import in_slices, read_namespaces
+from ._upkeep import keep_up
 
 _STATUSES: tuple[tuple[type[GossamerError], int], ...] = (
     (NotFound, 404),
@@ -134,10 +140,10 @@ class ConsulMount:
         maintenance: Maintenance,
         *,
         peer: str,
-        registry: Reading,
+        registry: OwnRegistry,
         delete_unseen: DeleteUnseen | None = None,
     ) -> None:
-        """`peer` is the name of this peer, and `registry` is read without a caller's rights."""
+        """`peer` is the name of this peer, and `registry` is used without a caller's rights."""
         self._kv = kv
         self._delete_unseen = delete_unseen
         self._maintenance = maintenance
@@ -145,12 +151,23 @@ class ConsulMount:
         self._registry = registry
         self._nodes = Nodes(registry, peer)
         self._ids = IdIndex(registry, self._nodes)
+        self._own = OwnServices(registry, self._nodes, self._ids)
+        self._node_checks = NodeChecks(registry, self._nodes)
         self._lists = ListCache(registry, self._nodes, self._ids)
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
         reads = CatalogHandlers(catalog, self._lists, self._peer)
-        agent = Agent(catalog, self._registry, self._nodes, self._ids, self._maintenance)
+        agent = Agent(
+            catalog,
+            self._registry,
+            self._nodes,
+            self._ids,
+            self._maintenance,
+            own=self._own,
+            node_checks=self._node_checks,
+        )
+        writes = CatalogWrites(catalog, self._registry, self._nodes, self._node_checks)
         found: list[tuple[str, str, Handler]] = [
             ("GET", path, partial(reads.answer, path[1:].removesuffix("/{name}")))
             for path in _LISTS
@@ -164,23 +181,23 @@ class ConsulMount:
             ("GET", "/status/peers", partial(_show_peers, self._registry)),
             ("GET", "/agent/self", agent.show_self),
             ("GET", "/agent/members", agent.show_members),
-            ("GET", "/agent/service/{id}", agent.show_service),
+            ("GET", "/agent/service/{id...}", agent.show_service),
             ("GET", "/agent/health/service/name/{name}", in_slices(agent.show_health)),
-            ("GET", "/agent/health/service/id/{id}", agent.show_health_of_one),
-            ("PUT", "/catalog/register", agent.register_in_catalog),
+            ("GET", "/agent/health/service/id/{id...}", agent.show_health_of_one),
+            ("PUT", "/catalog/register", in_slices(writes.register)),
             ("PUT", "/agent/service/register", in_slices(agent.register)),
             ("PUT", "/agent/maintenance", agent.set_node_maintenance),
         ]
         changes: dict[str, Handler] = {
-            "/catalog/deregister": in_slices(agent.deregister_in_catalog),
-            "/agent/service/deregister/{id}": agent.deregister,
-            "/agent/service/maintenance/{id}": agent.set_maintenance,
+            "/catalog/deregister": in_slices(writes.deregister),
+            "/agent/service/deregister/{id...}": agent.deregister,
+            "/agent/service/maintenance/{id...}": agent.set_maintenance,
             "/agent/check/register": in_slices(agent.add_check),
-            "/agent/check/deregister/{id}": agent.remove_check,
-            "/agent/check/pass/{id}": partial(agent.report, "passing"),
-            "/agent/check/warn/{id}": partial(agent.report, "warning"),
-            "/agent/check/fail/{id}": partial(agent.report, "critical"),
-            "/agent/check/update/{id}": agent.update_check,
+            "/agent/check/deregister/{id...}": agent.remove_check,
+            "/agent/check/pass/{id...}": partial(agent.report, "passing"),
+            "/agent/check/warn/{id...}": partial(agent.report, "warning"),
+            "/agent/check/fail/{id...}": partial(agent.report, "critical"),
+            "/agent/check/update/{id...}": agent.update_check,
         }
         found += [("PUT", path, partial(_change, each)) for path, each in changes.items()]
         for path, (status, why) in _REFUSED.items():
@@ -194,8 +211,10 @@ class ConsulMount:
         ]
 
     async def follow(self) -> None:
-        """Wake requests that wait for a change."""
-        await self._lists.follow()
+        """Wake requests that wait for a change, and look after this peer's services."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(keep_up, self._registry, self._nodes, self._own, self._node_checks)
+            await self._lists.follow()
 
     def metrics(self) -> Iterator[Metric]:
         """Yield the counter of ids that two services wanted."""

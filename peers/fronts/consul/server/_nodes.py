@@ -1,51 +1,170 @@
 """The peers of the mesh as Consul's nodes, and other hosts for which clients register services."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Protocol
 
-from gossamer.peers.model import IMPORT, BadInput, Instance, NotFound, split_name
-from gossamer.peers.model.api import BoundedMap, Reading
+from gossamer.peers.model import (
+    IMPORT,
+    BadInput,
+    CheckDefinition,
+    Instance,
+    NotFound,
+    one_name,
+    split_name,
+)
+from gossamer.peers.model.api import Catalog
 
-from ._mapping import Node, show_host, show_peer, unpack
+from ._mapping import Document, Node, is_from_client, show_host, show_peer, unpack
+from ._node_index import CHECKS, NodeIndex, NodeKey, show_node_checks
 
-# Hosts without a peer that are remembered by name.
-_HOSTS = 4096
+
+class OwnRegistry(Catalog, Protocol):
+    """The registry without a caller's rights, and what only an agent needs of its peer."""
+
+    def _check_definitions(self, service: str, id: str) -> Sequence[CheckDefinition]:
+        """Return the definitions of an instance's checks, if they have come from the disk."""
+
+    def _withdraw(self, service: str, id: str) -> None:
+        """End only this peer's record of an instance."""
+
+    def _names_at(self, owner: str) -> Sequence[tuple[str, str]]:
+        """Return the service and the id of each instance of a peer, also of a dead one."""
 
 
 class Nodes:
-    """All nodes, by name, and their instances."""
+    """All nodes, by name in any letter case, and their instances.
 
-    def __init__(self, registry: Reading, own: str) -> None:
+    A peer is a node of every namespace, and another host only of that of its services.
+    """
+
+    def __init__(self, registry: OwnRegistry, own: str) -> None:
         """`own` is the name of this peer."""
         self._registry = registry
         self.own = own
+        self.index = NodeIndex(registry)
+        self.failing: set[NodeKey] = set()
+        """The nodes that have a critical check of their own."""
         self._changes = registry.watch_events(kind="member", last=0)
         self._peers: Mapping[str, Node] = {}
-        # By namespace and name.
-        self._hosts = BoundedMap[tuple[str, str], Node](_HOSTS)
-        self._version = 0
+        self._small_names: Mapping[str, str] = {}
+        self._checks: dict[NodeKey, Sequence[Document]] = {}
+        self._dead: Sequence[str] = ()
+        # By the service in lower case: service, id and owner of the instances of dead peers.
+        self._of_dead: dict[str, list[tuple[str, str, str]]] | None = None
+        self._version = self._shared_version = 0
 
     @property
     def version(self) -> int:
-        """A number that grows with the changes of peers."""
+        """A number that grows with the changes of nodes."""
+        self.refresh()
+        return self._version
+
+    @property
+    def shared_version(self) -> int:
+        """A number that grows when a node changes the lists of services that stay as they are."""
+        self.refresh()
+        return self._shared_version
+
+    def refresh(self) -> None:
+        """Read the changes of members, and of the registry."""
         is_new = not self._version
         while self._changes.take() is not None:
             is_new = True
+        for key, is_check in {(key, each.service == CHECKS) for key, each in self.index.refresh()}:
+            self._version += 1
+            is_new = is_new or key[1] in self._small_names
+            if is_check:
+                self._read_checks(key)
         if is_new:
             self._version += 1
+            self._of_dead = None
             self._read()
-        return self._version
+
+    def _read_checks(self, key: NodeKey) -> None:
+        records = self.index.checks(*key)
+        self._shared_version += 1
+        self._checks.pop(key, None)
+        self.failing.discard(key)
+        if records:
+            name = unpack(records[0].foreign)["node"]["Node"]
+            self._checks[key] = checks = show_node_checks(records, name)
+            if any(each["Status"] == "critical" for each in checks):
+                self.failing.add(key)
 
     def _read(self) -> None:
-        self._peers = {
-            each.name: show_peer(each, is_self=each.name == self.own)
-            for each in self._registry.each_member()
-            if each.status != "left" or each.instances
-        }
+        before, peers, dead = self._peers, {}, []
+        for each in self._registry.each_member():
+            if each.status != "left" or each.instances:
+                peers[each.name] = node = self._complete(
+                    show_peer(each, is_self=each.name == self.own)
+                )
+                if before.get(each.name, node).document["Meta"] != node.document["Meta"]:
+                    self._shared_version += 1
+            if each.status == "dead":
+                dead.append(each.name)
+        if dead != self._dead:
+            self._dead, self._of_dead = dead, None
+            self._shared_version += 1
+        self._peers, self._small_names = peers, {name.lower(): name for name in peers}
+
+    def _complete(self, peer: Node) -> Node:
+        """Return a peer with its own checks, and the metadata that the catalog has for its name."""
+        if (known := self.index.latest("", peer.name)) is not None:
+            metadata = {**unpack(known.foreign)["node"].get("Meta", {}), **peer.document["Meta"]}
+            peer = peer._replace(document={**peer.document, "Meta": metadata})
+        checks = self._checks.get(("", peer.name.lower()))
+        return peer if checks is None else peer._replace(own_checks=checks)
 
     def peers(self) -> Mapping[str, Node]:
         """Return the peers by name, as they are at this moment."""
+        self.refresh()
         self._read()
         return self._peers
+
+    def peer(self, name: str) -> Node | None:
+        """Return the peer with a name."""
+        return self._peers.get(name) or self._peers.get(self._small_names.get(name.lower(), ""))
+
+    def every(self, namespace: str) -> Iterator[Node]:
+        """Yield the peers, and then the other hosts of a namespace."""
+        yield from self.peers().values()
+        for name in self.index.names(namespace):
+            if name not in self._small_names and (found := self.find(namespace, name)) is not None:
+                yield found
+
+    def lost_services(self, namespace: str) -> set[str]:
+        """Return the services of a namespace of which dead peers have instances."""
+        names = {name for found in self._read_dead().values() for name, _, _ in found}
+        return {each for each in names if split_name(each)[0] == namespace}
+
+    def lost(self, service: str, *, exact: bool) -> Iterator[Instance]:
+        """Yield the instances that Consul's clients have registered at peers that are dead now.
+
+        Unless it is `exact`, the name of the service may have any letter case.
+        """
+        for name, own_id, owner in self._read_dead().get(service.lower(), ()):
+            if exact and name != service:
+                continue
+            with suppress(NotFound):
+                found = self._registry.find(name, own_id, owner=owner)
+                is_fit = is_from_client(found) and found.source != IMPORT and found.ttl is None
+                if is_fit and split_name(name)[0] == split_name(service)[0] and self.is_lost(found):
+                    yield found
+
+    def is_lost(self, instance: Instance) -> bool:
+        """Whether lookups do not show an instance any more, since its peer is dead."""
+        is_dead = instance.owner in self._dead
+        return is_dead and self.find_instance(instance.service, instance.id) is None
+
+    def _read_dead(self) -> Mapping[str, list[tuple[str, str, str]]]:
+        if self._of_dead is None:
+            self._of_dead = {}
+            for owner in self._dead:
+                for service, own_id in self._registry._names_at(owner):
+                    name = one_name(service)
+                    self._of_dead.setdefault(name.lower(), []).append((name, own_id, owner))
+        return self._of_dead
 
     def instances(self, namespace: str) -> Iterator[Instance]:
         """Yield all instances of a namespace."""
@@ -60,6 +179,13 @@ class Nodes:
             return None
         return found if self.is_readable(found) else None
 
+    def own_record(self, instance: Instance) -> Instance | None:
+        """Return an instance as this peer has it, also if lookups show another peer's."""
+        try:
+            return self._registry.find(instance.service, instance.id, owner=self.own)
+        except NotFound:
+            return None
+
     def is_readable(self, instance: Instance) -> bool:
         """Whether the fields of Consul in an instance can be read; if not, it is set aside."""
         try:
@@ -69,22 +195,31 @@ class Nodes:
             return False
         return True
 
+    def is_at_home(self, instance: Instance) -> bool:
+        """Whether this peer owns an instance, or did until another peer changed its tags."""
+        return bool(unpack(instance.foreign).get("peer", instance.owner) == self.own)
+
     def is_own(self, instance: Instance) -> bool:
         """Whether an instance was registered at this peer, and not for another host."""
-        is_own = instance.owner == self.own and instance.source != IMPORT and not instance.permanent
-        return is_own and "node" not in unpack(instance.foreign)
+        if instance.source == IMPORT or instance.permanent or not self.is_at_home(instance):
+            return False
+        return "node" not in unpack(instance.foreign)
 
     def find(self, namespace: str, name: str) -> Node | None:
-        """Return a peer, or a host that `of` has returned."""
-        return self._peers.get(name) or self._hosts.get((namespace, name))
+        """Return a peer or another host."""
+        if (found := self.peer(name)) is not None:
+            return found
+        known = self.index.latest(namespace, name)
+        return None if known is None else self._host(namespace, known)
 
     def of(self, instance: Instance) -> Node:
         """Return the node of an instance."""
+        kept = unpack(instance.foreign)
+        name = kept["node"]["Node"] if "node" in kept else kept.get("peer", instance.owner)
+        return self.peer(name) or self._host(split_name(instance.service)[0], instance)
+
+    def _host(self, namespace: str, instance: Instance) -> Node:
         kept = unpack(instance.foreign).get("node")
-        name = instance.owner if kept is None else kept["Node"]
-        found = self._peers.get(name)
-        if found is None:
-            since = round(instance.registered_at * 1000)
-            found = show_host(kept or {"Node": name, "Address": instance.address}, since)
-            self._hosts.keep((split_name(instance.service)[0], name), found)
-        return found
+        kept = kept or {"Node": instance.owner, "Address": instance.address}
+        found = show_host(kept, round(instance.registered_at * 1000))
+        return found._replace(own_checks=self._checks.get((namespace, found.name.lower()), ()))

@@ -31,3 +31,8 @@ def hashed_id(readable: str, *names: str) -> str:
 def is_local(address: str) -> bool:
     """Whether an address means another service on each host."""
     return f".{address.lower().rstrip('.')}".endswith(".localhost") or is_loopback(address)
+
+
+def is_form_of(id: str, usual: str) -> bool:
+    """Whether an id is a usual one, or a longer one that was made of it."""
+    return id == usual or id.startswith((f"{usual}@", f"{usual[:_READABLE]}~"))

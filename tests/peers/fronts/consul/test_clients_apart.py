@@ -97,18 +97,6 @@ async def test_an_alias_means_a_service_of_its_own_namespace(
     assert peer.lookup("staging/web")
 
 
-async def test_without_tokens_a_check_keeps_its_id_too(
-    peer: Peer, client: Client, autojump_clock: MockClock
-) -> None:
-    await client.register(**ORDERS)
-    await client.register(**DB)
-    assert (await client.put(REGISTER, {**ORDERS, **DB, "ID": "db"})).status == 409
-    check = {"Name": "beat", "ServiceID": "db", "TTL": "9s"}
-    assert (await client.put("agent/check/register", check)).status == 409
-    await client.done("agent/service/deregister/o1")
-    await client.done("agent/check/register", check)
-
-
 async def test_an_id_from_another_interface_hides_no_service(
     peer: Peer, access: Authenticator, guarded: Client
 ) -> None:

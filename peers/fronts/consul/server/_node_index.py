@@ -1,0 +1,151 @@
+"""What the registry has about nodes: their records, their checks, and their entries in the catalog.
+
+Each entry of the catalog has a copy of its node. A node without entries, and each check of a whole
+node, is an instance without a port in the namespace `consul-nodes`. So they are replicated, stored
+and exported as all instances are, and the peer runs such a check like any other.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+
+from gossamer.peers.fronts.consul.codec import pack_foreign
+from gossamer.peers.model import BadInput, Instance, Registration, clean_address, split_name
+from gossamer.peers.model.api import Reading
+
+from ._mapping import Document, show_checks, unpack
+from ._registry_ids import hashed_id
+
+NAMESPACE = "consul-nodes"
+NODES = f"{NAMESPACE}/node"
+CHECKS = f"{NAMESPACE}/check"
+
+NodeKey = tuple[str, str]
+"""The namespace of a node, and its name in lower case."""
+
+
+def record_id(namespace: str, node: str, check: str = "") -> str:
+    """Return the id in the registry of a node, or of one of its checks."""
+    words = f"{check}@{node}" if check else node
+    readable = "".join(each if each.isalnum() or each in "@.-_" else "-" for each in words.lower())
+    return hashed_id(readable.encode("ascii", "ignore").decode(), namespace, node.lower(), check)
+
+
+def node_record(namespace: str, node: Document) -> Registration:
+    """Return the registration that stands for a node of the catalog."""
+    address = None
+    with suppress(BadInput):  # DNS needs the IP address of a host name
+        address = clean_address(node["Address"])
+    return Registration(
+        service="node",
+        namespace=NAMESPACE,
+        id=record_id(namespace, node["Node"]),
+        address=address,
+        port="none",
+        source="http",
+        foreign=pack_foreign({"ns": namespace, "node": node}),
+    )
+
+
+def check_record(namespace: str, node: str, check: str, **more: object) -> Registration:
+    """Return the registration that stands for a check of a whole node."""
+    kept = {"ns": namespace, "node": {"Node": node, "Address": ""}, "id": check, **more}
+    return Registration(
+        service="check",
+        namespace=NAMESPACE,
+        id=record_id(namespace, node, check),
+        port="none",
+        source="http",
+        foreign=pack_foreign(kept),
+    )
+
+
+def show_node_checks(records: Iterable[Instance], node: str) -> list[Document]:
+    """Return the checks that these instances stand for."""
+    found: list[Document] = [
+        {**check, "ServiceID": "", "ServiceName": "", "ServiceTags": []}
+        for each in records
+        for check in show_checks(each, node)
+        if check["CheckID"] == unpack(each.foreign).get("id")
+    ]
+    return sorted(found, key=lambda each: str(each["CheckID"]))
+
+
+class NodeIndex:
+    """The instances that name their node, by node; it shows the registry of the last `refresh`."""
+
+    def __init__(self, registry: Reading) -> None:
+        self._registry = registry
+        self._watch = registry.watch("*/")
+        self._of_service: dict[str, Mapping[str, tuple[Instance, NodeKey]]] = {}
+        self._of_node: dict[NodeKey, dict[tuple[str, str], Instance]] = {}
+
+    def refresh(self) -> Iterator[tuple[NodeKey, Instance]]:
+        """Read the services that have changed; return the instances that came or went."""
+        changed: list[tuple[NodeKey, Instance]] = []
+        while (found := self._watch.take()) is not None:
+            changed += self._read(found.service)
+        return iter(changed)
+
+    def _read(self, service: str) -> Iterator[tuple[NodeKey, Instance]]:
+        before, now = self._of_service.pop(service, {}), {}
+        for each in self._registry.lookup(service, all=True, portless=True):
+            if '"node":' in each.foreign:
+                known = before.get(each.id)
+                if known is not None and known[0] is each:
+                    now[each.id] = known
+                elif (key := _node_key(each)) is not None:
+                    now[each.id] = each, key
+        if now:
+            self._of_service[service] = now
+        for name, known in before.items():
+            if now.get(name) is not known:
+                instance, key = known
+                del self._of_node[key][service, name]
+                if not self._of_node[key]:
+                    del self._of_node[key]
+                yield key, instance
+        for name, known in now.items():
+            if before.get(name) is not known:
+                instance, key = known
+                self._of_node.setdefault(key, {})[service, name] = instance
+                yield key, instance
+
+    def names(self, namespace: str) -> list[str]:
+        """Return the names of the nodes of a namespace, in lower case and in order."""
+        return sorted(name for within, name in self._of_node if within == namespace)
+
+    def entries(self, namespace: str, node: str) -> list[Instance]:
+        """Return the services that were registered in the catalog for a node."""
+        return [each for each in self._all(namespace, node) if each.service not in {NODES, CHECKS}]
+
+    def checks(self, namespace: str, node: str) -> list[Instance]:
+        """Return the instances that stand for the checks of a whole node."""
+        return [each for each in self._all(namespace, node) if each.service == CHECKS]
+
+    def record(self, namespace: str, node: str) -> Instance | None:
+        """Return the instance that stands for a node, if it has one."""
+        return next((each for each in self._all(namespace, node) if each.service == NODES), None)
+
+    def latest(self, namespace: str, node: str) -> Instance | None:
+        """Return the instance with the latest description of a node; None for an unknown node."""
+        found = (each for each in self._all(namespace, node) if each.service != CHECKS)
+        return max(found, key=_recency, default=None)
+
+    def _all(self, namespace: str, node: str) -> Sequence[Instance]:
+        return list(self._of_node.get((namespace, node.lower()), {}).values())
+
+
+def _recency(instance: Instance) -> tuple[bool, float, str]:
+    return instance.service == NODES, instance.updated_at, instance.id
+
+
+def _node_key(instance: Instance) -> NodeKey | None:
+    try:
+        kept = unpack(instance.foreign)
+    except BadInput:
+        return None  # the lists set it aside
+    if "node" not in kept:
+        return None
+    is_record = instance.service in {NODES, CHECKS}
+    namespace = kept.get("ns", "") if is_record else split_name(instance.service)[0]
+    return namespace, kept["node"]["Node"].lower()

@@ -1,0 +1,238 @@
+"""The services that clients have registered at this peer, each with all its checks.
+
+A registration replaces the service with its id at this peer. It continues one of another peer only
+if id, address and port are the same, and the address is not a loopback address. Any other service
+with the same usual id in the registry is another instance, so this one gets a longer id.
+
+Two peers may give away one usual id before they hear of each other. Then the peer whose instance
+is hidden moves it to a longer id.
+"""
+
+import logging
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from zlib import crc32
+
+from gossamer.peers.model import (
+    IMPORT,
+    GossamerError,
+    Instance,
+    NotFound,
+    Registration,
+    one_name,
+    split_name,
+)
+from gossamer.peers.model.api import BoundedMap, Catalog
+from gossamer.peers.system.http import HttpError
+
+from ._local_id_index import OWN_MOST, IdIndex
+from ._mapping import (
+    SentCheck,
+    SentService,
+    check_id,
+    is_down_with_node,
+    is_from_client,
+    service_id,
+    unpack,
+)
+from ._nodes import Nodes, OwnRegistry
+from ._registry_ids import is_form_of, is_local, longer_id
+
+_log = logging.getLogger("gossamer.http")
+
+
+class OwnServices:
+    """Registers the services of this peer; changes go through the catalog that is passed in."""
+
+    def __init__(self, registry: OwnRegistry, nodes: Nodes, ids: IdIndex) -> None:
+        self._registry = registry
+        self._nodes = nodes
+        self._ids = ids
+        self._mark = crc32(nodes.own.encode())
+        # By service and id in the registry: the last registration with all checks, since a client
+        # can add and remove single ones.
+        self._sent = BoundedMap[tuple[str, str], SentService](OWN_MOST)
+        # Those with an address, whose id another peer could give away too.
+        self._exposed = BoundedMap[tuple[str, str], None](OWN_MOST)
+
+    # Ids
+
+    def place(self, sent: SentService) -> SentService:
+        """Return a service with the id that it has, or gets, in the registry."""
+        service, usual = one_name(sent.fields.full_name), one_name(str(sent.fields.id))
+        holder = self._ids.recall(sent.fields.namespace or "", sent.id)
+        if holder is not None and holder.service == service and is_form_of(holder.id, usual):
+            return _with_id(sent, holder.id)
+        ids, address = [usual], sent.fields.address
+        if address is not None and not is_local(str(address)):
+            # Each peer finds this one, should the service register there.
+            ids.append(longer_id(usual, str(sent.fields.port), sent.id))
+        holders = {each: self._nodes.find_instance(service, each) for each in ids}
+        same = (name for name, each in holders.items() if each and self._is_same(each, sent))
+        free = (name for name, each in holders.items() if each is None)
+        found = next(same, None) or next(free, None)
+        return _with_id(sent, found or longer_id(usual, self._nodes.own, sent.id))
+
+    def _is_same(self, shown: Instance, sent: SentService) -> bool:
+        """Whether a service of this peer is an instance that lookups show under its id."""
+        if not is_from_client(shown):
+            return True  # another interface has replaced it
+        kept = unpack(shown.foreign)
+        if service_id(shown) != sent.id:
+            return False
+        if self._nodes.of(shown).name.lower() == self._nodes.own.lower():
+            return True
+        if "node" in kept and shown.source != IMPORT:
+            return False
+        if is_local(shown.address):
+            return kept.get("at") == self._mark
+        if (shown.port or "none") == sent.fields.port:
+            return True
+        mine = self._nodes.own_record(shown)  # a program may have changed it at another peer
+        return mine is not None and mine.registered_at == shown.registered_at < shown.updated_at
+
+    def load(self) -> Iterator[None]:
+        """Learn the services from before a restart whose ids others may have taken, in steps."""
+        for each in self._registry.own("http"):
+            is_sent = is_from_client(each) and self._nodes.is_readable(each)
+            if is_sent and unpack(each.foreign).keys().isdisjoint(("home", "node", "peer")):
+                self._exposed.keep((each.service, each.id), None)
+            yield
+
+    def give_way(self, shown: Instance) -> None:
+        """Move a service of this peer to a longer id, if another peer's instance hides it."""
+        if (shown.service, shown.id) not in self._exposed:
+            return
+        self._exposed.pop((shown.service, shown.id), None)
+        mine = self._nodes.own_record(shown)
+        sent = None if mine is None else self.sent_for(mine)
+        if mine is None or sent is None or not self._nodes.is_readable(shown):
+            return
+        if self._is_same(shown, sent):
+            if is_local(shown.address):  # only changed elsewhere
+                self._exposed.keep((shown.service, shown.id), None)
+            return
+        try:
+            self.register(self._registry, self.place(sent), mine, withdraws=True)
+        except (GossamerError, HttpError) as error:
+            said = "instance %s of %s is hidden by another one, and cannot get a longer id: %s"
+            extra = {"peer": self._nodes.own, "about": f"{mine.service}/{mine.id}"}
+            _log.warning(said, mine.id, mine.service, error, extra=extra)
+
+    # Changes
+
+    def register(
+        self,
+        catalog: Catalog,
+        sent: SentService,
+        present: Instance | None,
+        *,
+        withdraws: bool = False,
+    ) -> Instance:
+        """Register a service in place of `present`; `withdraws` spares other peers' records."""
+        address = sent.fields.address
+        has_ttl = any("ttl" in each.definition for each in sent.checks)
+        if has_ttl or (address is not None and is_local(str(address))):
+            # The client reports here from now on, so this peer must become the owner. It would
+            # only keep a reserve if the registration were equal to that at another peer.
+            sent = sent._replace(kept={**sent.kept, "at": self._mark})
+        instance, _ = catalog.register_or_replace(sent.registration)
+        place = instance.service, instance.id
+        self._sent.keep(place, sent)
+        if address is not None:
+            self._exposed.keep(place, None)
+        self._ids.keep(instance, (each.id for each in sent.checks))
+        if present is not None and (present.service, present.id) != place:
+            carry_override(catalog, present, instance)
+            if withdraws:
+                self._registry._withdraw(present.service, present.id)
+                self._sent.pop((present.service, present.id), None)
+            else:
+                self.deregister(catalog, present)
+        _report_first_statuses(catalog, instance, sent.checks, present)
+        return instance
+
+    def deregister(self, catalog: Catalog, instance: Instance) -> None:
+        """End a service."""
+        catalog.deregister(instance.service, instance.id)
+        self._sent.pop((instance.service, instance.id), None)
+        self._exposed.pop((instance.service, instance.id), None)
+
+    def remove_check(self, catalog: Catalog, found: Instance, sent: SentService, name: str) -> None:
+        """End one check of a service."""
+        rest = tuple(each for each in sent.checks if each.definition["name"] != name)
+        left, _ = catalog.register_or_replace(sent._replace(checks=rest).registration)
+        self._sent.keep((found.service, found.id), sent._replace(checks=rest))
+        if left.own_status != "UP" and all(e.status in {"passing", "warning"} for e in left.checks):
+            catalog.report(left.service, left.id, "UP")  # only this check kept it from that
+
+    def sent_for(self, instance: Instance) -> SentService | None:
+        """Return the registration of an instance; None unless a client of Consul has sent it."""
+        found = self._sent.get((instance.service, instance.id))
+        if found is not None or not is_from_client(instance):
+            return found
+        # An earlier life of this peer has received it; the disk has kept the checks.
+        kept = dict(unpack(instance.foreign))
+        said = kept.pop("checks", {})
+        checks = tuple(
+            SentCheck(check_id(each["name"], instance), each, None, said.get(each["name"], {}))
+            for each in self._registry._check_definitions(instance.service, instance.id)
+        )
+        if instance.checks and not checks:
+            return None
+        namespace, service = split_name(instance.service)
+        fields = Registration(
+            service=service,
+            namespace=namespace or None,
+            id=instance.id,
+            port=instance.port or "none",
+            address=None if "home" in kept else instance.address,
+            tags=instance.tags,
+            metadata=instance.metadata,
+            weight=instance.weight,
+            zone=instance.zone,
+            scheme=instance.scheme,
+            ports=instance.ports,
+            source=instance.source,
+        )
+        return SentService(service_id(instance), fields, kept, checks)
+
+
+def _with_id(sent: SentService, id: str) -> SentService:
+    return sent if id == sent.fields.id else sent._replace(fields=replace(sent.fields, id=id))
+
+
+def carry_override(catalog: Catalog, before: Instance, after: Instance) -> None:
+    """Keep a service in maintenance that has got another id or name in the registry."""
+    override = before.override
+    # The maintenance of a whole peer shows as an override too, also in the new instance.
+    if override is None or after.override is not None or is_down_with_node(before):
+        return
+    left = None
+    if override.expires_at is not None:
+        left = max(override.expires_at - catalog.condition().time, 1.0)
+    catalog.set_status(
+        after.service, after.id, override.status, reason=override.reason, expires=left
+    )
+
+
+def _report_first_statuses(
+    catalog: Catalog, instance: Instance, checks: Sequence[SentCheck], before: Instance | None
+) -> None:
+    """Report the first statuses of checks with a TTL, which otherwise wait for their client.
+
+    As at an agent, a check that has a status keeps it.
+    """
+    earlier = () if before is None else before.checks
+    known = {each.name: each for each in earlier if each.status != "starting"}
+    new = {each.name for each in instance.checks if each.status == "starting"}
+    for each in checks:
+        name, status, output = each.definition["name"], each.status, ""
+        if name in known:
+            status, output = known[name].status if name in new else None, known[name].output
+        elif status is None and before is not None and name in new:
+            status = "critical"
+        if "ttl" in each.definition and status is not None:
+            with suppress(NotFound):  # another peer runs the checks
+                catalog.report_check(instance.service, instance.id, name, status, output=output)

@@ -21,7 +21,7 @@ from gossamer.peers.system.http import (
     encode_json,
 )
 
-from ._config_store import ConfigRevision, ConfigStore, NacosConfig
+from ._config_store import CAS_FAILED, ConfigRevision, ConfigStore, NacosConfig
 from ._pacing import Pacer
 from ._requests import Fields, agreed_namespace, need, page_of, read_namespace, read_number
 
@@ -110,18 +110,31 @@ class ConfigurationRequests:
             await pacer.step()
         return Response(200, b'%b,"pageItems":[%b]}' % (encode_json(frame)[:-1], b",".join(items)))
 
-    def publish(self, request: Request, fields: Fields) -> bool:
+    def publish(self, request: Request, fields: Fields) -> object:
         """Write a configuration."""
         check_kept(fields)
         check_kept({name: request.header(name.lower().encode()) for name in _FOR_SOME})
-        cas = (request.header(b"casmd5") or b"").decode("latin-1")
-        self._settings.publish(
-            *_read_place(fields),
+        cas = (request.header(b"casmd5") or b"").decode("latin-1") or fields.get("casMd5", "")
+        place, content, kind = (
+            _read_place(fields),
             fields.get("content", ""),
-            type=fields.get("type", ""),
-            cas_md5=cas or fields.get("casMd5", ""),
+            fields.get("type", ""),
         )
-        return True
+        if not cas.strip():
+            self._settings.publish(*place, content, type=kind)
+            return True
+        is_plain = "v1" in request.segments[:2]
+
+        async def wait() -> Response:
+            if await self._settings.publish_if(*place, content, type=kind, cas_md5=cas):
+                done = True if is_plain else {"code": 0, "message": "success", "data": True}
+                return Response(200, encode_json(done))
+            if is_plain:
+                raise HttpError(500, f"caused: {CAS_FAILED};", "casMd5")
+            document = {"code": 20005, "message": "resource conflict", "data": CAS_FAILED}
+            raise HttpError(500, CAS_FAILED, "casMd5", document=document)
+
+        return Pending(wait, abandoned=False, is_short=True)
 
     def remove(self, _: Request, fields: Fields) -> bool:
         """Remove a configuration; it is no error if there is none."""

@@ -12,17 +12,18 @@ from gossamer.peers.fronts.nacos.codec import (
     split_key,
     type_of,
 )
-from gossamer.peers.model import BadInput, KeyValue
-from gossamer.peers.model.api import BoundedMap, KeyValueAccess
+from gossamer.peers.model import BadInput, Changed, KeyValue
+from gossamer.peers.model.api import BoundedMap, Expected, KeyValueAccess
 
 from ._change_callbacks import Subscribers
 
-WHY_NO_CAS = (
-    "casMd5 is not possible here, since in a partition the mesh would let both sides"
-    " write: publish without it; a value that loses is kept as a conflict"
-)
+CAS_FAILED = "Cas publish fail, server md5 may have changed."
+"""Clients know a lost compare-and-set by this text alone."""
+# In seconds; clients wait for three.
+_CAS_WITHIN = 2.7
 # Texts whose digests are kept: clients ask for thousands at a time.
 _DIGESTS = 10_000
+_MD5_DIGITS = 32
 
 
 class NacosConfig(NamedTuple):
@@ -41,6 +42,11 @@ def read_setting(found: KeyValue) -> NacosConfig:
     # Clients compare it with that of the text which they received.
     digest = md5(content.encode(), usedforsecurity=False).hexdigest()
     return NacosConfig(content, digest, type_of(found.content_type), round(found.written_at * 1000))
+
+
+def _check_content(content: str) -> None:
+    if not content.strip():
+        raise BadInput("content", "content is blank : ")
 
 
 class ConfigRevision(NamedTuple):
@@ -101,18 +107,31 @@ class ConfigStore:
         content: str,
         *,
         type: str = "",
-        cas_md5: str = "",
     ) -> None:
-        """Write a configuration.
-
-        Raises `BadInput`, also for `cas_md5`, and the errors of the key-value store.
-        """
-        if cas_md5:
-            raise BadInput("casMd5", WHY_NO_CAS)
-        if not content.strip():
-            raise BadInput("content", "content is blank : ")
+        """Write a configuration; raises `BadInput`, and the errors of the key-value store."""
+        _check_content(content)
         key = setting_key(tenant, group, data_id)
         self._kv.put(key, content, content_type=content_type_of(type))
+
+    async def publish_if(
+        self, tenant: str, group: str, data_id: str, content: str, *, type: str, cas_md5: str
+    ) -> bool:
+        """As `publish`, unless there is a text with another md5; return whether it was written.
+
+        As in Nacos, any `cas_md5` creates a configuration; Dubbo sends "0" for that.
+        """
+        _check_content(content)
+
+        def matches(found: KeyValue) -> bool:
+            return read_setting(found).md5 == cas_md5
+
+        expected = Expected(matches if len(cas_md5) == _MD5_DIGITS else None, or_missing=True)
+        key, kind = setting_key(tenant, group, data_id), content_type_of(type)
+        try:
+            await self._kv.change_if(key, content, expected, within=_CAS_WITHIN, content_type=kind)
+        except Changed:
+            return False
+        return True
 
     def remove(self, tenant: str, group: str, data_id: str) -> None:
         """Remove a configuration, if there is one."""

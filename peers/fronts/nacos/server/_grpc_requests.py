@@ -11,7 +11,7 @@ from gossamer.peers.system.grpc import GrpcCall
 from gossamer.peers.system.http import HttpError, current_caller, shorten
 
 from ._config_routes import check_kept
-from ._config_store import ConfigStore
+from ._config_store import CAS_FAILED, ConfigStore
 from ._grpc_clients import Client, Clients, Followed, RequiredScope, Unregistered, connection_id
 from ._grpc_payload import SMALL_BYTES, Malformed, Oversized, read_envelope, write_payload
 from ._naming import Naming, Service
@@ -215,12 +215,12 @@ class Requests:
         fields = request.fields
         more = _object(fields, "additionMap") if fields.get("additionMap") else {}
         check_kept(more)
-        self._settings.publish(
-            *_place(fields),
-            _text(fields, "content"),
-            type=_text(more, "type"),
-            cas_md5=_text(fields, "casMd5"),
-        )
+        place, content, kind = _place(fields), _text(fields, "content"), _text(more, "type")
+        cas = _text(fields, "casMd5")
+        if not cas.strip():
+            self._settings.publish(*place, content, type=kind)
+        elif not await self._settings.publish_if(*place, content, type=kind, cas_md5=cas):
+            return _error(500, CAS_FAILED)
         return {}
 
     async def _remove(self, request: _Request) -> Answer:

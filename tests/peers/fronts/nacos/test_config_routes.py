@@ -98,11 +98,17 @@ async def test_texts_for_some_clients_alone_are_refused(
     assert found.text == "a: 1"
 
 
-async def test_compare_and_set_is_refused_with_the_reason(
+async def test_cas_md5_creates_a_text_or_replaces_the_one_that_it_names(
     client: Client, autojump_clock: MockClock
 ) -> None:
-    reply = await client.ask("POST", "v1/cs/configs", **ONE, content="x", casMd5="0")
-    assert (reply.status, b"partition" in reply.body) == (400, True)
+    digest = md5(b"1", usedforsecurity=False).hexdigest()
+    steps = ("1", "0", 200), ("2", "0", 500), ("3", digest, 200), ("4", digest, 500), ("5", "", 200)
+    for content, cas, status in steps:
+        reply = await client.ask("POST", "v1/cs/configs", **ONE, content=content, casMd5=cas)
+        assert reply.status == status
+        assert (b"true" if status == 200 else b"Cas publish fail, server md5") in reply.body
+        kept = (await client.ask("GET", "v1/cs/configs", **ONE)).body
+        assert (kept == content.encode()) == (status == 200)
 
 
 async def test_configurations_are_found_by_a_pattern(

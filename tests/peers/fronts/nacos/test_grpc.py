@@ -242,6 +242,19 @@ async def test_a_persistent_instance_belongs_to_no_connection(
     assert hosts(await two.ask("ServiceQueryRequest", **query)) == []
 
 
+async def test_only_the_first_provider_of_dubbo_creates_a_mapping(
+    clients: list[GrpcClient], autojump_clock: MockClock
+) -> None:
+    place = {"dataId": "com.example.Orders", "group": "mapping", "casMd5": "0"}
+    first, second = [
+        (await client.ask("ConfigPublishRequest", content="app", **place)).body
+        for client in clients[:2]
+    ]
+    assert first["success"]
+    assert (second["success"], second["errorCode"]) == (False, 500)
+    assert second["message"] == "Cas publish fail, server md5 may have changed."
+
+
 async def test_a_configuration_is_fetched_after_each_change(
     clients: list[GrpcClient], autojump_clock: MockClock
 ) -> None:
@@ -288,7 +301,6 @@ async def test_a_configuration_is_fetched_after_each_change(
         ("ServiceListRequest", b'{"pageNo":null}', 400),
         ("ConfigPublishRequest", b'{"dataId":"a b","content":"x"}', 400),
         ("ConfigPublishRequest", b'{"dataId":"a","content":"x","additionMap":[1]}', 400),
-        ("ConfigPublishRequest", b'{"dataId":"a","content":"x","casMd5":"00"}', 400),
         pytest.param(
             "ConfigPublishRequest",
             b'{"dataId":"a","content":"%s"}' % (b"x" * 530_000),

@@ -42,6 +42,13 @@ _stamp = click.option(
     "--stamp", metavar="STAMP", help="Do it only if the value still has this stamp."
 )
 
+_cas = click.option(
+    "--cas",
+    metavar="STAMP",
+    callback=not_empty,
+    help="As --stamp, but decided once for the whole mesh; 0 means that the key has no value.",
+)
+
 _key_file = click.option(
     "--kv-key-file",
     "keys",
@@ -112,6 +119,7 @@ def get(name: str, keys: str | None, peer: PeerAt, as_json: bool) -> None:
 )
 @click.option("--new", is_flag=True, help="Write only if the key has no value yet.")
 @_stamp
+@_cas
 @securing_options
 @_key_file
 @peer_options
@@ -124,6 +132,7 @@ def put(
     instance: str | None,
     new: bool,
     stamp: str | None,
+    cas: str | None,
     securing: dict[str, object],
     keys: str | None,
     peer: PeerAt,
@@ -134,16 +143,19 @@ def put(
     \b
     gossamer kv put app/host 10.0.0.7
     gossamer kv put app/config.json --file config.json --type application/json
+    gossamer kv put app/version 8 --cas STAMP
     gossamer kv put workers/7 busy --instance orders/orders-1
     """
     if (value is None) is (file is None):
         raise UserError("Give either VALUE or --file, not both.")
+    if cas is not None and (new or stamp is not None):
+        raise UserError("Give --cas without --stamp and --new; --cas 0 writes only a new key.")
     data = (value or "").encode("utf-8", "surrogateescape") if file is None else _read_value(file)
     if keys is not None:
         with _key_errors():
             data = _open_keys(keys).encrypt(name, data)
     written = PeerClient(peer).ask(
-        routes.kv_put(name, ttl=ttl, instance=instance, securing=securing),
+        routes.kv_put(name, ttl=ttl, instance=instance, securing=securing).with_query(cas=cas),
         data,
         stamp=stamp,
         is_new=new,
@@ -158,13 +170,21 @@ def put(
 @kv.command(short_help="Delete a key.")
 @_key
 @_stamp
+@_cas
 @securing_options
 @peer_options
 def delete(
-    name: str, stamp: str | None, securing: dict[str, object], peer: PeerAt, as_json: bool
+    name: str,
+    stamp: str | None,
+    cas: str | None,
+    securing: dict[str, object],
+    peer: PeerAt,
+    as_json: bool,
 ) -> None:
     """Delete KEY. For a day, 'gossamer kv history' still has its last values."""
-    PeerClient(peer).ask(routes.kv_delete(name, securing), stamp=stamp)
+    if cas is not None and stamp is not None:
+        raise UserError("Give either --cas or --stamp, not both.")
+    PeerClient(peer).ask(routes.kv_delete(name, securing).with_query(cas=cas), stamp=stamp)
     if as_json:
         print_json({"key": name})
     else:

@@ -255,7 +255,8 @@ class PeerClient:
             said = f"{said.partition(';')[0]}; set GOSSAMER_TOKEN, or give --token-file FILE."
         # 503: a field names a limit, and reasons say why the peer is not ready; else it leaves.
         is_explained = document.get("field") or document.get("reasons")
-        if status in {404, 412} or (status == 503 and is_explained):
+        is_open = document.get("field") == "cas"  # no "no": the write may have been made
+        if status in {404, 412} or (status == 503 and is_explained and not is_open):
             raise NegativeAnswer(said, document)
         if status >= 500:
             raise NoPeer(said)

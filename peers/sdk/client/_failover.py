@@ -65,8 +65,9 @@ def refusal(status: int, said: Mapping[str, Any]) -> GossamerError:
 
 
 _DEFAULT = "127.0.0.1:8761"
-# The fields of a 503 for a change that was made, but could not be secured as requested.
-MADE = {"durable", "replicas"}
+# The fields of a 503 for a change that was made, but could not be secured as requested, and for a
+# compare-and-set that may have been made.
+MADE = {"durable", "replicas", "cas"}
 
 
 class Failure(NamedTuple):

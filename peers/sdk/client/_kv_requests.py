@@ -64,21 +64,26 @@ def put(
     ttl: float | None = None,
     instance: Instance | str | None = None,
     stamp: str | None = None,
+    cas: str | int | None = None,
     durable: bool | None = None,
     replicas: int | None = None,
 ) -> ApiRequest[KeyValue]:
     """With `durable` the peer answers when the value is on its disk, with `replicas` when this many
     other peers have it; if that takes too long, the value is written all the same.
+    With `cas`, write only if the value in the whole mesh has this stamp; 0 means a new key.
+    After `Unavailable` with the `field` `cas`, the write may have been made.
     """
     usual = TEXT_TYPE if isinstance(value, str) else DEFAULT_TYPE
     expected = {"If-None-Match": "*"} if stamp == "" else if_match(stamp)
     securing = routes.securing(durable, replicas)
     return ApiRequest(
-        routes.kv_put(sendable(key), ttl=ttl, instance=_named(instance), securing=securing),
+        routes.kv_put(
+            sendable(key), ttl=ttl, instance=_named(instance), securing=securing
+        ).with_query(cas=_cas(cas)),
         headers={"Content-Type": check_content_type(content_type) if content_type else usual}
         | expected,
         body=check_value(value),
-        is_repeatable=stamp is None,
+        is_repeatable=stamp is None and cas is None,
         read=lambda reply: value_of(reply.document),
     )
 
@@ -112,6 +117,7 @@ def delete(
     key: str,
     *,
     stamp: str | None = None,
+    cas: str | int | None = None,
     durable: bool | None = None,
     replicas: int | None = None,
 ) -> ApiRequest[bool]:
@@ -120,12 +126,19 @@ def delete(
     The arguments are as for `put`. Raises `BadInput`, `Changed` or `Unavailable`.
     """
     return ApiRequest(
-        routes.kv_delete(sendable(key), routes.securing(durable, replicas)),
+        routes.kv_delete(sendable(key), routes.securing(durable, replicas)).with_query(
+            cas=_cas(cas)
+        ),
         headers=if_match(stamp),
-        is_repeatable=stamp is None,
+        is_repeatable=stamp is None and cas is None,
         accepts=(404,),
         read=lambda reply: reply.status != 404,
     )
+
+
+def _cas(cas: str | int | None) -> str | None:
+    # `kv.stamp` is empty for a key without a value.
+    return None if cas is None else str(cas) or "0"
 
 
 def _named(instance: Instance | str | None) -> str | None:

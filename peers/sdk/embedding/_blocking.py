@@ -17,6 +17,7 @@ from gossamer.peers.model import (
     Unavailable,
     spelled_out,
 )
+from gossamer.peers.model.api import PutFields
 from gossamer.peers.runtime.network import Network
 from gossamer.peers.runtime.peer import Peer, refuse_trio
 from gossamer.peers.runtime.settings import PeerConfig
@@ -68,6 +69,25 @@ class ThreadedEventWatch(_ThreadedFollowing[HistoryEvent], EventWatchMethods):
 
 class ThreadedKeyValues(RemoteKeyValues, BlockingProxy):
     """The key-value store, for programs with threads."""
+
+    if TYPE_CHECKING:
+
+        def put(
+            self,
+            key: str,
+            value: bytes | str,
+            *,
+            cas: str | int | None = None,
+            **fields: Unpack[PutFields],
+        ) -> KeyValue: ...
+        def delete(
+            self,
+            key: str,
+            *,
+            stamp: str | None = None,
+            by: str | None = None,
+            cas: str | int | None = None,
+        ) -> bool: ...
 
     def watch(self, prefix: str = "") -> ThreadedKeyWatch:
         """Return an iterator of the values under a prefix: the present ones, then each change.

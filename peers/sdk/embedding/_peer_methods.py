@@ -28,7 +28,7 @@ from gossamer.peers.runtime.encryption import KeyActions
 from gossamer.peers.runtime.peer import Following, KeyValues, Peer
 from gossamer.peers.runtime.settings import PeerConfig
 
-from ._proxies import ProxiedAsyncMethod, ProxiedMethod, ProxiedProperty, ThreadProxy
+from ._proxies import ProxiedAsyncMethod, ProxiedMethod, ProxiedProperty, ProxiedWrite, ThreadProxy
 
 
 class RemoteKeys(ThreadProxy[KeyActions]):
@@ -59,10 +59,13 @@ class RemoteKeyValues(ThreadProxy[KeyValues]):
     history = ProxiedMethod(KeyValues.history)
     conflicts = ProxiedMethod(KeyValues.conflicts)
     each_conflict = ProxiedMethod(KeyValues.each_conflict)
-    put = ProxiedMethod(KeyValues.put)
     put_all = ProxiedMethod(KeyValues.put_all)
-    delete = ProxiedMethod(KeyValues.delete)
     changed = ProxiedAsyncMethod(KeyValues.changed)
+
+    # Their types depend on `cas`, and on how the program waits; the subclasses have them.
+    if not TYPE_CHECKING:
+        put = ProxiedWrite(KeyValues.put)
+        delete = ProxiedWrite(KeyValues.delete)
 
 
 # A generator would measure in the thread that reads it.

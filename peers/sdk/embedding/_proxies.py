@@ -16,7 +16,7 @@ import inspect
 import math
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
-from functools import cached_property, update_wrapper, wraps
+from functools import cached_property, partial, update_wrapper, wraps
 from operator import attrgetter
 from types import MethodType
 from typing import (
@@ -138,6 +138,24 @@ class ProxiedMethod(Generic[Target, Given, Result]):
             return bridge.call(lambda: self._method(target, *args, **kwargs), at_end, reads=reads)
 
         return _shown_as(call, self._method)
+
+
+class ProxiedWrite(ProxiedMethod[Target, Given, Result]):
+    """A method that returns at once, or waits as a `ProxiedAsyncMethod` if it is given `cas`."""
+
+    def __get__(self, here: Any, kind: type) -> Callable[..., Any]:
+        if here is None:
+            return self._method
+        target, bridge, method = here._target, here._bridge, self._method
+        at_once: Callable[..., Any] = self._bind(target, bridge)
+
+        def write(*args: Any, **kwargs: Any) -> Any:
+            if kwargs.get("cas") is None:
+                return at_once(*args, **kwargs)
+            return here._wait(lambda: bridge.start(partial(method, target, *args, **kwargs)))
+
+        bound = here.__dict__[self._name] = _shown_as(write, method)
+        return bound
 
 
 def _at_end(row: Operation) -> Any:

@@ -1,11 +1,11 @@
 """A peer for programs on asyncio: methods that wait are awaited, and do not block the loop."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Coroutine
 from concurrent.futures import Future
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Any, Self, Unpack
+from typing import TYPE_CHECKING, Any, Self, Unpack, overload
 
 from gossamer.gossip import set_module
 from gossamer.peers.model import (
@@ -18,6 +18,7 @@ from gossamer.peers.model import (
     WrongLoop,
     spelled_out,
 )
+from gossamer.peers.model.api import PutFields
 from gossamer.peers.runtime.network import Network
 from gossamer.peers.runtime.peer import runs_trio
 from gossamer.peers.runtime.settings import PeerConfig
@@ -68,6 +69,27 @@ class AsyncioEventWatch(_AsyncioFollowing[HistoryEvent], EventWatchMethods):
 
 class AsyncioKeyValues(RemoteKeyValues, AsyncioProxy):
     """The key-value store, for programs on asyncio."""
+
+    if TYPE_CHECKING:
+
+        @overload
+        def put(
+            self, key: str, value: bytes | str, *, cas: None = None, **fields: Unpack[PutFields]
+        ) -> KeyValue: ...
+        @overload
+        def put(
+            self, key: str, value: bytes | str, *, cas: str | int, **fields: Unpack[PutFields]
+        ) -> Coroutine[Any, Any, KeyValue]: ...
+        def put(self, *args: Any, **fields: Any) -> Any: ...
+        @overload
+        def delete(
+            self, key: str, *, stamp: str | None = None, by: str | None = None, cas: None = None
+        ) -> bool: ...
+        @overload
+        def delete(
+            self, key: str, *, by: str | None = None, cas: str | int
+        ) -> Coroutine[Any, Any, bool]: ...
+        def delete(self, *args: Any, **fields: Any) -> Any: ...
 
     def watch(self, prefix: str = "") -> AsyncioKeyWatch:
         """Return an iterator of the values under a prefix: the present ones, then each change.

@@ -37,6 +37,8 @@ from ._store import KeyValueStore
 SETTLE = 1.0
 # In seconds. A peer that restarts alone from its disk has an old copy if its mesh ran on.
 ALONE_AFTER_RESTART = 30.0
+# In seconds: a member that has been dead for longer is not just restarting.
+_LOST = 10.0
 
 
 class Step(IntEnum):
@@ -171,6 +173,12 @@ class Decider:
         if 2 * heard < members:
             return f"hears only {heard} of {members} members, itself included"
         return None
+
+    def is_cut_off(self, now: float) -> bool:
+        """Whether more than half of the members have been dead for so long that no wait helps."""
+        members = [each for each in self._gossip.members.values() if each.status is not Status.LEFT]
+        lost = sum(each.status is Status.DEAD and now > each.since + _LOST for each in members)
+        return 2 * lost > len(members) + 1
 
     def answer_bytes(self, data: bytes, now: float) -> bytes:
         """Return the answer to a member's question; raises `Malformed`."""

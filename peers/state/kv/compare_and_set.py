@@ -203,6 +203,8 @@ class CompareAndSet:
                 request.obstacle = str(again)
             else:
                 return
+            if self.decider.is_cut_off(self._now):
+                raise _undecided(request)
             yield pause
             pause = min(1.5 * pause, _LONGEST_PAUSE)
 

@@ -50,7 +50,7 @@ STATUSES = ("UP", "OUT_OF_SERVICE", "DOWN", "STARTING")
 
 
 def _read_port(ctx: click.Context, param: click.Parameter, text: str | None) -> int | str | None:
-    return text if text in (None, "none") else int(click.INT.convert(text, param, ctx))
+    return text if text in (None, "none") else click.INT(text, param, ctx)
 
 
 @click.command(cls=Command, short_help="Register an instance of a service.")

@@ -33,6 +33,7 @@ _USUAL: Document = {"checker": {"type": "TCP"}, "port": 80, "own_port": True, "m
 
 def read_checker(text: str) -> dict[str, Any]:
     """Return the parameter `healthChecker`; raises `BadInput` for one that peers cannot run."""
+    found: Any = None
     try:
         found = json.loads(check_length("healthChecker", text, JSON_LENGTH))
         kind = found["type"].upper()
@@ -107,7 +108,7 @@ class ClusterChecks:
 
 def _checks(cluster: Mapping[str, Any], wanted: Registration) -> list[Any] | None:
     kind, port = cluster["checker"].get("type"), cluster["port"]
-    if kind == "NONE":
+    if kind == "NONE" or (cluster["own_port"] and not endpoint_of(wanted).port):
         return None
     if kind != "HTTP":
         return [{"name": "tcp", "tcp": cluster["own_port"] or port, **_TIMES}]

@@ -33,8 +33,9 @@ Store = Callable[[Catalog, Registration], Instance]
 class EphemeralInstances:
     """The instances of all connections of this peer."""
 
-    def __init__(self, catalog: Catalog, store: Store) -> None:
-        """`catalog` is for work between requests."""
+    def __init__(self, catalog: Catalog, store: Store, lost: Callable[[Instance], None]) -> None:
+        """`catalog` is for work between requests; `lost` hears what ends with its connection."""
+        self._lost = lost
         self._store = store
         self._catalog = catalog
         self._marks: dict[str, str] = {}
@@ -61,23 +62,26 @@ class EphemeralInstances:
         others[holder] = wanted
         self._note_renewed(place)
 
-    def end(self, holder: str, place: Place, catalog: Catalog) -> None:
-        """End an instance, unless another connection has it."""
+    def end(self, holder: str, place: Place, catalog: Catalog) -> Instance | None:
+        """End an instance and return it, unless another connection has it."""
         others, mark = self._forget(holder, place), self._marks.get(holder)
         with suppress(NotFound):
             found = self._catalog.find(*place)  # the caller needs no right to read
             if holder_of(found) != mark:
-                return
+                return None
             if others:
                 self._store(catalog, others[next(reversed(others))])
             else:
                 catalog.deregister(*place, owner=found.owner, stamp=found.stamp)
+                return found
+        return None
 
     def releasing(self, holder: str) -> Iterator[None]:
         """End the instances of a connection that has ended, one in each step."""
         for place in self._all_of(holder):
             with suppress(GossamerError):  # the lease ends soon
-                self.end(holder, place, self._catalog)
+                if (ended := self.end(holder, place, self._catalog)) is not None:
+                    self._lost(ended)
             yield
         self.abandon(holder)
 

@@ -52,6 +52,7 @@ class NacosFront:
             own=catalog,
             protect=services.protect_threshold,
             store=lambda where, wanted: edits.register(where, clusters.checked(wanted)),
+            lost=edits.keep_override,
         )
         settings, nacos_access = ConfigStore(guarded_kv, own=kv), NacosAccess(access)
         self.mount = NacosMount(

@@ -7,6 +7,7 @@ until a minute after the last such instance, as in Nacos.
 - Each registration gets the edit before it is stored, so all interfaces show the same values.
   The key remembers the client's own pairs that the edit hides.
 - A disabled instance has an override. If an operator clears that, the edit disables it no more.
+- Any other override would end with the connection too: the key keeps it for the next registration.
 - An instance carries the version of its edit. One that was registered where the key was unknown
   gets the edit with the next sweep.
 """
@@ -15,6 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache, lru_cache
+from math import inf
 from types import NoneType
 
 from gossamer.peers.fronts.nacos.codec import Endpoint, edit_version, endpoint_of, with_edit
@@ -27,6 +29,7 @@ from ._service_keys import Document, ServiceKeys
 # In seconds.
 _KEPT_FOR = 60.0
 _REASON = "disabled through Nacos"
+_MAINTENANCE = "maintenance of "
 _FIELDS = {
     "version": (int,),
     "enabled": (bool, NoneType),
@@ -60,8 +63,18 @@ class InstanceEdits:
             found = store_instance(catalog, _edited(wanted, own, edit))
         except (BadInput, TooLarge):  # the pairs of both may be too many; the client's count more
             found = store_instance(catalog, _edited(wanted, own, {**edit, "metadata": {}}))
-        self._note_hidden(edit, own)
-        return _drained(catalog, found, edit)
+        self._note(edit, own)
+        return _drained(catalog, self._overridden(found, edit), edit)
+
+    def keep_override(self, ended: Instance) -> None:
+        """Keep the override of an instance that has ended with its connection."""
+        was, subject = ended.override, str(endpoint_of(ended))
+        # That of a peer's maintenance does not follow a client to another peer.
+        if was is None or was.reason == _REASON or (was.reason or "").startswith(_MAINTENANCE):
+            return
+        edit = self._keys.get(ended.service, subject) or _NO_EDIT
+        kept = {"status": was.status, "reason": was.reason, "by": was.by, "until": was.expires_at}
+        self._keys.put({**edit, "service": ended.service, "subject": subject, "override": kept})
 
     def instances(self, service: str) -> dict[Endpoint, list[str]]:
         """Return the ids of the instances of a service, from whichever interface."""
@@ -127,8 +140,11 @@ class InstanceEdits:
                 version, place = edit_version(each) or 0, (each.service, each.id)
                 if version < edit["version"]:
                     own = _own_pairs(each, edit)
-                    _drained(self._own, self._apply(self._own, each, own, edit), edit)
-                    self._note_hidden(edit, own)
+                    changed = self._apply(self._own, each, own, edit)
+                    _drained(self._own, self._overridden(changed, edit), edit)
+                    self._note(edit, own)
+                elif "override" in edit and place in owned():
+                    self._note(edit, _own_pairs(self._overridden(each, edit), edit))
                 elif edit["enabled"] is False and each.override is None:
                     # Only the owner writes, and only if no override was on its way.
                     self._cleared.add(place)
@@ -150,10 +166,23 @@ class InstanceEdits:
         wanted = _edited(same, own, edit)
         return found if wanted == same else catalog.register_or_replace(wanted)[0]
 
-    def _note_hidden(self, edit: Document, own: Pairs) -> None:
-        if (hidden := _hidden(edit, own)) != edit["hidden"]:
+    def _overridden(self, found: Instance, edit: Document) -> Instance:
+        """Return an instance with the override that it had before its connection ended."""
+        was, now = edit.get("override"), self._own.condition().time
+        with suppress(GossamerError, LookupError, TypeError):  # the key may be damaged
+            if was and found.override is None and (was["until"] or inf) > now:
+                left = was["until"] and was["until"] - now
+                said = {"reason": was["reason"], "by": was["by"], "expires": left}
+                return self._own.set_status(found.service, found.id, was["status"], **said)
+        return found
+
+    def _note(self, edit: Document, own: Pairs) -> None:
+        """Note that an instance with these pairs has got an edit."""
+        noted = {**edit, "hidden": _hidden(edit, own)}
+        noted.pop("override", None)
+        if noted != edit:
             with suppress(GossamerError):  # the registration is made, and counts more
-                self._keys.put({**edit, "hidden": hidden})
+                self._keys.put(noted)
 
 
 def _edited(wanted: Registration, own: Pairs, edit: Document) -> Registration:

@@ -97,15 +97,17 @@ class Naming:
         own: Catalog | None = None,
         protect: Callable[[Service], float] = lambda _: 0.0,
         store: Store = store_instance,
+        lost: Callable[[Instance], None] = lambda _: None,
     ) -> None:
         """`catalog` checks the rights of the present caller; `own` is for work between requests.
 
         `protect` returns the protect threshold of a service, and `store` registers an instance.
+        `lost` is called with each instance that has ended with its connection.
         """
         self._catalog = catalog
         self._protect = protect
         self._own = own or catalog
-        self._lives = EphemeralInstances(self._own, store)
+        self._lives = EphemeralInstances(self._own, store, lost)
         self._register = store
         self._listed = BoundedMap[str, _Listed](_LISTS)
         self._subscribers = Subscribers[str]()

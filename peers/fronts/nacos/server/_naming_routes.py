@@ -81,7 +81,7 @@ class InstanceRequests:
 
     def show(self, request: Request, fields: Fields) -> object:
         """Return one instance."""
-        service, sent = read_service(fields), read_endpoint(fields)
+        service, sent = read_service(fields), read_endpoint({**fields, "cluster": ""})
         name = full_name(service.group, service.name)
         hosts = [
             each for each in self._naming.hosts(service) if each["clusterName"] == sent.cluster

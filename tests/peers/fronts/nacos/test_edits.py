@@ -9,7 +9,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 from vendors.nacos import Client, open_client
-from vendors.nacos_grpc import serving
+from vendors.nacos_grpc import GrpcClient, serving
 from virtual.whole_peers import Town, until
 
 from gossamer.peers import Peer, PeerConfig
@@ -58,6 +58,38 @@ async def test_an_edit_outlives_a_reconnect_to_another_peer(
         assert values(second) == [("OUT_OF_SERVICE", 0, {"a": "2", "gray": "true"})]
         await edit(operator, enabled=True)
         assert values(second) == [("UP", 1, {"a": "2"})]
+
+
+@pytest.mark.parametrize("expires", [None, 600])
+async def test_an_override_of_another_interface_outlives_a_reconnect(
+    peer: Peer, autojump_clock: MockClock, expires: int | None
+) -> None:
+    async with serving(peer) as connect:
+
+        async def reconnect(before: GrpcClient) -> GrpcClient:
+            before.close()
+            await until(lambda: not peer.knows("web"), 2)
+            await (client := connect()).connect()
+            await client.register("web", "10.0.0.1")
+            return client
+
+        client = await reconnect(connect())
+        peer.set_status("web", "web-10.0.0.1-80", "OUT_OF_SERVICE", reason="disk", expires=expires)
+        client = await reconnect(client)
+        found = peer.find("web", "web-10.0.0.1-80").override
+        assert (found.reason, found.expires_at is None) == ("disk", expires is None)
+        peer.clear_status("web", "web-10.0.0.1-80")
+        await reconnect(client)
+        assert values(peer) == [("UP", 1, {})]
+
+
+async def test_an_instance_without_a_port_can_be_edited(
+    client: Client, autojump_clock: MockClock
+) -> None:
+    await client.register("web", "10.0.0.1", port=0)
+    await edit(client, "PATCH", port=0, metadata="a=1")
+    assert (await client.hosts("web"))["10.0.0.1"]["metadata"] == {"a": "1"}
+    assert (await client.read("v1/ns/catalog/services"))["serviceList"][0]["ipCount"] == 1
 
 
 async def test_an_edit_ends_a_minute_after_its_instance(

@@ -133,8 +133,7 @@ class Directory:
                     table.note(instance.ip, instance.service, "service")
                 if instance.status == "UP" and instance.zone:
                     table.zones.add(instance.zone.lower())
-                # Names of peers and hosts have no namespace, so only the default one adds any.
-                if "/" not in service.name and (node := host_of(instance)) is not None:
+                if (node := host_of(instance)) is not None:
                     table.hosts[node[0].lower()] = node[1]
                 yield
 

@@ -9,6 +9,8 @@ from typing import Any
 from gossamer.peers.model import Instance
 
 _MARK = "consul"
+# Its instances stand for the nodes that have no service.
+_NODES = "consul-nodes/node"
 
 
 def weight_of(instance: Instance) -> int:
@@ -25,10 +27,16 @@ def weight_of(instance: Instance) -> int:
 
 
 def host_of(instance: Instance) -> tuple[str, str] | None:
-    """Return name and address of the node, if the instance was registered for another host."""
-    match _read(instance).get("node") if '"node":' in instance.foreign else None:
-        case {"Node": str(name), "Address": str(address)}:
-            return name, address
+    """Return name and address of the host in Consul's catalog that an instance is for, or is.
+
+    Names of nodes in DNS have no namespace, so only the default one has any.
+    """
+    is_record = instance.service == _NODES
+    if '"node":' not in instance.foreign or ("/" in instance.service and not is_record):
+        return None
+    match _read(instance):
+        case {"node": {"Node": str(name), "Address": str(address)}, **rest} if not rest.get("ns"):
+            return name, (instance.ip if instance.address == address else None) or address
     return None
 
 

@@ -228,6 +228,7 @@ def _eureka(port: str, route: Route, naming: Naming) -> Iterator[Http]:
 
 _CONSUL_NAMES = {
     "/node/": {"name": ["seen-peer"]},
+    "/node-services/": {"name": ["seen-peer"]},
     "/state/": {"name": ["any"]},
     "/check/": {"id": ["orders-check"]},
     "/check/pass/": {"id": ["orders-warns"]},

@@ -15,7 +15,6 @@ from gossamer.peers.model import (
     ALL_NAMESPACES,
     CheckStatus,
     Instance,
-    MemberInfo,
     NotFound,
     full_name,
     one_name,
@@ -34,13 +33,11 @@ from gossamer.peers.system.http import (
 
 from ._local_id_index import IdIndex, may_change
 from ._mapping import (
-    DATACENTER,
     Document,
     SentCheck,
     SentService,
     check_of,
     check_status,
-    node_id,
     read_sent_check,
     read_service,
     show_checks,
@@ -55,7 +52,6 @@ from ._requests import Steps, done, read_body, read_fields_of, read_flag, read_q
 from ._sidecar import SUFFIX, free_port, make_sidecar, read_sidecar
 
 _CODES = {"passing": 200, "warning": 429, "critical": 503, "maintenance": 503}
-_MEMBER_STATUSES = {"alive": 1, "suspect": 1, "left": 3, "dead": 4}
 
 
 class Maintenance(Protocol):
@@ -262,32 +258,6 @@ class Agent:
         own = self._nodes.peers()[self._nodes.own]
         return [*own.checks[1:], *own.own_checks]
 
-    # This peer and the others
-
-    def show_self(self, _: Request) -> Response:
-        """Return the identity of this peer."""
-        own = next(each for each in self._registry.each_member() if each.name == self._nodes.own)
-        return json_response(
-            {
-                "Config": {
-                    "Datacenter": DATACENTER,
-                    "NodeName": own.name,
-                    "NodeID": node_id(own.name),
-                    "Revision": "",
-                    "Server": True,
-                    "Version": own.version or "",
-                },
-                "Member": _show_member(own),
-                "Meta": {} if own.zone is None else {"zone": own.zone},
-            }
-        )
-
-    def show_members(self, request: Request) -> Response:
-        """Return the members of the mesh; there are none of other datacenters."""
-        if read_flag(read_query(request), "wan"):
-            return json_response([])
-        return json_response(list(map(_show_member, self._registry.each_member())))
-
     def _sent_for(self, instance: Instance) -> SentService:
         current_caller().require("register", instance.service)
         found = self._own.sent_for(instance)
@@ -298,21 +268,6 @@ class Agent:
                 " with all checks",
             )
         return found
-
-
-def _show_member(member: MemberInfo) -> Document:
-    return {
-        "Name": member.name,
-        "Addr": member.address[0],
-        "Port": member.address[1],
-        "Tags": {
-            "dc": DATACENTER,
-            "id": node_id(member.name),
-            "role": "consul",
-            "build": member.version or "",
-        },
-        "Status": _MEMBER_STATUSES[member.status],
-    }
 
 
 def _show_health(request: Request, statuses: set[str], body: bytes) -> Response:

@@ -8,6 +8,13 @@ from gossamer.peers.system.http import Answer, Headers, HttpError, Pending, Quer
 from ._catalog_json import EncodedList, ListCache, ListQuery
 from ._requests import read_flag, read_query, read_wait
 
+# Lists of Consul's service mesh, which are always empty, and the lists whose fields they have.
+_OF_PROXIES = {
+    "catalog/connect": "catalog/service",
+    "health/connect": "health/service",
+    "health/ingress": "health/service",
+}
+
 
 class CatalogHandlers:
     """The handlers of requests for lists."""
@@ -23,7 +30,7 @@ class CatalogHandlers:
         if not kind.startswith("agent"):  # an agent lists its own services without a leader
             check_joined(self._catalog)
         question = ListQuery(
-            kind.replace("/connect", "/service"),
+            _OF_PROXIES.get(kind, kind),
             request.namespace,
             request.parameters.get("name", ""),
             tags=tuple(sorted({each.lower() for each in query.every("tag")})),
@@ -31,7 +38,7 @@ class CatalogHandlers:
             passing=read_flag(query, "passing"),
             near=query.get("near") in {"_agent", self._peer},
             where=query.get("filter", ""),
-            is_empty=kind.endswith("/connect") or bool(query.get("peer")),
+            is_empty=kind in _OF_PROXIES or bool(query.get("peer")),
         )
         given, wait = read_wait(query)
         found = self._lists.at_once(question)

@@ -35,6 +35,7 @@ from ._mapping import (
     tags_of,
 )
 from ._nodes import Nodes
+from ._self import SERVER, server_instance
 from ._spellings import Spellings
 
 # Documents that are encoded in one slice, which takes 1 to 3 ms.
@@ -333,6 +334,9 @@ class ListCache:
         found_all: list[Iterable[Instance]] = [
             self._registry.lookup(each, all=True, portless=True) for each in services
         ]
+        is_server = question.service == services[0] == SERVER and not any(found_all)
+        if is_server and question.kind != "health/checks":
+            found_all.append([server_instance(self._registry, self._nodes.own)])
         if question.kind.startswith("health"):
             found_all.append(self._nodes.lost(services[0], exact=question.service is None))
         for instance in chain.from_iterable(found_all):

@@ -34,7 +34,7 @@ from ._node_index import CHECKS, check_record, node_record, record_id
 from ._nodes import Nodes
 from ._own_services import carry_override
 from ._registry_ids import is_form_of, longer_id
-from ._requests import Steps, read_fields_of
+from ._requests import Steps, check_datacenter, read_fields_of
 
 
 class CatalogWrites:
@@ -53,6 +53,7 @@ class CatalogWrites:
     def register(self, request: Request) -> Steps:
         """Register a node, with a service and checks if there are any."""
         fields, namespace = read_fields_of(request, "a registration"), request.namespace
+        check_datacenter(fields.get("datacenter"), self._nodes.region)
         self._nodes.refresh()
         node = self._read_node(fields, namespace)
         name = node["Node"]
@@ -198,6 +199,7 @@ class CatalogWrites:
     def deregister(self, request: Request) -> Steps:
         """End a service or a check of any node, or a whole node that is no living peer."""
         fields = read_fields_of(request, "a deregistration")
+        check_datacenter(fields.get("datacenter"), self._nodes.region)
         check_texts(fields, "node", "serviceid", "checkid")
         node, wanted, namespace = fields.get("node"), fields.get("serviceid"), request.namespace
         if not node:

@@ -50,7 +50,7 @@ from gossamer.peers.system.http import HttpError, current_caller, shorten
 Document = Mapping[str, Any]
 
 DATACENTER = "dc1"
-"""The whole mesh is one datacenter; `dc1` is Consul's default, and means the same in DNS."""
+"""Consul's default name. It always means this mesh, also if that has the name of a region."""
 
 _KINDS = ("http", "tcp", "udp", "grpc", "h2ping", "ttl", "script", "alias")
 _TIMED = {"http", "tcp", "udp", "grpc", "h2ping", "script"}
@@ -401,7 +401,7 @@ class Node(NamedTuple):
     """The checks that clients have registered for it; `checks` are those that every peer has."""
 
 
-def show_peer(member: MemberInfo, *, is_self: bool) -> Node:
+def show_peer(member: MemberInfo, *, is_self: bool, region: str) -> Node:
     """Return a peer as a node."""
     host, since = member.address[0], _moment(member.since)
     places = {"lan": host, "wan": host}
@@ -410,7 +410,7 @@ def show_peer(member: MemberInfo, *, is_self: bool) -> Node:
         "ID": node_id(member.name),
         "Node": member.name,
         "Address": host,
-        "Datacenter": DATACENTER,
+        "Datacenter": region,
         "TaggedAddresses": places,
         "Meta": {} if member.zone is None else {"zone": member.zone},
         "CreateIndex": since,
@@ -444,13 +444,13 @@ def show_peer(member: MemberInfo, *, is_self: bool) -> Node:
     return Node(member.name, host, document, checks, distance)
 
 
-def show_host(kept: Document, since: int) -> Node:
+def show_host(kept: Document, since: int, region: str) -> Node:
     """Return the host of a service that a client has registered in the catalog."""
     document = {
         "ID": kept.get("ID", ""),
         "Node": kept["Node"],
         "Address": kept["Address"],
-        "Datacenter": DATACENTER,
+        "Datacenter": region,
         "TaggedAddresses": kept.get("TaggedAddresses", {}),
         "Meta": kept.get("Meta", {}),
         "CreateIndex": since,
@@ -514,7 +514,7 @@ def show_own(instance: Instance, node: Node) -> dict[str, Any]:
     """Return an instance as its agent shows it."""
     shown = show_service(instance, node)
     del shown["CreateIndex"], shown["ModifyIndex"]
-    return {**shown, "Datacenter": DATACENTER}
+    return {**shown, "Datacenter": node.document["Datacenter"]}
 
 
 def show_in_catalog(instance: Instance, node: Node) -> dict[str, Any]:

@@ -7,7 +7,7 @@ A request names its namespace with `ns`, a header, `Namespace` in its body, or a
 handler and no task belongs to one namespace, so a client cannot use up anything by naming many.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
 
@@ -53,7 +53,8 @@ from ._mapping import DATACENTER
 from ._node_checks import NodeChecks
 from ._nodes import Nodes, OwnRegistry
 from ._own_services import OwnServices
-from ._requests import in_slices, read_namespaces
+from ._requests import in_region, in_slices, read_namespaces
+from ._self import SelfHandlers, refuse_monitor
 from ._upkeep import keep_up
 
 _STATUSES: tuple[tuple[type[GossamerError], int], ...] = (
@@ -71,6 +72,7 @@ _LISTS = (
     "/catalog/node/{name}",
     "/catalog/node-services/{name}",
     "/health/connect/{name}",
+    "/health/ingress/{name}",
     "/health/service/{name}",
     "/health/checks/{name}",
     "/health/node/{name}",
@@ -79,8 +81,17 @@ _LISTS = (
     "/agent/checks",
 )
 # These answers are the same in all namespaces.
-_OF_MESH = ("/status/", "/coordinate/", "/catalog/datacenters", "/agent/self", "/agent/members")
+_OF_MESH = (
+    "/status/",
+    "/coordinate/",
+    "/catalog/datacenters",
+    "/agent/self",
+    "/agent/members",
+    "/agent/metrics",
+    "/agent/reload",
+)
 _NO_LEAVING = "Clients of Consul cannot change the mesh: use 'gossamer join' or 'gossamer leave'"
+_NO_CONNECT = "Consul's service mesh is not here: use 'gossamer traffic' and Envoy with --xds"
 _REFUSED = {
     "/session/{rest...}": (501, f"There are no sessions here. {WHY_NO_LOCKS}"),
     "/txn": (
@@ -91,6 +102,13 @@ _REFUSED = {
     "/query/{rest...}": (501, "There are no prepared queries here: use /v1/health/service"),
     "/query": (501, "There are no prepared queries here: use /v1/health/service"),
     "/acl/{rest...}": (401, "ACL support disabled: this peer has tokens in a file"),
+    "/connect/{rest...}": (501, _NO_CONNECT),
+    "/agent/connect/{rest...}": (501, _NO_CONNECT),
+    "/config": (501, _NO_CONNECT),
+    "/config/{rest...}": (501, _NO_CONNECT),
+    "/discovery-chain/{rest...}": (501, _NO_CONNECT),
+    "/operator/{rest...}": (501, "There is no Raft here: 'gossamer members' lists the peers"),
+    "/snapshot": (501, "There are no snapshots here: use 'gossamer kv export'"),
     "/agent/join/{rest...}": (403, _NO_LEAVING),
     "/agent/force-leave/{rest...}": (403, _NO_LEAVING),
     "/agent/leave": (403, _NO_LEAVING),
@@ -114,6 +132,7 @@ _NAMES_BY_PATH = {
     "/health/service/{name}": _OF_SERVICE,
     "/catalog/connect/{name}": _OF_SERVICE,
     "/health/connect/{name}": _OF_SERVICE,
+    "/health/ingress/{name}": _OF_SERVICE,
     "/health/checks/{name}": _OF_SERVICE,
     "/agent/health/service/name/{name}": _OF_SERVICE,
     "/agent/maintenance": _OF_MAINTENANCE,
@@ -132,6 +151,7 @@ class ConsulMount:
         unknown_path="docs/guides/integrate/consul.md lists the paths of Consul that a peer has",
         large_body=f"a value may have {KV_VALUE_BYTES} bytes",
         body_bytes=KV_VALUE_BYTES,
+        own_hosts=rb"consul\.service\.(?:[\w-]+\.)?consul\.?(?::\d*)?",
     )
 
     def __init__(
@@ -142,6 +162,8 @@ class ConsulMount:
         peer: str,
         registry: OwnRegistry,
         delete_unseen: DeleteUnseen | None = None,
+        region: str | None = None,
+        reload: Callable[[], object] = lambda: None,
     ) -> None:
         """`peer` is the name of this peer, and `registry` is used without a caller's rights."""
         self._kv = kv
@@ -149,7 +171,8 @@ class ConsulMount:
         self._maintenance = maintenance
         self._peer = peer
         self._registry = registry
-        self._nodes = Nodes(registry, peer)
+        self._nodes = Nodes(registry, peer, region or DATACENTER)
+        self._self = SelfHandlers(registry, self._nodes, reload)
         self._ids = IdIndex(registry, self._nodes)
         self._own = OwnServices(registry, self._nodes, self._ids)
         self._node_checks = NodeChecks(registry, self._nodes)
@@ -173,14 +196,17 @@ class ConsulMount:
             for path in _LISTS
         ]
         found += [
-            ("GET", "/catalog/datacenters", _always([DATACENTER])),
+            ("GET", "/catalog/datacenters", _always([self._nodes.region])),
             # Peers measure round trips, but have no coordinates.
             ("GET", "/coordinate/nodes", _always([], show_index(1))),
             ("GET", "/coordinate/datacenters", _always([])),
             ("GET", "/status/leader", partial(_show_leader, self._registry, self._peer)),
             ("GET", "/status/peers", partial(_show_peers, self._registry)),
-            ("GET", "/agent/self", agent.show_self),
-            ("GET", "/agent/members", agent.show_members),
+            ("GET", "/agent/self", self._self.show_self),
+            ("GET", "/agent/members", self._self.show_members),
+            ("GET", "/agent/metrics", self._self.show_metrics),
+            ("GET", "/agent/monitor", refuse_monitor),
+            ("PUT", "/agent/reload", self._self.reload),
             ("GET", "/agent/service/{id...}", agent.show_service),
             ("GET", "/agent/health/service/name/{name}", in_slices(agent.show_health)),
             ("GET", "/agent/health/service/id/{id...}", agent.show_health_of_one),
@@ -203,10 +229,11 @@ class ConsulMount:
         for path, (status, why) in _REFUSED.items():
             found += [(each, path, _refusal(status, why)) for each in ("GET", "PUT", "POST")]
             found.append(("DELETE", path, _refusal(status, why)))
+        region = self._nodes.region
         keys = KvHandlers(catalog, self._kv, self._delete_unseen)
         of_keys = {"GET": keys.read, "PUT": keys.write, "DELETE": keys.delete}
-        return [_route(*each) for each in found] + [
-            _route(method, "/kv/{key...}", handler)._replace(scope=_key_scope)
+        return [_route(region, *each) for each in found] + [
+            _route(region, method, "/kv/{key...}", handler)._replace(scope=_key_scope)
             for method, handler in of_keys.items()
         ]
 
@@ -227,7 +254,9 @@ class ConsulMount:
         )
 
 
-def _route(method: str, path: str, handler: Handler) -> Route:
+def _route(region: str, method: str, path: str, handler: Handler) -> Route:
+    if not path.startswith(("/agent/", "/catalog/datacenters")):  # an agent answers these itself
+        handler = partial(in_region, region, handler)
     answer = translating(handler, GossamerError, _as_http)
     scope = reading_named if path.startswith(_OF_MESH) else reading
     names = _NAMES_BY_PATH.get(path, _NAMES)

@@ -15,7 +15,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import Catalog
 
-from ._mapping import Document, Node, is_from_client, show_host, show_peer, unpack
+from ._mapping import DATACENTER, Document, Node, is_from_client, show_host, show_peer, unpack
 from ._node_index import CHECKS, NodeIndex, NodeKey, show_node_checks
 
 
@@ -38,10 +38,11 @@ class Nodes:
     A peer is a node of every namespace, and another host only of that of its services.
     """
 
-    def __init__(self, registry: OwnRegistry, own: str) -> None:
+    def __init__(self, registry: OwnRegistry, own: str, region: str = DATACENTER) -> None:
         """`own` is the name of this peer."""
         self._registry = registry
         self.own = own
+        self.region = region
         self.index = NodeIndex(registry)
         self.failing: set[NodeKey] = set()
         """The nodes that have a critical check of their own."""
@@ -97,7 +98,7 @@ class Nodes:
         for each in self._registry.each_member():
             if each.status != "left" or each.instances:
                 peers[each.name] = node = self._complete(
-                    show_peer(each, is_self=each.name == self.own)
+                    show_peer(each, is_self=each.name == self.own, region=self.region)
                 )
                 if before.get(each.name, node).document["Meta"] != node.document["Meta"]:
                     self._shared_version += 1
@@ -221,5 +222,5 @@ class Nodes:
     def _host(self, namespace: str, instance: Instance) -> Node:
         kept = unpack(instance.foreign).get("node")
         kept = kept or {"Node": instance.owner, "Address": instance.address}
-        found = show_host(kept, round(instance.registered_at * 1000))
+        found = show_host(kept, round(instance.registered_at * 1000), self.region)
         return found._replace(own_checks=self._checks.get((namespace, found.name.lower()), ()))

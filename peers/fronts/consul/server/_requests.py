@@ -50,9 +50,20 @@ def read_query(request: Request) -> Query:
         query.add(name, value)
     if "stale" in query and "consistent" in query:
         raise HttpError(400, "Cannot specify ?stale with ?consistent, conflicting semantics.")
-    if query.get("dc", "") not in {"", DATACENTER}:
-        raise HttpError(500, "No path to datacenter", "dc")
     return query
+
+
+def in_region(region: str, handler: Handler, request: Request) -> Answer:
+    """Call a handler, unless the request is for another datacenter."""
+    if "dc" in request.query or "%" in request.query:
+        check_datacenter(read_query(request).get("dc"), region)
+    return handler(request)
+
+
+def check_datacenter(name: object, region: str) -> None:
+    """Raise 500 for the name of another datacenter."""
+    if name not in (None, "", DATACENTER, region):
+        raise HttpError(500, "No path to datacenter", "dc")
 
 
 def done() -> Response:

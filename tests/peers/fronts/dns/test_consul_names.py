@@ -35,6 +35,8 @@ async def test_a_host_of_the_catalog_has_a_name(
     entry = {"Node": "Rds", "Address": "10.9.0.1", "Service": {"Service": "pg", "Port": 5432}}
     async with open_client(peer) as client:
         await client.done("catalog/register", entry)
+        await client.done("catalog/register", {"Node": "alone", "Address": "10.9.0.2"})
+    assert await resolver.records("alone.node.consul") == ["10.9.0.2"]
     assert await resolver.records("rds.node.consul") == ["10.9.0.1"]
 
 

@@ -65,6 +65,8 @@ _EVERYTHING = [*_READS, *_KEYS, "operate", "register:*", "register:*/*", "traffi
 _CONSTANT = re.compile(
     r"""
     consul\ \w+\ /v1/(session|txn|event|query|acl|agent/(join|force-leave|leave)).*
+    | consul\ \w+\ /v1/(config|discovery-chain|operator|snapshot|agent/monitor).*
+    | consul\ \w+\ /v1/(\w+/)?(connect|ingress)/.*
     | .*/(peerreplication/.*|datacenters|coordinate/nodes|openapi.json|convergence)
     | nacos\ GET\ .*/(namespaces|namespace/list)  # no markers; see test_catalog_routes.py
     | nacos\ HealthCheckRequest | .*(:listeners|\ Listener)
@@ -74,6 +76,7 @@ _CONSTANT = re.compile(
 """Routes whose answers have nothing of the peer or its registry, whoever asks."""
 _OF_OPERATORS = re.compile(
     r"http (POST|DELETE) /v1/(.*accept-loss|maintenance|members.*|join|part|leave|keys/.*)"
+    r"|consul PUT /v1/agent/reload"
 )
 """Changes for which this peer has nothing, or which would end it; they are judged by the status."""
 _REFUSALS = {400, 401, 403}

@@ -1,0 +1,143 @@
+"""The peer as Consul's agent: what it says about itself and its members, and its reload."""
+
+from collections import Counter
+from collections.abc import Callable
+from time import gmtime, strftime
+
+from gossamer.peers.model import Instance, MemberInfo, format_address
+from gossamer.peers.model.api import Reading
+from gossamer.peers.system.http import HttpError, Request, Response, current_caller, json_response
+
+from ._mapping import Document, node_id
+from ._nodes import Nodes
+from ._requests import done, read_flag, read_query
+
+SERVER = "consul"
+"""The service of Consul's servers. It is not listed, or Prometheus would scrape it."""
+
+_MEMBER_STATUSES = {"alive": 1, "suspect": 1, "left": 3, "dead": 4}
+_LEVELS = {"trace", "debug", "info", "warn", "err", "error"}
+
+
+class SelfHandlers:
+    """The handlers of requests about this peer and the others."""
+
+    def __init__(self, registry: Reading, nodes: Nodes, reload: Callable[[], object]) -> None:
+        self._registry = registry
+        self._nodes = nodes
+        self._reload = reload
+
+    def show_self(self, _: Request) -> Response:
+        """Return the identity of this peer, and the figures that `consul info` prints."""
+        members = list(self._registry.each_member())
+        own = next(each for each in members if each.name == self._nodes.own)
+        statuses = Counter(each.status for each in members)
+        leads = self._registry.condition().answers
+        names = {
+            "Datacenter": self._nodes.region,
+            "NodeName": own.name,
+            "NodeID": node_id(own.name),
+            "Revision": "",
+            "Version": own.version or "",
+        }
+        stats = {
+            "build": {"prerelease": "", "revision": "", "version": own.version or ""},
+            "consul": {
+                "known_datacenters": "1",
+                "leader": str(leads).lower(),
+                "leader_addr": format_address(own.address) if leads else "",
+                "server": "true",
+            },
+            "serf_lan": {
+                "failed": str(statuses["dead"]),
+                "left": str(statuses["left"]),
+                "members": str(len(members)),
+            },
+        }
+        return json_response(
+            {
+                "Config": {**names, "Server": True},
+                "DebugConfig": names,
+                "Coord": None,
+                "Member": self._show_member(own),
+                "Stats": stats,
+                "Meta": self._nodes.peers()[own.name].document["Meta"],
+                "xDS": None,
+            }
+        )
+
+    def show_members(self, request: Request) -> Response:
+        """Return the members of the mesh; there are none of other datacenters."""
+        if read_flag(read_query(request), "wan"):
+            return json_response([])
+        return json_response(list(map(self._show_member, self._registry.each_member())))
+
+    def _show_member(self, member: MemberInfo) -> Document:
+        return {
+            "Name": member.name,
+            "Addr": member.address[0],
+            "Port": member.address[1],
+            "Tags": {
+                "dc": self._nodes.region,
+                "id": node_id(member.name),
+                "role": "consul",
+                "build": member.version or "",
+            },
+            "Status": _MEMBER_STATUSES[member.status],
+        }
+
+    def show_metrics(self, request: Request) -> Response:
+        """Return the peer's own metrics without the histograms; counters count since its start."""
+        if read_query(request).get("format") == "prometheus":
+            # As an agent whose format for Prometheus is off.
+            reason = ((b"X-Consul-Reason", b"Prometheus reads /metrics at the port of --http"),)
+            return Response(200, b"", b"text/plain; charset=utf-8", reason)
+        gauges, counters = [], []
+        for each in self._registry.metrics():
+            if isinstance(each.value, int | float):
+                named = {"Name": each.name, "Labels": each.labels}
+                if each.name.endswith("_total"):
+                    counters.append({**named, "Count": int(each.value), "Sum": each.value})
+                else:
+                    gauges.append({**named, "Value": each.value})
+        now = strftime("%Y-%m-%d %H:%M:%S +0000 UTC", gmtime(self._registry.condition().time))
+        return json_response(
+            {"Timestamp": now, "Gauges": gauges, "Points": [], "Counters": counters, "Samples": []}
+        )
+
+    def reload(self, _: Request) -> Response:
+        """Read the files of services, tokens and certificates again, as after SIGHUP."""
+        current_caller().require("operate")
+        self._reload()
+        return done()
+
+
+def server_instance(registry: Reading, peer: str) -> Instance:
+    """Return this peer as a server of Consul, for clients that ask for that service by name."""
+    own = next(each for each in registry.each_member() if each.name == peer)
+    return Instance(
+        service=SERVER,
+        id=SERVER,
+        address=own.address[0],
+        port=own.address[1],
+        status="UP",
+        own_status="UP",
+        tags=(),
+        metadata={},
+        weight=1,
+        zone=None,
+        ttl=None,
+        owner=peer,
+        verified=True,
+        registered_at=0.0,
+        updated_at=0.0,
+        override=None,
+    )
+
+
+def refuse_monitor(request: Request) -> Response:
+    """Refuse to stream the log; a wrong level gets the error of an agent."""
+    level = read_query(request).get("loglevel") or "info"
+    if level.lower() not in _LEVELS:
+        raise HttpError(400, f"Unknown log level: {level[:40]}", "loglevel")
+    raise HttpError(501, "A peer does not send its log: read its stderr, or use 'gossamer events'")

@@ -83,7 +83,7 @@ async def test_names_may_hold_what_a_path_must_escape(
         ('{%s"b": 1}' % ('"b": 1,' * 9000), "b"),
         ('{"port": 1, "metadata": {"a": "1", "a": "2"}}', "a"),
         ('{"port": 1, "metadata": {"a": 1}}', "metadata"),
-        ('{"port": 1, "metadata": {"a": "%s"}}' % ("x" * 5000), "metadata"),
+        ('{"port": 1, "metadata": {"a": "%s"}}' % ("x" * 33_000), "metadata"),
         ('{"port": 1, "metadata": []}', "metadata"),
         ('{"port": 1, "tags": "v2"}', "tags"),
         ('{"port": 1, "tags": [["v2"]]}', "tags"),
@@ -140,7 +140,7 @@ async def test_a_record_that_is_too_large_is_413(
     wire: Wire, peer: Peer, autojump_clock: MockClock
 ) -> None:
     """Each field may be within its own limit, and the whole record still be too large."""
-    metadata = {f"key-{n}": "x" * 1_000 for n in range(20)}
+    metadata = {f"key-{n}": "x" * 1_000 for n in range(60)}
     reply = await wire.ask("PUT", ONE, {"port": 1, "metadata": metadata})
     assert reply.status == 413
     assert not peer.knows("orders")

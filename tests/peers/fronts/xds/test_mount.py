@@ -109,7 +109,7 @@ async def test_json_has_the_resources_of_streams(
         b"{",
         b'{"resource_names": [1]}',
         b'{"resource_names": ["\\ud800"]}',
-        pytest.param({"resource_names": ["x" * 201]}, id="long"),
+        pytest.param({"resource_names": ["x" * 715]}, id="long"),
         pytest.param({"resource_names": [f"s{each}" for each in range(20_001)]}, id="many"),
         pytest.param({"resource_names": [f"n{each}/s" for each in range(257)]}, id="namespaces"),
     ],

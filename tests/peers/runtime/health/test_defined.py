@@ -195,13 +195,13 @@ async def test_a_program_can_have_checks_of_both_kinds(autojump_clock: MockClock
     """
     async with open_town() as town:
         peer = await town.start(1)
-        many: list[CheckDefinition] = [{"name": str(n), "ttl": 9} for n in range(8)]
+        many: list[CheckDefinition] = [{"name": str(n), "ttl": 9} for n in range(64)]
         for wrong, field in (([{"name": "check", "ttl": 9}], "checks[0].name"), (many, "checks")):
             with pytest.raises(BadInput) as caught:
                 peer.register("orders", port=1, id="a", check=peer.services, checks=wrong)  # type: ignore[arg-type]
             assert caught.value.field == field
         peer.register("orders", port=1, id="a", check=peer.services, checks=many[1:])
-        assert len(states(peer)) == 8
+        assert len(states(peer)) == 64
 
 
 async def test_checks_go_on_after_a_restart(autojump_clock: MockClock, tmp_path: Path) -> None:
@@ -221,6 +221,26 @@ async def test_checks_go_on_after_a_restart(autojump_clock: MockClock, tmp_path:
         await trio.sleep(20)
         assert own_status(again) == "UP"
         await until(lambda: own_status(again) == "DOWN", 12)
+
+
+@pytest.mark.parametrize("sizes", [(1, 200), (200, 1)], ids=["grown", "shrunk"])
+async def test_checks_go_on_after_a_change_of_the_family_and_a_restart(
+    sizes: tuple[int, int], autojump_clock: MockClock, tmp_path: Path
+) -> None:
+    before, after = (["t" * size] for size in sizes)
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=tmp_path)
+        wanted = Registration(
+            service="orders", port=1, id="a", source="http", checks=[TTL], tags=before
+        )
+        instance, _ = peer.register_or_replace(wanted)
+        await trio.sleep(1)
+        peer.register_or_replace(instance.change(tags=after))
+        await peer.leave()
+
+        again = await town.start(1, data_dir=tmp_path)
+        again.report_check("orders", "a", "beat", "passing")
+        await until(lambda: [list(each.tags) for each in again.lookup("orders")] == [after], 2)
 
 
 async def test_a_service_that_fails_often_is_called_less_often(autojump_clock: MockClock) -> None:

@@ -85,7 +85,7 @@ def test_times_have_units_and_names_have_defaults() -> None:
     [
         ("tcp", "checks", "must be a list"),
         ({"tcp": True}, "checks", "must be a list"),
-        ([{"tcp": True}] * 9, "checks", "at most 8"),
+        ([{"tcp": True}] * 65, "checks", "at most 64"),
         ([{"tcp": True}] * 2, "checks[1].name", "give them names"),
         (["tcp"], "checks[0].check", "fields and values"),
         ([{}], "checks[0].check", "none of them"),

@@ -641,3 +641,10 @@ def test_it_loads_neither_trio_nor_httpx_nor_the_peer(peer):
         "print({'trio', 'httpx', 'ssl', 'gossamer.gossip._core'} & set(sys.modules))"
     )
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"
+
+
+def test_the_longest_names_can_be_followed(start):
+    peer, service = start(), "s" * 642
+    peer.register(service, port=80, id="i" * 1024)
+    with attach(http(peer)) as attached:
+        assert ids(until(lambda: attached.lookup(service))) == ["i" * 1024]

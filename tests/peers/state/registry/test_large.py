@@ -71,6 +71,18 @@ def test_the_earlier_family_refuses_what_earlier_peers_refuse() -> None:
         parse_key(f"i\n{'s' * 129}\none")
 
 
+def test_every_later_version_reads_a_recorded_large_instance() -> None:
+    value = bytes.fromhex(
+        "8401666f7264657273636f6e65585d8e01056255506831302e302e302e3518509821616161626163"
+        "616461656166616761686169616a616b616c616d616e616f61706171617261736174617561766177"
+        "61786179617a61416142614361446145614661478001f6f60101f600"
+    )
+    assert parse_key("xi\n6d1688599e6382f8e88ddbac64902051", value) == ("orders", "one")
+    assert len(decode_record(value).tags) == 33
+    with pytest.raises(RecordRefused):
+        parse_key("xi\n" + "0" * 32, value)
+
+
 def test_an_instance_that_grows_and_shrinks_has_one_record() -> None:
     mesh = InstantMesh("a", "b")
     for wanted, family in ((SMALL, "i"), (LARGE, "xi"), (SMALL, "i")):

@@ -286,7 +286,7 @@ class RegistrationFields(_Values, total=False):
     port: Required[
         Annotated[
             _Port | Literal["none"],
-            "The port that consumers connect to, or `none` for an instance that nobody calls.",
+            "The port that consumers connect to. `none` is for an instance that nobody calls.",
         ]
     ]
     address: Annotated[

@@ -6,10 +6,13 @@ from collections.abc import Iterator
 import pytest
 from real.command_line import gossamer
 from real.processes import RunningPeer, peers_in
+from virtual.canned_peer import canned_peer
 
 from gossamer.cli.commands.lookup import choose
+from gossamer.cli.common.failures import UserError
 from gossamer.peers.balancing.policies import Chooser
 from gossamer.peers.model import Filter, Instance, Lookup
+from gossamer.peers.system.inputs import routes
 
 
 @pytest.fixture(scope="module")
@@ -40,6 +43,18 @@ def test_lookup_takes_several_conditions(peer: RunningPeer, options: str, found:
     """You can require or exclude tags and metadata, and prefer a zone."""
     shown = gossamer("lookup", "orders", *options.split(), "--json", http=peer.http).json()
     assert [each["id"] for each in shown["instances"]] == found.split()
+
+
+def test_a_service_that_has_no_port_is_explained(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The usual hint, `--all`, would not show its instances."""
+    shown = routes.lookup("mail", portless=True).target
+    answers = {"/v1/services/mail": {"instances": []}, shown: {"instances": [{"port": 0}]}}
+    canned_peer(monkeypatch, answers)
+    ended = gossamer("lookup", "mail", "--one")
+    assert (ended.code, ended.out) == (1, "")
+    assert "--portless" in ended.err
+    answers[shown] = UserError("There is no parameter 'portless'")  # as earlier versions answer
+    assert "try --all" in gossamer("lookup", "mail").err
 
 
 @pytest.mark.processes

@@ -93,7 +93,7 @@ def test_a_definition_means_what_it_means_to_consul(tmp_path: Path) -> None:
     ("document", "said"),
     [
         ({"service": {"name": "a", "port": "80"}}, r"a.json, service 1: port must be a whole"),
-        ({"services": [{"name": "a", "port": 1}, {"name": "b"}]}, "service 2: port is missing"),
+        ({"services": [{"name": "a", "port": 1}, {"port": 2}]}, "service 2: name is missing"),
         ({"service": {"name": "a", "prot": 1}}, "a.json, service 1: .* has no field 'prot'"),
         (
             {"services": [{"name": "a", "port": 1}, {"name": "b", "port": 2, "check": {"os": 1}}]},

@@ -16,6 +16,7 @@ usual: $(addprefix $(BUILD)/,.java .clients kubernetes consul-client envoy \
 
 all: usual $(BUILD)/coredns $(BUILD)/web-servers
 all: $(addprefix $(BUILD)/,nacos-python-2.0.11 nacos-go nacos-rust .dubbo)
+all: $(addprefix $(BUILD)/,consul-routes consul-template)
 
 tools:
 	@missing=; for tool in $(TOOLS); do \
@@ -88,3 +89,11 @@ $(BUILD)/consul: | tools
 $(BUILD)/consul-client: $(wildcard go/*) | $(BUILD)/consul
 	@if test -d $(BUILD)/consul; then echo "Building a client of Consul in Go ..."; \
 		$(BUILD)/consul/bin/go build -C go -buildvcs=false -o "$(abspath $@)" .; fi
+
+$(BUILD)/consul-routes: $(wildcard go/go.* go/routes/*) | $(BUILD)/consul
+	@if test -d $(BUILD)/consul; then echo "Building an editor of routes in Go ..."; \
+		$(BUILD)/consul/bin/go build -C go -buildvcs=false -o "$(abspath $@)" ./routes; fi
+
+$(BUILD)/consul-template: | $(BUILD)/consul
+	@if test -d $(BUILD)/consul; then echo "Building consul-template ..."; \
+		GOBIN="$(abspath $(BUILD))" $(BUILD)/consul/bin/go install github.com/hashicorp/consul-template@v0.42.1; fi

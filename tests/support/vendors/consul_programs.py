@@ -188,10 +188,13 @@ class Client(Program):
         return self.process.wait(LIMIT)
 
 
-def spring_service(directory: Path, name: str, consul: str, **discovery: Any) -> Spring:
+def spring_service(
+    directory: Path, name: str, consul: str, token: str | None = None, **discovery: Any
+) -> Spring:
     """Start a Spring service that registers and finds others through Consul at HOST:PORT.
 
-    Consul requests its health, unless `discovery` changes that.
+    Consul requests its health, unless `discovery` changes that. With a token, it also reads its
+    settings from the keys below `config/`.
     """
     host, _, port = consul.partition(":")
     settings = {
@@ -203,7 +206,16 @@ def spring_service(directory: Path, name: str, consul: str, **discovery: Any) ->
             **discovery,
         },
         "spring.cloud.loadbalancer.cache.ttl": "1s",
+        "spring.cloud.consul.config.enabled": token is not None,
     }
+    if token is not None:
+        settings["spring.config.import"] = "consul:"
+        # It waits for each of its folders in turn, else for 55 s.
+        settings["spring.cloud.consul.config.watch.wait-time"] = 1
+        # This part of its health asks Consul without the token.
+        settings["management.health.consul.enabled"] = False
+        for part in ("config", "discovery"):
+            settings[f"spring.cloud.consul.{part}.acl-token"] = token
     return Spring(directory, "consul-service", name, settings)
 
 

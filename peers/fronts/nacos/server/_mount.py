@@ -137,6 +137,11 @@ class NacosMount:
             ("PUT", "/v3/admin/ns/cluster", edits.set_cluster),
             ("GET", "/v3/admin/ns/instance/list", lists.instances_of_cluster),
             ("GET", "/v3/admin/ns/service/list", lists.services),
+            ("GET", "/v3/admin/ns/service", lists.service_described),
+            *(
+                (method, "/v3/admin/ns/service", instances.set_service)
+                for method in ("POST", "PUT", "DELETE")
+            ),
             ("GET", "/v3/admin/core/namespace/list", lists.namespaces),
             ("POST", "/v3/client/ns/instance", instances.register_or_beat),
             ("DELETE", "/v3/client/ns/instance", instances.deregister),

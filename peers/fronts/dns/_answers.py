@@ -22,7 +22,7 @@ import dns.exception
 import dns.name
 import dns.rcode
 import trio
-from dns.rdatatype import AAAA, ANY, NS, PTR, SOA, SRV, TXT, A
+from dns.rdatatype import AAAA, ANY, CNAME, NS, PTR, SOA, SRV, TXT, A
 
 from gossamer.peers.model import ALL_NAMESPACES, DnsConfig, Instance, Lookup, split_name
 from gossamer.peers.model.api import Address, BoundedMap, Catalog
@@ -461,10 +461,20 @@ class DnsAnswers:
                     return self._of_address(question, read_address(host))
             case AskedPeer(name, zone) if name in table.hosts:
                 if zone in (None, *question.domain.mesh):
-                    return self._of_address(question, read_address(table.hosts[name]))
+                    return self._of_host(question, table.hosts[name])
             case AskedOwner(address):
                 return self._of_owner(question, table, address)
         return self._without_name(question)
+
+    def _of_host(self, question: AskedName, host: str) -> DnsReply:
+        """Answer for a node of Consul's catalog, whose address may be a host name, or any text."""
+        if (address := read_address(host)) is not None or not host:
+            return self._of_address(question, address)
+        try:
+            target = encode_name(dns.name.from_text(host))
+        except dns.exception.DNSException:
+            return self._without_records(question)
+        return self._reply(question, [DnsRecord(encode(ASKED, CNAME, self._config.ttl, target))])
 
     def _of_owner(self, question: AskedName, table: DnsTable, address: str) -> DnsReply | None:
         domain = self._domains[0].labels

@@ -121,7 +121,9 @@ class Agent:
         of_node = [found for each in sent.checks if (found := self._of_node.find(each.id))]
         if of_node:
             current_caller().require("operate")
-        sent = sent._replace(checks=tuple(self._aim(each, namespace) for each in sent.checks))
+        holders = [*(holder for holder, _ in taken), *of_node]
+        checks = (self._aim(_continue(each, holders), namespace) for each in sent.checks)
+        sent = sent._replace(checks=tuple(checks))
         instance = self._own.register(self._catalog, sent, present)
         for holder, check_id in taken:
             self._remove_check(holder, str(check_of(holder, check_id)))
@@ -189,7 +191,7 @@ class Agent:
             self._register(sent._replace(checks=(check,)).beside(sent.checks), found)
             return done()
         holder = self._ids.check_holder(request.namespace, check.id, self._nodes.own)
-        self._of_node.add(self._aim(check, ""))
+        self._of_node.add(self._aim(_continue(check, [] if holder is None else [holder]), ""))
         if holder is not None:
             self._remove_check(holder, str(check_of(holder, check.id)))
         return done()
@@ -268,6 +270,16 @@ class Agent:
                 " with all checks",
             )
         return found
+
+
+def _continue(check: SentCheck, holders: Sequence[Instance]) -> SentCheck:
+    """Return a check that begins with the status that it has at its present holder."""
+    for holder in holders:
+        name = check_of(holder, check.id)
+        for state in holder.checks:
+            if state.name == name and state.status != "starting":
+                return check._replace(status=state.status)
+    return check
 
 
 def _show_health(request: Request, statuses: set[str], body: bytes) -> Response:

@@ -60,7 +60,11 @@ class CatalogWrites:
         is_peer = self._nodes.peer(name) is not None
         entries = self._index.entries(namespace, name)
         given = {name.lower(): each for name, each in node.items()}
-        given |= {"nodemeta": node["Meta"], "service": fields.get("service")}
+        given |= {
+            "nodemeta": node["Meta"],
+            "service": fields.get("service"),
+            "skipnodeupdate": True,
+        }
         wanted = read_host_service(given, namespace) if fields.get("service") else None
         own_id = None if wanted is None else unpack(str(wanted.foreign))["id"]
         has_node = not is_peer and all(map(may_change, entries))

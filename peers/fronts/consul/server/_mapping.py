@@ -161,7 +161,7 @@ def read_service(
     kept: dict[str, Any] = {"id": own_id}
     if address is None:
         kept["home"] = True
-    if (warning := check_weight(weights.get("warning", 1))) != 1:
+    if (warning := check_weight(weights.get("warning", 0 if weights else 1))) != 1:
         kept["warning"] = warning
     if fields.get("enabletagoverride"):
         kept["override"] = True
@@ -275,12 +275,12 @@ def read_host_service(
 def read_host(fields: Fields) -> Document:
     """Return the node in a request to the catalog."""
     check_texts(fields, "node", "address", "id")
-    if not fields.get("node") or not fields.get("address"):
+    if not fields.get("node") or not (fields.get("address") or fields.get("skipnodeupdate")):
         raise HttpError(400, "Must provide node and address", "node")
     node = {
         "ID": fields.get("id"),
         "Node": fields["node"],
-        "Address": fields["address"],
+        "Address": fields.get("address") or "",
         "TaggedAddresses": _read_map(fields, "taggedaddresses", str),
         "Meta": _read_map(fields, "nodemeta", str),
     }

@@ -143,6 +143,10 @@ async def test_a_check_moves_to_the_service_that_takes_its_id(
     await client.register(Name=second, ID="b", Port=81, Check={"CheckID": "beat", "TTL": "1m"})
     critical = await client.read("health/state/critical")
     assert [(each["CheckID"], each["ServiceID"]) for each in critical] == [("beat", "b")]
+    await client.done("agent/check/warn/beat")
+    await client.done("agent/check/register", {"Name": "beat", "TTL": "1m"})
+    warning = await client.read("health/state/warning")
+    assert [(each["CheckID"], each["ServiceID"]) for each in warning] == [("beat", "")]
 
 
 async def test_tagged_addresses_come_back_in_consuls_spelling(

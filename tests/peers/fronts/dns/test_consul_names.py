@@ -50,3 +50,15 @@ async def test_a_service_with_a_warning_has_its_weight_for_warnings(
         await client.done(f"agent/check/{report}/service:web")
     (record,) = await resolver.records("web.service.consul", "SRV")
     assert int(record.split()[1]) == weight * 256
+
+
+async def test_a_node_without_services_has_a_name(
+    peer: Peer, resolver: Resolver, autojump_clock: MockClock
+) -> None:
+    async with open_client(peer) as client:
+        await client.done("catalog/register", {"Node": "rds", "Address": "10.9.0.1"})
+        await client.done("catalog/register", {"Node": "far", "Address": "db.example"})
+        await client.done("catalog/register?ns=red", {"Node": "red", "Address": "10.9.0.2"})
+    assert await resolver.records("rds.node.consul") == ["10.9.0.1"]
+    assert await resolver.records("far.node.consul") == ["db.example."]
+    assert await resolver.code("red.node.consul") == "NXDOMAIN"

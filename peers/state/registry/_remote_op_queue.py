@@ -160,8 +160,8 @@ class RemoteOpQueue:
         written = self._written.get(subject)
         if written is None:
             return
-        if written.kind is RemoteOpKind.STATUS and self._view.is_over(subject, written.stamp, now):
-            # It has expired, so peers that receive it from now on only need to clear the override.
+        if written.kind is RemoteOpKind.STATUS and self._has_ended(subject, written, now):
+            # Peers that receive it from now on only need to clear the override.
             self._replace(subject, replace(written, kind=RemoteOpKind.CLEAR, override=None), now)
         self._check_adoption(subject, now)
 
@@ -171,6 +171,17 @@ class RemoteOpQueue:
             self._end(self._ends.pop(), now)
         for writer in self._gone_writers.pop_due(now):
             self._inherit(writer, now)
+
+    def _has_ended(self, subject: InstanceKey, status: RemoteOp, now: float) -> bool:
+        """Whether an override has expired, or was adopted and then replaced.
+
+        The record with the later decision may end first, and the override must not return then.
+        """
+        entry = self._view.entry(subject)
+        is_replaced = entry is not None and entry.decision().stamp > status.stamp
+        if is_replaced and self._is_done(subject, status):
+            return True
+        return self._view.is_over(subject, status.stamp, now)
 
     def _inherit(self, writer: str, now: float) -> None:
         """Copy the pending remote ops of a writer that is gone, as far as there is room."""

@@ -218,3 +218,19 @@ def test_an_action_that_comes_before_the_tick_finds_no_lease_that_is_over(
     # The action also removes it from lookups, since no tick is due for it any more.
     assert not registry.lookup("orders", all=True)
     assert not mesh["b"].gossip.parts["b"].records
+
+
+def test_a_cleared_override_stays_cleared_when_the_record_that_cleared_it_ends(
+    mesh: InstantMesh,
+) -> None:
+    """The peer that set the override still has its remote op, and a newcomer knows only that."""
+    mesh["a"].register(ttl=2.0)
+    mesh["c"].registry.set_status("orders", "one", "OUT_OF_SERVICE", now=mesh.now)
+    mesh.spread()
+    mesh["a"].registry.clear_status("orders", "one", now=mesh.now)
+    mesh.run(4.0)
+    assert mesh["c"].ids(all=True) == []
+
+    mesh.start("f").register(ttl=60.0)
+    mesh.run(15.0)
+    assert {peer.status() for peer in mesh.peers.values()} == {"UP"}

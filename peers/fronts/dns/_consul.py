@@ -9,8 +9,6 @@ from typing import Any
 from gossamer.peers.model import Instance
 
 _MARK = "consul"
-# The service whose instances stand for nodes without services.
-_NODES = "consul-nodes/node"
 # Its instances stand for the nodes that have no service.
 _NODES = "consul-nodes/node"
 

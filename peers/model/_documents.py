@@ -276,3 +276,5 @@ class InfoJson(DoubtJson):
     failing: list[FailingJson]
     nearly_full: list[str]
     release: Release
+    region: NotRequired[str]
+    """Only for a peer that was started with one."""

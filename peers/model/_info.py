@@ -121,6 +121,8 @@ class PeerInfo(dict[str, Any]):
     uptime: float
     """In seconds."""
     counters: Mapping[str, int] = field(hash=False)
+    region: str | None = None
+    """Its setting `region`, which is the datacenter for clients of Consul."""
 
     def __post_init__(self) -> None:
         self.update(self.to_json())
@@ -166,6 +168,7 @@ class PeerInfo(dict[str, Any]):
             set_aside=tuple(
                 from_document(SetAside, SetAsideJson, each) for each in shown["set_aside"]
             ),
+            region=shown.get("region"),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
                 from_document(FailingComponent, FailingJson, each, since=read_moment(each["since"]))
@@ -176,7 +179,7 @@ class PeerInfo(dict[str, Any]):
     def to_json(self) -> InfoJson:
         """Return the JSON document that the HTTP interface and `info --json` show."""
         # By hand, since `InfoJson` has another order: it inherits `degraded` and `reasons`.
-        return {
+        shown: InfoJson = {
             "name": self.name,
             "version": self.version,
             "epoch": self.epoch,
@@ -225,6 +228,9 @@ class PeerInfo(dict[str, Any]):
             "nearly_full": list(self.nearly_full),
             "release": self.release,
         }
+        if self.region is not None:
+            shown["region"] = self.region
+        return shown
 
 
 class SampleJson(TypedDict):

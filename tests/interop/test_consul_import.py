@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from real.command_line import gossamer
 from real.importing import await_event, importing
+from real.needed import only_all
 from real.processes import Peers, RunningPeer, eventually, meanwhile
 from real.web_servers import free_port
 from vendors.consul_programs import Agent, address, agent_in, ask, needs_consul
@@ -79,6 +80,46 @@ def test_the_catalog_is_followed(agent: Agent, peers: Peers) -> None:
         eventually(lambda: passing() == ["o-2"], LIMIT)
         put(agent, "agent/service/deregister/o-1")
         eventually(lambda: len(instances(peer, "orders")) == 1, LIMIT)
+
+
+@only_all
+def test_odd_entries_are_copied_or_named(agent: Agent, peers: Peers) -> None:
+    """None of them stops the others; a service at `localhost` replaces only its own copy."""
+    peer = peers.start("h2", "--consul", "127.0.0.1:0")
+    front = address(peer, "consul")
+    exporter = {"Address": "localhost", "Port": 9100}
+    disk = {"CheckID": "disk", "Name": "disk", "Status": "warning"}
+    for node, service in (
+        *((node, {"Service": "exporter", **exporter}) for node in ("h1", "h2")),
+        *(("h1", {"Service": name, "Port": 80}) for name in ("prod/orders", "..")),
+        ("h1", {"Service": "worker"}),
+    ):
+        entry = {"Node": node, "Address": "192.0.2.7", "Service": service, "Check": disk}
+        put(agent, "catalog/register", entry)
+    put(agent, "kv/app/", "")
+    done = gossamer("import", f"consul://{agent.http}", "--once", "--kv", "--json", http=peer.http)
+    told = [json.loads(line) for line in done.out.splitlines()]
+    assert {each["service"] for each in told if each["event"] == "refused"} == {"prod/orders", ".."}
+    assert ask(front, "GET", "/v1/kv/?keys").json == ["app/"]
+    (worker,) = ask(front, "GET", "/v1/health/service/worker").json
+    assert [each["Status"] for each in worker["Checks"] if each["CheckID"] == "disk"] == ["warning"]
+    ask(front, "PUT", "/v1/agent/service/register", json.dumps({"Name": "exporter", **exporter}))
+    assert {id: each["source"] for id, each in instances(peer, "exporter").items()} == {
+        "exporter@localhost": "import",
+        "exporter@localhost@h2": "http",
+    }
+
+
+@only_all
+def test_another_datacenter_needs_a_region(tmp_path: Path, agent: Agent, peers: Peers) -> None:
+    """The command says so, unless the peer has it."""
+    agent.kill()
+    agent.process = Program(tmp_path, "consul", [*agent.process.args, "-datacenter=eu1"]).process
+    agent.await_ready()
+    for name, options in (("without", ()), ("with", ("--region", "eu1"))):
+        peer = peers.start(name, *options)
+        done = gossamer("import", f"consul://{agent.http}", "--once", http=peer.http)
+        assert (done.code, "--region eu1" in done.err) == (0, not options)
 
 
 def test_copies_outlive_a_restart_of_consul(tmp_path: Path, agent: Agent, peers: Peers) -> None:

@@ -206,6 +206,7 @@ def report(
         cluster=config.cluster,
         mesh=None if gossip.mesh_id is None else format_mesh_id(gossip.mesh_id),
         zone=config.zone,
+        region=config.region,
         profile=config.profile,
         address=format_address(gossip.address),
         addresses={name: tuple(map(format_address, each)) for name, each in addresses.items()},

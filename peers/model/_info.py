@@ -195,7 +195,8 @@ class PeerInfo(dict[str, Any]):
             "members": dict(self.members),
             "instances": self.instances,
             "services": self.services,
-            **show_reasons(self.reasons),
+            "degraded": self.degraded,
+            "reasons": show_reasons(self.reasons)["reasons"],
             "paths": dict(self.paths),
             "missing": [
                 {"owner": each.owner, "since": show_moment(each.since), "reason": each.why}

@@ -104,7 +104,7 @@ def test_odd_entries_are_copied_or_named(agent: Agent, peers: Peers) -> None:
     (worker,) = ask(front, "GET", "/v1/health/service/worker").json
     assert [each["Status"] for each in worker["Checks"] if each["CheckID"] == "disk"] == ["warning"]
     ask(front, "PUT", "/v1/agent/service/register", json.dumps({"Name": "exporter", **exporter}))
-    assert {id: each["source"] for id, each in instances(peer, "exporter").items()} == {
+    assert {name: each["source"] for name, each in instances(peer, "exporter").items()} == {
         "exporter@localhost": "import",
         "exporter@localhost@h2": "http",
     }

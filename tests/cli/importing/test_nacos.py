@@ -139,16 +139,14 @@ def test_a_server_is_followed(peers: Peers) -> None:
 
 
 @pytest.mark.parametrize("namespace", ["", "imp2"])
-def test_a_service_with_a_slash_is_left_out_and_named(peers: Peers, namespace: str) -> None:
-    """It would be a service of the namespace `prod`."""
-    peer = peers.start("mesh")
-    with recorded_nacos("2.5.1", renamed={"@@web": "@@prod/web"}) as old:
+def test_a_service_with_a_slash_stays_in_its_namespace(peers: Peers, namespace: str) -> None:
+    """It must not become the service `web` of the namespace `prod`."""
+    peer = peers.start("mesh", "--nacos", "127.0.0.1:0")
+    with recorded_nacos("2.5.1", renamed={"shop@@web": "DEFAULT_GROUP@@prod/web"}) as old:
         options = ("--group", "shop", "--once", "--namespace", namespace)
-        done = gossamer("import", f"nacos://{old}", *options, http=peer.http)
-    assert "shop@@prod/web" in done.out + done.err
-    assert "slash" in done.out + done.err
-    services = peer.ask("GET", "/v1/services?namespace=*")[1]["services"]
-    assert not [each for each in services if "web" in each["name"]]
+        gossamer("import", f"nacos://{old}", *options, http=peer.http)
+    assert "10.3.0.1" in hosts(peer, "prod/web", namespace)
+    assert hosts(peer, "web", "prod") == []
 
 
 def test_a_namespace_is_copied_into_the_same_one(peers: Peers) -> None:

@@ -10,7 +10,7 @@ program reads none.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
@@ -59,14 +59,14 @@ def wire_stores(
     nearly_full: Callable[[str], object] = lambda _: None,
     kv_started: Callable[[KeyValueStore], object] = lambda _: None,
     kv_lock: AbstractContextManager[object] | None = None,
-    earlier_members: Collection[str] = (),
+    may_be_found: float = 0.0,
 ) -> Stores:
     """Return the registry and the store of a core; add them to its followers.
 
     Both use `mesh` in place of the core, if you give one: it may add the records from a disk.
     `families` has the readers of further records.
     Give `kv_lock` if several threads use the store.
-    `earlier_members` are the other members that this peer's disk knows.
+    For `may_be_found` seconds, a peer without members decides no compare-and-set.
     """
     core, config = mesh or gossip, config or RegistryConfig()
 
@@ -93,7 +93,7 @@ def wire_stores(
     def make_cas() -> CompareAndSet:
         from gossamer.peers.state.kv.compare_and_set import CompareAndSet
 
-        return CompareAndSet(gossip, kv.start(), has_keys, bool(earlier_members), now)
+        return CompareAndSet(gossip, kv.start(), has_keys, now + may_be_found)
 
     def answer(question: bytes, when: float) -> bytes | None:
         try:

@@ -9,6 +9,7 @@ from virtual.whole_peers import open_town
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.asyncio import open_peer
+from gossamer.peers import Changed
 from gossamer.testing import memory_mesh
 
 
@@ -88,5 +89,24 @@ def test_threads_and_asyncio_have_the_same() -> None:
             peer.kv.put("key", "value")
             with peer.kv.watch() as watch:
                 assert await anext(watch) == peer.kv.get("key")
+
+    asyncio.run(main())
+
+
+@pytest.mark.sockets
+def test_cas_blocks_in_threads_and_is_awaited_on_asyncio() -> None:
+    config = PeerConfig(name="a", bind="127.0.0.1:0")
+    with run_in_thread(config) as peer:
+        written = peer.kv.put("a", "1", cas=0)
+        with pytest.raises(Changed):
+            peer.kv.put("a", "2", cas=0)
+        assert peer.kv.delete("a", cas=written.stamp) is True
+
+    async def main() -> None:
+        async with open_peer(config) as peer:
+            written = await peer.kv.put("a", "1", cas=0)
+            with pytest.raises(Changed):
+                await peer.kv.delete("a", cas=0)
+            assert await peer.kv.delete("a", cas=written.stamp) is True
 
     asyncio.run(main())

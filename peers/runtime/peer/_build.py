@@ -69,6 +69,9 @@ if TYPE_CHECKING:
 _NONCE_BITS = 64
 # The part of the nonce that identifies this life in the ids of events.
 _LIFE = 0xFFFF_FFFF
+# In seconds: until the members of its mesh have pinged a restarted peer, and until they may have
+# restarted too.
+_PINGED, _RESTARTED = 2.0, 30.0
 
 
 class PeerComponents(NamedTuple):
@@ -151,7 +154,7 @@ async def build_peer(
             nearly_full=nearly_full(config.name),
             kv_started=follow_keys,
             kv_lock=Lock(),
-            earlier_members=resources.earlier.others(config.name) if resources.earlier else (),
+            may_be_found=_may_be_found(config, resources.earlier),
         )
         history = EventLog(life_id, wall())
         historian = HistoryRecorder(
@@ -253,6 +256,13 @@ async def _open_resources(
     if addresses.sure:
         refuse_loopback(addresses.address, seeds.addresses)
     return _Resources(endpoint, seeds, own_address, addresses, storage, earlier)
+
+
+def _may_be_found(config: PeerConfig, earlier: EarlierLife | None) -> float:
+    """Return for how many seconds a peer that starts alone may belong to a mesh with later keys."""
+    if earlier is not None and earlier.others(config.name):
+        return _RESTARTED
+    return _PINGED if config.listens_at[1] else 0.0  # no member knows a port that the system chose
 
 
 async def _close(endpoint: Endpoint) -> None:

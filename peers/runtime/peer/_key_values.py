@@ -165,8 +165,8 @@ class KeyValues(KeyValueAccess):
     async def _put_if(
         self, key: str, value: bytes | str, expected: Expected, fields: CasFields
     ) -> KeyValue:
-        if value is None:  # it would delete the key
-            check_value(value)
+        if not isinstance(value, str):
+            value = check_value(value)  # None would delete the key
         written = await self.change_if(key, value, expected, **fields)
         assert written is not None, "only a deletion can have nothing to do"
         return written

@@ -35,8 +35,6 @@ from ._store import KeyValueStore
 
 # In seconds.
 SETTLE = 1.0
-# In seconds. A peer that restarts alone from its disk has an old copy if its mesh ran on.
-ALONE_AFTER_RESTART = 30.0
 # In seconds: a member that has been dead for longer is not just restarting.
 _LOST = 10.0
 
@@ -141,14 +139,13 @@ class Decider:
         gossip: Gossip,
         store: KeyValueStore,
         is_ready: Callable[[], bool],
-        had_members: bool,
-        started: float,
+        alone_from: float,
     ) -> None:
-        """`had_members` says whether this peer's disk knew other members when it `started`."""
+        """Before `alone_from`, a peer without members may just not have met its mesh again."""
         self._gossip = gossip
         self._store = store
         self._is_ready = is_ready
-        self._alone_until = started + (ALONE_AFTER_RESTART if had_members else 0)
+        self._alone_from = alone_from
 
     def others(self) -> list[str]:
         """Return the names of the living members that can be asked."""
@@ -165,8 +162,8 @@ class Decider:
         gossip = self._gossip
         if not (gossip.joined and self._is_ready()):
             return "is not ready"
-        if not gossip.members and now < self._alone_until:
-            return "has not found the members of its mesh since its restart"
+        if not gossip.members and now < self._alone_from:
+            return "has just started, and has not met another peer"
         statuses = [each.status for each in gossip.members.values()]
         heard, members = 1 + statuses.count(Status.ALIVE), 1 + len(statuses)
         members -= statuses.count(Status.LEFT)

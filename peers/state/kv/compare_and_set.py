@@ -94,13 +94,12 @@ class CompareAndSet:
         gossip: Gossip,
         store: KeyValueStore,
         is_ready: Callable[[], bool],
-        had_members: bool,
-        started: float,
+        alone_from: float,
     ) -> None:
         """The arguments are those of `Decider`."""
         self._gossip = gossip
         self._store = store
-        self.decider = Decider(gossip, store, is_ready, had_members, started)
+        self.decider = Decider(gossip, store, is_ready, alone_from)
         self._numbers = count()
         self._queues: dict[str, deque[Request]] = {}
         self._turns: dict[str, _Turn] = {}

@@ -8,6 +8,7 @@ from gossamer.gossip.messages import (
     FINGERPRINT_SIZE,
     LAST_KIND,
     Another,
+    Answer,
     Ask,
     Busy,
     Denial,
@@ -26,6 +27,7 @@ from gossamer.gossip.messages import (
     Order,
     PartEntries,
     PingFlags,
+    Question,
     StreamAck,
     StreamProbe,
     Want,
@@ -58,6 +60,8 @@ FRAMES: list[Frame] = [
     Ask(3, ROOT, ["o"], None, bytes(FINGERPRINT_SIZE * BUCKETS)),
     Order(2**64 - 1, {"a": ("10.0.0.1", 7940), "b": ("::1", 1)}, 400),
     Obeyed(["10.0.0.7:7940"]),
+    Question(b"?"),
+    Answer(b"!"),
 ]
 
 

@@ -9,6 +9,7 @@ from gossamer.gossip import encode
 from gossamer.gossip.messages import (
     LAST_KIND,
     Another,
+    Answer,
     Ask,
     Busy,
     Denied,
@@ -21,6 +22,7 @@ from gossamer.gossip.messages import (
     Open,
     Order,
     PartEntries,
+    Question,
     StreamProbe,
     Want,
 )
@@ -45,6 +47,8 @@ FRAMES: dict[int, list[object]] = {
     Ask.KIND: [Ask.KIND, 1, ROOT, None, [], None],
     Order.KIND: [Order.KIND, 7, ["m", "10.0.0.9", 7940], 0],
     Obeyed.KIND: [Obeyed.KIND, []],
+    Question.KIND: [Question.KIND, b"?"],
+    Answer.KIND: [Answer.KIND, b"!"],
 }
 REFUSALS = {EpochRefused.KIND, Denied.KIND}
 WHAT_DIFFERS = {Another.KIND, Members.KIND, Want.KIND, PartEntries.KIND, Done.KIND}
@@ -55,7 +59,8 @@ TAKEN = {
     | {Another.KIND, Busy.KIND, Members.KIND, Heads.KIND, Done.KIND},
     ExchangeState.ANSWERED: WHAT_DIFFERS,
     ExchangeState.ACCEPTED: {Another.KIND, StreamProbe.KIND, Open.KIND},
-    ExchangeState.GREETED: {Another.KIND, Ask.KIND, Done.KIND, Order.KIND} | REFUSALS,
+    ExchangeState.GREETED: {Another.KIND, Ask.KIND, Done.KIND, Order.KIND, Question.KIND}
+    | REFUSALS,
     ExchangeState.SERVING: WHAT_DIFFERS,
 }
 

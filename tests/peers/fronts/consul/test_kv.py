@@ -103,3 +103,25 @@ async def test_a_key_keeps_its_create_index_until_it_is_deleted(
     first, second, third = found
     assert first["CreateIndex"] == second["CreateIndex"] < second["ModifyIndex"]
     assert second["ModifyIndex"] < third["CreateIndex"] == third["ModifyIndex"] < 2**53
+
+
+async def test_cas_changes_only_the_value_with_that_index(
+    client: Client, autojump_clock: MockClock
+) -> None:
+    async def change(method: str, query: str) -> bool:
+        return (await client.wire.ask(method, f"/v1/kv/a/?{query}", b"x")).json
+
+    async def index() -> int:
+        return (await client.read("kv/a/"))[0]["ModifyIndex"]
+
+    assert [await change("PUT", f"cas={each}") for each in (50, 0, 0)] == [False, True, False]
+    first = await index()
+    assert not await change("PUT", f"cas={first + 1}")
+    assert await change("PUT", f"cas={first}&flags=7")
+    assert (await client.read("kv/a/"))[0]["Flags"] == 7
+    assert [await change("DELETE", f"cas={each}") for each in (0, first)] == [False, False]
+    assert await change("DELETE", f"cas={await index()}")
+    assert (await client.get("kv/a/")).status == 404
+    assert await change("DELETE", f"cas={first}"), "as in Consul, a missing key is no failure"
+    for query in ("cas=soon", "cas=", "cas=1&recurse"):
+        assert (await client.wire.ask("DELETE", f"/v1/kv/a?{query}")).status == 400

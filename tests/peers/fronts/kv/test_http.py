@@ -231,6 +231,20 @@ async def test_keys_are_written_together(wire: Wire, peer: Peer) -> None:
     assert [each.text for each in peer.kv.items()] == ["1", "2"]
 
 
+async def test_cas_changes_only_the_value_with_that_stamp(
+    wire: Wire, autojump_clock: MockClock
+) -> None:
+    first = await wire.ask("PUT", "/v1/kv/key?cas=0&ttl=60", b"1")
+    assert (first.status, first.json["expires_at"] is None) == (201, False)
+    stamp = first.json["stamp"]
+    second = await wire.ask("PUT", f"/v1/kv/key?cas={stamp}", b"2")
+    assert (second.status, second.json["value"]) == (200, "2")
+    for method in ("PUT", "DELETE"):
+        for cas, status in ((0, 412), (stamp, 412), ("soon", 400)):
+            assert (await wire.ask(method, f"/v1/kv/key?cas={cas}", b"")).status == status
+    assert (await wire.ask("DELETE", f"/v1/kv/key?cas={second.json['stamp']}")).status == 204
+
+
 async def test_locks_are_refused_with_the_reason(wire: Wire) -> None:
     """During a partition, a client on each side could get the same lock."""
     for target in ("/v1/kv/key?acquire=x", "/v1/session/create", "/v1/lock/a"):

@@ -52,6 +52,7 @@ async def race(peers, key, cas):
 
 async def test_a_peer_alone_decides_at_once(autojump_clock):
     async with memory_mesh(1) as mesh:
+        await trio.sleep(2)
         kv, began = mesh.peers[0].kv, trio.current_time()
         first = await kv.put("a", "1", cas=0, ttl=60, by="me")
         assert first == kv.get("a")
@@ -278,6 +279,16 @@ async def test_the_first_peer_does_not_decide_alone_by_its_old_disk(tmp_path, au
         await other.kv.put("a", "2", cas=old.stamp)
         mesh.cut([0])
         assert await outcome(await mesh.restart(0), "a", "late", old.stamp) == "refused"
+
+
+async def test_the_first_peer_waits_for_its_mesh_after_a_restart(autojump_clock):
+    """Without seeds and a disk it begins a mesh of its own, where every key is new."""
+    async with memory_mesh(0) as mesh:
+        await mesh.start(join=())
+        await mesh.start()
+        await mesh.agreed()
+        await mesh.peers[1].kv.put("a", "1", cas=0)
+        assert await outcome(await mesh.restart(0), "a", "again", 0) == "changed"
 
 
 async def test_a_secured_write_is_on_the_disk_of_the_asked_peer(tmp_path, autojump_clock):

@@ -413,7 +413,7 @@ class PeerConfig:
     def _check_region(self) -> None:
         if self.region is None:
             return
-        if not isinstance(self.region, str) or not re.fullmatch(_REGION, self.region):
+        if type(self.region) is not str or not re.fullmatch(_REGION, self.region):
             raise ConfigError(
                 "region",
                 "region must be a name such as eu1, with at most 63 small letters, digits, '-' and"

@@ -55,7 +55,8 @@ def stamp_of(index: int, time: float) -> int:
 class Version(NamedTuple):
     """The state of an answer."""
 
-    index: int
+    number: int
+    """Its index for clients."""
     content: int = 0
     """A digest of a whole list; 0 for a key, whose index says all."""
     is_shared: bool = True
@@ -96,7 +97,7 @@ class Indexes:
         content = digest ^ (local or 0)
         last = self._latest.get(name)
         if last is None or last.content != content:
-            index = _above(0 if last is None else last.index, self._now(), digest)
+            index = _above(0 if last is None else last.number, self._now(), digest)
             last = Version(index, content, local is None)
         self._latest.keep(name, last)
         return last
@@ -139,10 +140,10 @@ class Indexes:
 
     def _is_same(self, found: Version, given: int) -> bool:
         if not found.content:
-            return given == found.index
+            return given == found.number
         if given in self._issued:
             return self._issued[given] == found.content
-        return given % _DIGESTS == found.index % _DIGESTS
+        return given % _DIGESTS == found.number % _DIGESTS
 
     def _is_early(self, found: Version, given: int) -> bool:
         """Whether a request with the index of another answer is to be delayed."""
@@ -150,10 +151,10 @@ class Indexes:
             return False
         if given in self._unknown:
             return True
-        return found.index // _DIGESTS < given // _DIGESTS and given < self._now() + _AHEAD
+        return found.number // _DIGESTS < given // _DIGESTS and given < self._now() + _AHEAD
 
     def _issue(self, found: Version, given: int | None) -> int:
-        index = found.index
+        index = found.number
         if given is not None:
             is_same, is_own = self._is_same(found, given), given in self._issued
             if is_same and (is_own or found.is_shared):
@@ -170,7 +171,7 @@ class Indexes:
 
 
 def _identity(version: Version) -> int:
-    return version.content or version.index
+    return version.content or version.number
 
 
 def _above(last: int, now: int, digest: int) -> int:

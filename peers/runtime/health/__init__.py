@@ -10,6 +10,7 @@ from gossamer.peers.model import (
 )
 
 from ._base import CheckFailed as CheckFailed, CheckWarning as CheckWarning
+from ._consul_alias import NODE_CHECKS as NODE_CHECKS
 from ._definition import (
     as_check as as_check,
     read_check as read_check,

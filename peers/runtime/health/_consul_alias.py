@@ -16,6 +16,9 @@ from gossamer.peers.model import CheckTarget, Instance, LocalRegistry
 from ._base import CheckFailed, CheckWarning
 from ._kinds import AliasCheck
 
+NODE_CHECKS = "consul-nodes/check"
+"""Its instances stand for the checks of nodes; their aliases mean the default namespace."""
+
 # In seconds. A search reads all instances, so a missing service must not cause one at each run.
 _SEARCH_EVERY = 2.0
 

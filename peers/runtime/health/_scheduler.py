@@ -36,6 +36,7 @@ from gossamer.peers.model import (
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import Supervisor
 
+from ._consul_alias import NODE_CHECKS
 from ._definition import read_checks, write_checks
 from ._function import FunctionCheck
 from ._kinds import CommandCheck, TtlCheck
@@ -399,7 +400,8 @@ class _OwnInstance:
         # A host whose address is translated may not reach itself there, and knows its own names.
         ip = None if instance.ip == self._owner.host else instance.ip
         namespace, _ = split_name(instance.service)
-        known = _KnownIn(self._owner, namespace) if namespace else self._owner
+        is_apart = namespace and instance.service != NODE_CHECKS
+        known = _KnownIn(self._owner, namespace) if is_apart else self._owner
         return CheckTarget(instance.address, instance.port, known, ip)
 
     async def report(self, status: KnownStatus, checks: Sequence[CheckState]) -> None:

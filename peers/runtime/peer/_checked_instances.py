@@ -4,12 +4,10 @@ from collections.abc import Iterable, Sequence
 
 from gossamer.gossip import Gossip
 from gossamer.peers.model import CheckState, Instance, KnownStatus, Lookup, split_name
-from gossamer.peers.runtime.health import gravest
+from gossamer.peers.runtime.health import NODE_CHECKS, gravest
 from gossamer.peers.state.registry import Registry
 
 from ._lifecycle import Lifecycle
-
-_NODE_CHECKS = "consul-nodes/check"
 
 
 class CheckedInstances:
@@ -50,9 +48,9 @@ class CheckedInstances:
 
     def node_checks(self) -> Iterable[Instance]:
         """Return the instances that stand for the checks of Consul's nodes."""
-        if not self._registry.knows(_NODE_CHECKS):
+        if not self._registry.knows(NODE_CHECKS):
             return ()
-        return self._registry.lookup(_NODE_CHECKS, all=True, portless=True)
+        return self._registry.lookup(NODE_CHECKS, all=True, portless=True)
 
     def fault_of(self, peer: str) -> str:
         """Return why a peer is out of service; empty if it serves, or is unknown."""

@@ -8,7 +8,6 @@ They make every change through the caller's catalog, which checks the scopes.
 """
 
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Protocol
 
 from gossamer.peers.model import (
@@ -18,7 +17,6 @@ from gossamer.peers.model import (
     NotFound,
     full_name,
     one_name,
-    split_name,
 )
 from gossamer.peers.model.api import Catalog, Reading
 from gossamer.peers.system.http import (
@@ -122,7 +120,7 @@ class Agent:
         if of_node:
             current_caller().require("operate")
         holders = [*(holder for holder, _ in taken), *of_node]
-        checks = (self._aim(_continue(each, holders), namespace) for each in sent.checks)
+        checks = (_continue(each, holders) for each in sent.checks)
         sent = sent._replace(checks=tuple(checks))
         instance = self._own.register(self._catalog, sent, present)
         for holder, check_id in taken:
@@ -130,16 +128,6 @@ class Agent:
         for check in of_node:
             self._of_node.remove(check)
         self._of_node.apply(instance)
-
-    def _aim(self, check: SentCheck, namespace: str) -> SentCheck:
-        """Return a check whose alias, if it has one, names an instance and not an id of Consul."""
-        alias = check.definition.get("alias")
-        if alias is None:
-            return check
-        with suppress(NotFound):
-            found = self._ids.find(namespace, alias, to_change=False)
-            alias = f"{split_name(found.service)[1]}/{found.id}"
-        return check._replace(definition={**check.definition, "alias": alias})
 
     def deregister(self, request: Request) -> Response:
         """End a service of this peer, and its sidecar."""
@@ -191,7 +179,7 @@ class Agent:
             self._register(sent._replace(checks=(check,)).beside(sent.checks), found)
             return done()
         holder = self._ids.check_holder(request.namespace, check.id, self._nodes.own)
-        self._of_node.add(self._aim(_continue(check, [] if holder is None else [holder]), ""))
+        self._of_node.add(_continue(check, [] if holder is None else [holder]))
         if holder is not None:
             self._remove_check(holder, str(check_of(holder, check.id)))
         return done()

@@ -15,6 +15,7 @@ from dataclasses import replace
 from functools import lru_cache
 from hashlib import sha256
 from typing import Any, NamedTuple
+from unicodedata import category
 from uuid import UUID
 
 from gossamer.peers.fronts.consul.codec import (
@@ -193,13 +194,11 @@ def read_service(
         scheme="https" if said.get("secure") == "true" else None,
         source="http",
     )
-    checks = [
-        each for each in read_all_checks(fields) if set_fields(each)
-    ]  # some clients send an empty one
+    checks = list(filter(set_fields, read_all_checks(fields)))  # some clients send an empty one
     ids = [f"service:{own_id}:{number}" for number in range(1, len(checks) + 1)]
     made = ids if len(checks) > 1 else [f"service:{own_id}"]
-    read = tuple(read_sent_check(each, name) for each, name in zip(checks, made, strict=False))
-    return SentService(own_id, registration, kept, read)
+    last = {each.id: each for each in map(read_sent_check, checks, made)}  # as at an agent
+    return SentService(own_id, registration, kept, tuple(last.values()))
 
 
 def _read_port(fields: Fields) -> Any:
@@ -324,10 +323,11 @@ def read_sent_check(fields: Fields, made: str) -> SentCheck:
 
 
 def _check_name(id: str) -> str:
-    """Return the name of a check in the registry, where names are shorter."""
-    if len(id) <= CHECK_NAME_LENGTH:
+    """Return the name of a check in the registry, where names are shorter, and visible."""
+    visible = id if id.isprintable() else "".join(c for c in id if category(c) not in {"Cc", "Cf"})
+    if len(id) <= CHECK_NAME_LENGTH and visible == id:
         return id
-    return f"{id[: CHECK_NAME_LENGTH - 9]}~{sha256(id.encode()).hexdigest()[:8]}"
+    return f"{visible[: CHECK_NAME_LENGTH - 9]}~{sha256(id.encode()).hexdigest()[:8]}"
 
 
 def check_status(status: object) -> CheckStatus:

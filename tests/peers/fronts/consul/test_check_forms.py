@@ -115,6 +115,25 @@ async def test_an_alias_finds_a_service_that_comes_later(
     assert await client.passing("web") == ["web"]
 
 
+async def test_a_check_of_the_node_may_be_an_alias(
+    client: Client, autojump_clock: MockClock
+) -> None:
+    await client.register(Name="db", ID="db-1", Port=81)
+    await client.done(
+        "agent/check/register", {"Name": "a", "AliasService": "db-1", "Status": "passing"}
+    )
+    await trio.sleep(3)
+    assert (await client.read("agent/checks"))["a"]["Output"] == "All checks passing."
+
+
+async def test_the_last_check_with_an_id_counts(client: Client, autojump_clock: MockClock) -> None:
+    """The id may have any characters."""
+    checks = [{"CheckID": "a\tb", "TTL": "1m", "Status": each} for each in ("passing", "warning")]
+    await client.register(Name="web", Port=80, Checks=checks)
+    (shown,) = await client.read("health/checks/web")
+    assert (shown["CheckID"], shown["Status"]) == ("a\tb", "warning")
+
+
 async def test_an_alias_follows_another_node(
     town: Town, client: Client, autojump_clock: MockClock
 ) -> None:

@@ -9,6 +9,7 @@ from random import Random
 import pytest
 from hypothesis import settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
+from real.needed import outside_ci
 from virtual.random_actions import live_through
 from virtual.seeds import SOAK, trial_seeds
 from virtual.world import ModelledWorld
@@ -187,6 +188,7 @@ def test_sixty_things_that_befall_a_mesh(seed: int) -> None:
 @pytest.mark.processes
 @pytest.mark.long
 @pytest.mark.flaky(reruns=0)  # its processes have virtual clocks
+@outside_ci
 def test_a_run_with_faults_is_the_same_under_every_hash_seed() -> None:
     """Trace, model and duration depend only on the seed, not on the order of hashes."""
     program = (

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from real.needed import outside_ci
 from real.processes import Peers, RunningPeer, eventually, everywhere, peers_in
 
 pytestmark = pytest.mark.processes
@@ -62,6 +63,7 @@ def test_a_killed_peer_takes_its_instances_with_it(mesh: list[RunningPeer]) -> N
 
 
 @pytest.mark.long
+@outside_ci
 def test_two_of_twelve_find_out_that_all_others_were_killed(peers: Peers) -> None:
     """Lookups soon omit the instances of dead peers, and are marked as degraded until then."""
     first, second, *victims = peers.mesh(12)

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from real.needed import outside_ci
 
 from gossamer.simulations.sweep import (
     Failed,
@@ -51,6 +52,7 @@ def lines(directory: Path) -> list[dict[str, Any]]:
 
 
 @pytest.mark.long
+@outside_ci
 def test_an_interrupted_sweep_goes_on_with_what_is_missing(tmp_path: Path) -> None:
     """No run is repeated, and the table equals that of an uninterrupted sweep."""
     plan = planned("0", "0.1")

@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-# What shows least in `make interop`, which CI runs.
+# For the tests that show least for their time.
 outside_ci = pytest.mark.skipif("CI" in os.environ, reason="for `make test-all` outside CI")
 only_all = pytest.mark.skipif("GOSSAMER_INTEROP" not in os.environ, reason="for `make interop-all`")
 

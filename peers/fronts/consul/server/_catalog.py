@@ -8,7 +8,7 @@ from gossamer.peers.system.http import Answer, Headers, HttpError, Pending, Quer
 from ._catalog_json import EncodedList, ListCache, ListQuery
 from ._requests import read_flag, read_query, read_wait
 
-# Lists of Consul's service mesh, which are always empty, and the lists whose fields they have.
+# Lists of Consul's service mesh, and the lists whose fields they have.
 _OF_PROXIES = {
     "catalog/connect": "catalog/service",
     "health/connect": "health/service",
@@ -38,7 +38,8 @@ class CatalogHandlers:
             passing=read_flag(query, "passing"),
             near=query.get("near") in {"_agent", self._peer},
             where=query.get("filter", ""),
-            is_empty=kind in _OF_PROXIES or bool(query.get("peer")),
+            is_empty=kind == "health/ingress" or bool(query.get("peer")),
+            of_proxies=kind.endswith("/connect"),
         )
         given, wait = read_wait(query)
         found = self._lists.at_once(question)

@@ -76,12 +76,15 @@ class ListQuery(NamedTuple):
     where: str = ""
     """A filter."""
     is_empty: bool = False
-    """Whether it asks for what no mesh has: Consul's service mesh, or a peered cluster."""
+    """Whether it asks for what no mesh has: gateways of Consul, or a peered cluster."""
+    of_proxies: bool = False
+    """Whether it asks for the proxies of a service, which may have any name themselves."""
 
     @property
     def service(self) -> str | None:
         """The service whose changes alone matter; None for lists about all services."""
-        return full_name(self.name, self.namespace) if self.kind in _OF_SERVICES else None
+        is_of_one = self.kind in _OF_SERVICES and not self.of_proxies
+        return full_name(self.name, self.namespace) if is_of_one else None
 
 
 FIELDS: Mapping[str, Mapping[Any, Any]] = {
@@ -373,6 +376,8 @@ class ListCache:
             kind in _OF_NODE and node.name.lower() != question.name.lower()
         ):
             return ()
+        if question.of_proxies and not _leads_to(show_service(instance, node), question.name):
+            return ()
         own = {each.lower() for each in tags_of(instance)} if question.tags else set()
         if not own.issuperset(question.tags):
             return ()
@@ -404,6 +409,17 @@ class ListCache:
 
 def _seniority(instance: Instance) -> tuple[bool, float]:
     return not is_from_client(instance), instance.registered_at
+
+
+def _leads_to(service: Document, name: str) -> bool:
+    """Whether a service is a proxy of Consul's service mesh for a name, or needs none."""
+    match service:
+        case {"Kind": "connect-proxy", "Proxy": {"DestinationServiceName": str(target)}} | {
+            "Connect": {"Native": True},
+            "Service": str(target),
+        }:
+            return target.lower() == split_name(name)[1].lower()
+    return False
 
 
 def _has_meta(node: Node, question: ListQuery) -> bool:

@@ -22,7 +22,7 @@ Predicate = Callable[[Any], bool]
 _TEXTS = {...: str}
 _WEIGHTS = {"Passing": int, "Warning": int}
 _PLACES = {...: {"Address": str, "Port": int}}
-# Fields of Consul's service mesh, which no document has: they count as empty.
+# Fields of Consul's service mesh, which few documents have: else they count as empty.
 _CONNECT = {"Native": bool}
 _PROXY = {
     "DestinationServiceName": str, "DestinationServiceID": str, "LocalServiceAddress": str,
@@ -189,13 +189,15 @@ class _Parser:
         is_search = operator == "matches"
         test = self._patterns.compile(other[1]) if is_search else _test(operator, other[1], kind)
 
+        is_of_mesh = ".".join(path).removeprefix("Service.").split(".")[0] in _OF_SERVICE_MESH
+
         def decide(item: Any, step: int = 0) -> bool:
             if step == len(path):
                 return test(item) is is_wanted
             if isinstance(item, list):
                 return any(decide(each, step) for each in item)
             if path[step] not in item:
-                if path[step] in _OF_SERVICE_MESH and (step == 0 or path[:step] == ("Service",)):
+                if is_of_mesh:
                     return kind in (str, int, bool) and test(kind()) is is_wanted
                 return is_search or not is_wanted  # as Consul decides
             return decide(item[path[step]], step + 1)

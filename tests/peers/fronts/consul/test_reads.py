@@ -73,3 +73,16 @@ async def test_proxies_and_peered_clusters_have_no_instances(
 ) -> None:
     await client.register(Name="web", Port=80)
     assert await client.read(path) == []
+
+
+async def test_the_proxies_of_a_service_are_listed_under_its_name(
+    client: Client, autojump_clock: MockClock
+) -> None:
+    for name in ("web", "other"):
+        await client.register(Name=name, Port=80, Connect={"SidecarService": {}})
+    found = await client.read("health/connect/WEB")
+    assert [each["Service"]["ID"] for each in found] == ["web-sidecar-proxy"]
+    found = await client.read("catalog/connect/web")
+    assert [each["ServiceID"] for each in found] == ["web-sidecar-proxy"]
+    plain = await client.read("agent/services?filter=" + quote('Kind != "connect-proxy"'))
+    assert sorted(plain) == ["other", "web"]

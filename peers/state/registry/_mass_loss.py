@@ -17,7 +17,7 @@ from gossamer.gossip import (
     encode,
     is_mass_loss,
 )
-from gossamer.peers.model import SERVICE_LENGTH, BadInput, Preserved, check_name, one_name
+from gossamer.peers.model import SMALL_SERVICE_LENGTH, BadInput, Preserved, check_name, one_name
 from gossamer.peers.state.records import (
     ACCEPTANCES,
     FORM,
@@ -31,7 +31,7 @@ from gossamer.peers.state.records import (
 )
 
 from ._conflict_resolution import RegistryView
-from ._self_preservation import SelfPreservation
+from ._self_preservation import SelfPreservation, accepted_name
 
 # When many members are lost at about the same time, either their hosts are gone, or a partition
 # separates this peer from them. It cannot distinguish the two. Self-preservation shows the
@@ -234,7 +234,7 @@ class AcceptedLosses:
             services = None
         else:
             before = services if known_epoch == epoch and services is not None else ()
-            services = tuple(dict.fromkeys((*before, service)))
+            services = tuple(dict.fromkeys((*before, accepted_name(service))))
         return self._publish(owner, epoch, services, now)
 
     def _publish(self, owner: str, epoch: int, services: AcceptedServices, now: float) -> str:
@@ -306,7 +306,9 @@ def _read(value: bytes) -> tuple[int, AcceptedServices]:
         named = (
             None
             if services is None
-            else tuple(check_name("service", each, SERVICE_LENGTH) for each in read_list(services))
+            else tuple(
+                check_name("service", each, SMALL_SERVICE_LENGTH) for each in read_list(services)
+            )
         )
     except BadInput as error:
         raise RecordRefused(str(error)) from None

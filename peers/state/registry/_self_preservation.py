@@ -37,11 +37,12 @@ silent or answers again. At all other times only the new ones are checked.
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import field
+from hashlib import sha256
 from math import ceil, inf
 from typing import TypeVar
 
 from gossamer.gossip import Address, Status, slotted
-from gossamer.peers.model import RegistryConfig
+from gossamer.peers.model import SMALL_SERVICE_LENGTH, RegistryConfig
 
 K = TypeVar("K")
 
@@ -142,7 +143,9 @@ class SelfPreservation:
     def keeps(self, name: str, service: str) -> bool:
         """Whether lookups show a dead peer's instances of a service, as last evaluated."""
         missing = self._missing.get(name)
-        return missing is not None and missing.kept and service not in missing.given_up
+        if missing is None or not missing.kept:
+            return False
+        return not missing.given_up or accepted_name(service) not in missing.given_up
 
     def ends_at(self, name: str) -> float:
         """Return the latest time at which the preservation of a peer ends."""
@@ -457,3 +460,10 @@ class SelfPreservation:
         self._deadline = min(ends, default=inf)
         if self._enough_since < inf:
             self._deadline = min(self._deadline, self._enough_since + config.preserve_settle)
+
+
+def accepted_name(service: str) -> str:
+    """Return a service's name in accepted losses, where all versions take only short plain ones."""
+    if len(service) <= SMALL_SERVICE_LENGTH and "/" not in service:
+        return service
+    return sha256(service.encode()).hexdigest()

@@ -181,3 +181,17 @@ def test_a_change_cannot_exceed_the_limit_with_the_fields_that_it_keeps() -> Non
     register(mesh, "a", replace(SMALL, foreign="f" * 20_000))
     with pytest.raises(TooLarge, match="the limit is 57344"):
         register(mesh, "a", shown(mesh, "a")[0].change(metadata=LARGE.metadata))
+
+
+@pytest.mark.parametrize(
+    "wanted", [LONG, replace(SMALL, namespace="staging")], ids=["long", "staging"]
+)
+def test_the_loss_of_a_service_of_any_name_can_be_accepted(wanted) -> None:
+    mesh = InstantMesh(*"abcde")
+    register(mesh, "e", replace(wanted, ttl=None))
+    mesh.kill("d", "e")
+    mesh.run(30)
+    assert shown(mesh, "b", wanted)
+    mesh["a"].registry.accept_loss(wanted.full_name, mesh.now)
+    mesh.spread()
+    assert not shown(mesh, "b", wanted)

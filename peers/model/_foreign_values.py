@@ -1,7 +1,7 @@
 """Values that Consul and Nacos take as any text, and for which the registry has rules."""
 
+import re
 from contextlib import suppress
-from urllib.parse import urlsplit
 
 from ._errors import BadInput
 from ._validation import check_visible, check_zone, clean_address
@@ -9,14 +9,20 @@ from ._validation import check_visible, check_zone, clean_address
 NO_HOST = "no-host.invalid"
 """The address of an instance whose client named no host; by RFC 6761, no such name resolves."""
 
+# RFC 3986, section 3: a scheme, a user, the host and a port, of which only the host is needed.
+_AUTHORITY = re.compile(
+    r"(?:[^:/]*+://)?+(?:[^/@]*+@)?+(?P<host>\[[^]]*+\]|[^:/?#]*+)(?::[0-9]*+)?(?:[/?#]|$)"
+)
+
 
 def host_in(text: str) -> str:
     """Return the text if it is an address; else the host of a URL or of HOST:PORT, or `NO_HOST`."""
     with suppress(BadInput):
         clean_address(text)
         return text
-    with suppress(BadInput, ValueError):
-        return clean_address(urlsplit(text if "://" in text else f"//{text}").hostname)
+    if found := _AUTHORITY.match(text):
+        with suppress(BadInput):
+            return clean_address(found["host"])
     return NO_HOST
 
 

@@ -419,13 +419,12 @@ def _has_small_values(record: Record, size: int) -> bool:
     tags, pairs = record.tags, record.metadata
     if not record.port or len(tags) > SMALL_TAG_COUNT or len(pairs) > SMALL_METADATA_PAIRS:
         return False
-    return size <= SMALL_TAG_LENGTH or (
-        max(map(len, tags), default=0) <= SMALL_TAG_LENGTH
-        and all(
-            len(key) <= SMALL_METADATA_KEY_LENGTH and len(text) <= SMALL_METADATA_VALUE_LENGTH
-            for key, text in pairs
-        )
-    )
+    if size <= SMALL_TAG_LENGTH:
+        return True
+    for key, text in pairs:
+        if len(key) > SMALL_METADATA_KEY_LENGTH or len(text) > SMALL_METADATA_VALUE_LENGTH:
+            return False
+    return not tags or max(map(len, tags)) <= SMALL_TAG_LENGTH
 
 
 def encode_record(record: Record) -> bytes:

@@ -308,7 +308,7 @@ class OwnRecords:
 
     def _former_key(self, subject: InstanceKey, key: str) -> str | None:
         """Return the present key of an instance that is about to change its family."""
-        if subject not in self or key in self._records:
+        if not self._view.is_registered(subject, self._mesh.name) or key in self._records:
             return None  # the usual case
         former = instance_key_in(self._records, subject)
         return former if former in self._records else None

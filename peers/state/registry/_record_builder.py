@@ -8,6 +8,7 @@ from typing import Any
 
 from gossamer.peers.model import (
     RECORD_BYTES,
+    SMALL_RECORD_BYTES,
     BadInput,
     CheckState,
     InstanceStatus,
@@ -44,6 +45,7 @@ from gossamer.peers.state.records import (
     Record,
     TailTooLarge,
     encode_instance,
+    encode_record,
     read_tail,
     write_tail,
 )
@@ -86,6 +88,8 @@ def read_registration(
 
 def check_size(subject: InstanceKey, record: Record) -> None:
     """Raise `TooLarge` if a registration exceeds the limit of a whole instance."""
+    if len(encode_record(record)) <= SMALL_RECORD_BYTES:
+        return  # the usual case; no names are so long that they would exceed the limit
     size = len(encode_instance(subject, record))
     if size > RECORD_BYTES:
         raise TooLarge(

@@ -24,6 +24,7 @@ from gossamer.peers.fronts.nacos.server._grpc_payload import (
     read_envelope,
     write_payload,
 )
+from gossamer.peers.fronts.nacos.server._multipart import read_parts
 from gossamer.peers.model import KV_VALUE_BYTES
 from gossamer.peers.system.http import HttpError
 from gossamer.peers.system.http._fast_path import read_plain
@@ -95,6 +96,20 @@ def read_nacos(data: bytes) -> None:
         envelope = read_envelope(data)
         envelope.token().encode()
         envelope.open().token().encode()
+
+
+# Nacos' multipart forms
+
+PARTS = (b"\r\n--x", b"\r\n", b"; name=", b'"', b"a", b"\xff", b"\r\n--x\r\nA: b; name=a\r\n\r\n")
+
+
+def multipart(rng: Random) -> bytes:
+    return damaged(rng, b"--x\r\n%b\r\n--x--" % repeated(rng, PARTS, 3 * KV_VALUE_BYTES))
+
+
+def read_multipart(data: bytes) -> None:
+    with suppress(HttpError):
+        assert len(list(read_parts(data, b"x", 64))) <= 64
 
 
 # Consul's filter
@@ -190,6 +205,7 @@ def peak_bytes() -> int:
     ("make", "read"),
     [
         (payload, read_nacos),
+        (multipart, read_multipart),
         (consul_filter, read_consul),
         (plain_request, read_http),
         (json_body, read_json),

@@ -23,5 +23,9 @@
       <artifactId>nacos-client</artifactId>
       <version>2.5.1</version>
     </dependency>
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-simple</artifactId>
+    </dependency>
   </dependencies>
 </project>

@@ -18,10 +18,6 @@ import org.apache.dubbo.config.bootstrap.DubboBootstrap;
  * name of each provider that answers.
  */
 public class Dubbo {
-    public interface Greeter {
-        String name();
-    }
-
     public static void main(String[] arguments) throws IOException, InterruptedException {
         ApplicationConfig application = new ApplicationConfig(arguments[0]);
         application.setRegisterMode("instance");

@@ -253,7 +253,7 @@ async def test_locks_are_refused_with_the_reason(wire: Wire) -> None:
         assert "would give a lock to both sides; use a lease of" in refused.json["error"]
 
 
-async def test_scopes_are_prefixes(peer: Peer, tmp_path: Path) -> None:
+async def test_scopes_are_prefixes(peer: Peer, tmp_path: Path, autojump_clock: MockClock) -> None:
     """`read` and `operate` show no keys, and a list needs a scope for its whole prefix."""
     path = tmp_path / "tokens.toml"
     path.write_text(TOKENS)
@@ -272,13 +272,15 @@ async def test_scopes_are_prefixes(peer: Peer, tmp_path: Path) -> None:
         assert await status("GET", "/v1/kv/app/a", "app") == 200
         assert await status("GET", "/v1/kv/app/?recurse", "app") == 200
         assert await status("PUT", "/v1/kv/app/own/x", "app") == 201
+        assert await status("PUT", "/v1/kv/app/own/y?cas=0", "app") == 201
         for method, target in (
             ("GET", "/v1/kv/other"), ("GET", "/v1/kv?keys"), ("GET", "/v1/kv/ap?recurse&wait=9"),
             ("PUT", "/v1/kv/app/a"), ("DELETE", "/v1/kv/app/a"),
+            ("PUT", "/v1/kv/app/b?cas=0"), ("DELETE", "/v1/kv/app/a?cas=0"),
         ):  # fmt: skip
             assert await status(method, target, "app") == 403
         assert await status("GET", "/v1/kv/app/a", "reader") == 403
-    assert [each.by for each in peer.kv.items("app/")] == ["p1", "app"]
+    assert [each.by for each in peer.kv.items("app/")] == ["p1", "app", "app"]
 
 
 async def test_traffic_rules_need_a_scope_of_their_own(tmp_path: Path, peer: Peer) -> None:

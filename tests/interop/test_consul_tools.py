@@ -118,7 +118,7 @@ def test_keys_with_folders_are_imported_and_outlive_their_peer(mesh: list[Runnin
     eventually(lambda: json.loads(run(consul, "kv", "export", two)) == keys, LIMIT, pause=0.1)
     mesh[0].kill()
     assert json.loads(run(consul, "kv", "export", two)) == keys
-    assert "agent:" in run(consul, "info", two)
+    assert "members = 2" in run(consul, "info", two)
     run(consul, "kv", "delete", "-recurse", two, "app/")
     assert run(consul, "kv", "get", "-keys", two, "").split() == ["empty/"]
 

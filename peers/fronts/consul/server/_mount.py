@@ -90,6 +90,7 @@ _OF_MESH = (
     "/agent/metrics",
     "/agent/reload",
 )
+_NO_ACL = "ACL support disabled: this peer has tokens in a file"
 _NO_LEAVING = "Clients of Consul cannot change the mesh: use 'gossamer join' or 'gossamer leave'"
 _NO_CONNECT = "Consul's service mesh is not here: use 'gossamer traffic' and Envoy with --xds"
 _REFUSED = {
@@ -101,7 +102,8 @@ _REFUSED = {
     "/event/{rest...}": (501, "There are no events here: write a key, and wait for its change"),
     "/query/{rest...}": (501, "There are no prepared queries here: use /v1/health/service"),
     "/query": (501, "There are no prepared queries here: use /v1/health/service"),
-    "/acl/{rest...}": (401, "ACL support disabled: this peer has tokens in a file"),
+    "/acl/{rest...}": (401, _NO_ACL),
+    "/agent/token/{rest...}": (401, _NO_ACL),
     "/connect/{rest...}": (501, _NO_CONNECT),
     "/agent/connect/{rest...}": (501, _NO_CONNECT),
     "/config": (501, _NO_CONNECT),
@@ -145,7 +147,7 @@ class ConsulMount:
     """Consul's interface to the registry."""
 
     name = "consul"
-    prefixes = ("/v1",)
+    prefixes = ("/", "/v1")
     skips_empty = False
     remedies = Remedies(
         unknown_path="docs/guides/integrate/consul.md lists the paths of Consul that a peer has",
@@ -232,7 +234,7 @@ class ConsulMount:
         region = self._nodes.region
         keys = KvHandlers(catalog, self._kv, self._delete_unseen)
         of_keys = {"GET": keys.read, "PUT": keys.write, "DELETE": keys.delete}
-        return [_route(region, *each) for each in found] + [
+        return [Route("GET", "/", _greet), *(_route(region, *each) for each in found)] + [
             _route(region, method, "/kv/{key...}", handler)._replace(scope=_key_scope)
             for method, handler in of_keys.items()
         ]
@@ -278,6 +280,12 @@ def _as_http(error: GossamerError) -> HttpError:
 
 def _key_scope(request: Request) -> tuple[str, str]:
     return "kv", f"read:{request.parameters['key']}"
+
+
+def _greet(_: Request) -> Response:
+    """Answer as an agent does at its root, which probes and health checks ask."""
+    said = b"A peer of Gossamer with Consul's API; its dashboard is at the port of --http\n"
+    return Response(200, said, b"text/plain; charset=utf-8")
 
 
 def _always(document: object, headers: Headers = ()) -> Handler:

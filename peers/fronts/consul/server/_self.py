@@ -15,6 +15,8 @@ from ._requests import done, read_flag, read_query
 SERVER = "consul"
 """The service of Consul's servers. It is not listed, or Prometheus would scrape it."""
 
+# Clients choose what they expect by the version: agents answer 404 for unknown ids after 1.11.
+_LIKE = "1.12.0"
 _MEMBER_STATUSES = {"alive": 1, "suspect": 1, "left": 3, "dead": 4}
 _LEVELS = {"trace", "debug", "info", "warn", "err", "error"}
 
@@ -38,7 +40,7 @@ class SelfHandlers:
             "NodeName": own.name,
             "NodeID": node_id(own.name),
             "Revision": "",
-            "Version": own.version or "",
+            "Version": f"{_LIKE}+gossamer.{own.version}",
         }
         stats = {
             "build": {"prerelease": "", "revision": "", "version": own.version or ""},

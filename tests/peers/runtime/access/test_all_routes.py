@@ -64,7 +64,8 @@ _EVERYTHING = [*_READS, *_KEYS, "operate", "register:*", "register:*/*", "traffi
 
 _CONSTANT = re.compile(
     r"""
-    consul\ \w+\ /v1/(session|txn|event|query|acl|agent/(join|force-leave|leave)).*
+    consul\ \w+\ /v1/(session|txn|event|query|acl|agent/(join|force-leave|leave|token)).*
+    | consul\ GET\ /
     | consul\ \w+\ /v1/(config|discovery-chain|operator|snapshot|agent/monitor).*
     | consul\ \w+\ /v1/(\w+/)?(connect|ingress)/.*
     | .*/(peerreplication/.*|datacenters|coordinate/nodes|openapi.json|convergence)

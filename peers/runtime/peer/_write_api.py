@@ -183,6 +183,9 @@ class Actions(Changing, Operator):
             self._registry.withdraw(service, id, now)
         self._checks.end(service, id)
 
+    def _was_removed(self, instance: Instance) -> bool:
+        return self._registry.finding.was_removed(instance)
+
     def _names_at(self, owner: str) -> Sequence[tuple[str, str]]:
         return self._registry.finding.names(owner)
 

@@ -8,6 +8,7 @@ from gossamer.peers.state.records import InstanceKey
 from ._conflict_resolution import RegistryView
 from ._entry import OwnerStatus
 from ._reconcile import CompetingOwners
+from ._remote_op_format import RemoteOpKind
 
 
 class InstanceFinder:
@@ -58,6 +59,15 @@ class InstanceFinder:
                 found = self._view.find_at(subject, self._me)
                 if found is not None:
                     yield found
+
+    def was_removed(self, instance: Instance) -> bool:
+        """Whether a permanent instance was deregistered after it had these values."""
+        entry = self._view.entry(self._view.spelled((instance.service, instance.id)))
+        stamp = int(instance.stamp.partition("-")[0], 16)
+        return entry is None or any(
+            each.kind is RemoteOpKind.REMOVE and each.stamp >= stamp
+            for each in entry.remote_ops.values()
+        )
 
     def names(self, owner: str) -> list[InstanceKey]:
         """Return the names of an owner's instances, also of those that lookups do not show."""

@@ -187,7 +187,7 @@ class ListCache:
                 del self._waiting[question]
 
     async def _service_changed(self, service: str, seen: Any) -> None:
-        indexes, version = seen
+        indexes, version, _ = seen
         with trio.CancelScope() as scope:
             self._of_services_waiting.add(scope)
             try:
@@ -226,8 +226,20 @@ class ListCache:
 
     def _seen(self, question: ListQuery) -> object:
         if question.service is not None:
-            return self._spellings.indexes(question.service), self._nodes.shared_version
-        return self._registry.index(None), self._nodes.version
+            version = self._nodes.shared_version
+            return self._spellings.indexes(question.service), version, self._count_lost(question)
+        return self._registry.index(None), self._nodes.version, self._count_lost(question)
+
+    def _count_lost(self, question: ListQuery) -> int:
+        """Count the instances of dead peers in a list, whose ends change no index.
+
+        If there are many, a list shows such an end only with its next change.
+        """
+        if not (self._nodes.has_few_lost and question.kind.startswith("health")):
+            return 0
+        if question.service is None:
+            return sum(1 for _ in self._nodes.each_lost(question.namespace))
+        return sum(1 for _ in self._nodes.lost(question.service, exact=False))
 
     def _is_new(self, question: ListQuery) -> Callable[[EncodedList], bool]:
         # Round trips change without an index.

@@ -10,6 +10,7 @@ register, and it changes the node's record and checks only if it may register al
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import chain
 from typing import Any
 
 from gossamer.peers.fronts.consul.codec import Fields, check_texts, pack_foreign
@@ -219,7 +220,8 @@ class CatalogWrites:
         ):
             raise HttpError(403, f"{shorten(node)} is a living peer: give a ServiceID", "node")
         entries, found = self._index.entries(namespace, node), []
-        for each in entries if peer is None else self._nodes.instances(namespace):
+        of_peers = chain(self._nodes.instances(namespace), self._nodes.each_lost(namespace))
+        for each in entries if peer is None else of_peers:
             if self._is_on(each, node, wanted):
                 found.append(each)
             yield

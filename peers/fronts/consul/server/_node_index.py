@@ -5,6 +5,7 @@ node, is an instance without a port in the namespace `consul-nodes`. So they are
 and exported as all instances are, and the peer runs such a check like any other.
 """
 
+from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
@@ -18,6 +19,8 @@ from ._registry_ids import hashed_id
 NAMESPACE = "consul-nodes"
 NODES = f"{NAMESPACE}/node"
 CHECKS = f"{NAMESPACE}/check"
+# As many as a peer may own.
+_DISPLACED = 20_000
 
 NodeKey = tuple[str, str]
 """The namespace of a node, and its name in lower case."""
@@ -78,6 +81,8 @@ class NodeIndex:
         self._watch = registry.watch("*/")
         self._of_service: dict[str, Mapping[str, tuple[Instance, NodeKey]]] = {}
         self._of_node: dict[NodeKey, dict[tuple[str, str], Instance]] = {}
+        self.displaced: deque[Instance] = deque(maxlen=_DISPLACED)
+        """Entries whose ids the entries of other nodes have taken; the reader removes them."""
 
     def refresh(self) -> Iterator[tuple[NodeKey, Instance]]:
         """Read the services that have changed; return the instances that came or went."""
@@ -100,6 +105,8 @@ class NodeIndex:
         for name, known in before.items():
             if now.get(name) is not known:
                 instance, key = known
+                if name in now and now[name][1] != key:
+                    self.displaced.append(instance)
                 del self._of_node[key][service, name]
                 if not self._of_node[key]:
                     del self._of_node[key]

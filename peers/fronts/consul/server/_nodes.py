@@ -18,6 +18,9 @@ from gossamer.peers.model.api import Catalog
 from ._mapping import DATACENTER, Document, Node, is_from_client, show_host, show_peer, unpack
 from ._node_index import CHECKS, NodeIndex, NodeKey, show_node_checks
 
+# Looking at these takes some milliseconds.
+_FEW_LOST = 128
+
 
 class OwnRegistry(Catalog, Protocol):
     """The registry without a caller's rights, and what only an agent needs of its peer."""
@@ -27,6 +30,9 @@ class OwnRegistry(Catalog, Protocol):
 
     def _withdraw(self, service: str, id: str) -> None:
         """End only this peer's record of an instance."""
+
+    def _was_removed(self, instance: Instance) -> bool:
+        """Whether a permanent instance was deregistered after it had these values."""
 
     def _names_at(self, owner: str) -> Sequence[tuple[str, str]]:
         """Return the service and the id of each instance of a peer, also of a dead one."""
@@ -134,6 +140,11 @@ class Nodes:
             if name not in self._small_names and (found := self.find(namespace, name)) is not None:
                 yield found
 
+    @property
+    def has_few_lost(self) -> bool:
+        """Whether dead peers have instances, but so few that each request can look at all."""
+        return bool(self._dead) and 0 < sum(map(len, self._read_dead().values())) <= _FEW_LOST
+
     def lost_services(self, namespace: str) -> set[str]:
         """Return the services of a namespace of which dead peers have instances."""
         names = {name for found in self._read_dead().values() for name, _, _ in found}
@@ -152,6 +163,11 @@ class Nodes:
                 is_fit = is_from_client(found) and found.source != IMPORT and found.ttl is None
                 if is_fit and split_name(name)[0] == split_name(service)[0] and self.is_lost(found):
                     yield found
+
+    def each_lost(self, namespace: str) -> Iterator[Instance]:
+        """Yield what `lost` yields, for all services of a namespace."""
+        for service in sorted(self.lost_services(namespace)):
+            yield from self.lost(service, exact=True)
 
     def is_lost(self, instance: Instance) -> bool:
         """Whether lookups do not show an instance any more, since its peer is dead."""

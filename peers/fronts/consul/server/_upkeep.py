@@ -1,22 +1,58 @@
 """Follows the registry, for what this peer must do to its services without a request."""
 
+import logging
+from collections.abc import Sequence
+from dataclasses import replace
+
 import trio
 
-from gossamer.peers.model import ALL_NAMESPACES
-from gossamer.peers.model.api import Reading
+from gossamer.peers.model import ALL_NAMESPACES, IMPORT, GossamerError, Instance, split_name
 
+from ._mapping import service_id, unpack
 from ._node_checks import NodeChecks
-from ._nodes import Nodes
+from ._nodes import Nodes, OwnRegistry
 from ._own_services import OwnServices
+from ._registry_ids import longer_id
 
+_log = logging.getLogger("gossamer.http")
+
+# In seconds: an id may have been free because of a deregistration that is still on its way.
+_REMOVAL_WAIT = 2.0
 # In seconds: changes within this time are handled together.
 _PACE = 0.1
 # Instances in one slice; most take a fraction of a microsecond, and a changed one 0.2 ms.
 _SLICE = 50
 
 
-async def keep_up(registry: Reading, nodes: Nodes, own: OwnServices, checks: NodeChecks) -> None:
+async def keep_up(
+    registry: OwnRegistry, nodes: Nodes, own: OwnServices, checks: NodeChecks
+) -> None:
     """Apply the checks of nodes, and move hidden instances to longer ids, until the peer stops."""
+    async with trio.open_nursery() as nursery:
+        await _follow(registry, nodes, own, checks, nursery)
+
+
+async def _restore(registry: OwnRegistry, nodes: Nodes, entries: Sequence[Instance]) -> None:
+    """Register entries of the catalog again whose ids another peer gave away at the same time."""
+    await trio.sleep(_REMOVAL_WAIT)
+    for each in entries:
+        node, own_id = unpack(each.foreign)["node"]["Node"], service_id(each)
+        nodes.refresh()
+        present = map(service_id, nodes.index.entries(split_name(each.service)[0], node))
+        try:
+            if own_id not in present and not registry._was_removed(each):
+                again = each.change(stamp=None, permanent=True)
+                wanted = longer_id(each.id, node, own_id)
+                registry.register_or_replace(replace(again, id=wanted, foreign=each.foreign))
+        except GossamerError as error:
+            said = "instance %s of %s was replaced by that of another node: register it again (%s)"
+            _log.warning(said, each.id, each.service, error, extra={"about": each.service})
+        await trio.lowlevel.checkpoint()
+
+
+async def _follow(
+    registry: OwnRegistry, nodes: Nodes, own: OwnServices, checks: NodeChecks, nursery: trio.Nursery
+) -> None:
     failing = loaded_for = None
     watch = registry.watch(f"{ALL_NAMESPACES}/")
     try:
@@ -30,6 +66,14 @@ async def keep_up(registry: Reading, nodes: Nodes, own: OwnServices, checks: Nod
                     if number % _SLICE == 0:
                         await trio.lowlevel.checkpoint()
             nodes.refresh()
+            displaced = [
+                each
+                for each in nodes.index.displaced
+                if each.owner == nodes.own and each.permanent and each.source != IMPORT
+            ]
+            nodes.index.displaced.clear()
+            if displaced:
+                nursery.start_soon(_restore, registry, nodes, displaced)
             if failing != nodes.failing:
                 failing = frozenset(nodes.failing)
                 changed |= dict.fromkeys(each.name for each in registry.services(ALL_NAMESPACES))

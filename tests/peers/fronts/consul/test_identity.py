@@ -66,6 +66,30 @@ async def test_two_nodes_of_the_catalog_with_one_address_stay_two(
     assert await places(client, "db") == {("b", 1)}
 
 
+@pytest.mark.parametrize("is_ended", [False, True])
+@pytest.mark.long
+async def test_an_entry_of_the_catalog_outlives_one_with_its_id_behind_a_partition(
+    is_ended: bool, town: Town, autojump_clock: MockClock
+) -> None:
+    """One that was deregistered there does not return."""
+    first, second = await town.start_many(2)
+    entry = {"Address": "10.1.1.1", "Service": {"Service": "db", "Port": 1}}
+    async with open_client(first) as one, open_client(second) as two:
+        if not is_ended:
+            town.network.cut(["10.0.0.1"], ["10.0.0.2"])
+        await one.done("catalog/register", {"Node": "a", **entry})
+        await trio.sleep(1)
+        town.network.cut(["10.0.0.1"], ["10.0.0.2"])
+        if is_ended:
+            await two.done("catalog/deregister", {"Node": "a"})
+        await two.done("catalog/register", {"Node": "b", **entry})
+        town.network.heal()
+        await trio.sleep(15)
+        wanted = {("b", 1)} if is_ended else {("a", 1), ("b", 1)}
+        assert await places(one, "db") == await places(two, "db") == wanted
+    assert all(each.permanent for each in first.lookup("db"))
+
+
 async def test_an_entry_of_the_catalog_with_another_name_replaces_itself(
     peer: Peer, client: Client, autojump_clock: MockClock
 ) -> None:
@@ -76,6 +100,7 @@ async def test_an_entry_of_the_catalog_with_another_name_replaces_itself(
 
 
 @pytest.mark.parametrize("asked", [0, 1])
+@pytest.mark.long
 async def test_the_catalog_overrides_the_tags_of_an_agents_service(
     asked: int, town: Town, autojump_clock: MockClock
 ) -> None:
@@ -93,6 +118,7 @@ async def test_the_catalog_overrides_the_tags_of_an_agents_service(
         await until(lambda: not peers[1].lookup("db"), 1)
 
 
+@pytest.mark.long
 async def test_a_failing_check_survives_a_restart_and_the_first_registration(
     town: Town, tmp_path: Path, autojump_clock: MockClock
 ) -> None:

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import pytest
 import trio
 from trio.testing import MockClock
 from vendors.consul import Client, open_client
@@ -88,6 +89,7 @@ async def test_a_warning_of_a_node_wakes_those_who_wait_for_its_service(
             assert await client.read(f"health/service/web?passing&index={index}") == []
 
 
+@pytest.mark.long
 async def test_a_check_of_a_peer_survives_a_restart(
     town: Town, tmp_path: Path, autojump_clock: MockClock
 ) -> None:
@@ -199,6 +201,7 @@ async def test_the_services_of_a_dead_peer_are_critical(
 ) -> None:
     second = await town.start(2)
     async with open_client(second) as other:
+        await other.register(Name="db", Port=80)
         await other.register(Name="web", Port=80)
     await until(lambda: peer.lookup("web"), 5)
     second.abort()
@@ -206,5 +209,8 @@ async def test_the_services_of_a_dead_peer_are_critical(
     (entry,) = await client.read("health/service/web")
     assert (entry["Node"]["Node"], entry["Checks"][0]["Status"]) == ("p2", "critical")
     assert await client.passing("web") == []
+    assert await client.read("health/service/db")
+    await client.done("catalog/deregister", {"Node": "p2", "ServiceID": "db"})
+    assert await client.read("health/service/db") == []
     peer.forget("p2")
     assert await client.read("health/service/web") == []

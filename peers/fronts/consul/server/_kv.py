@@ -18,7 +18,7 @@ import trio
 
 from gossamer.peers.fronts.consul.codec import flags_of, shown_key, stored_key, value_type
 from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, Changed, KeyValue, one_name
-from gossamer.peers.model.api import Catalog, Expected, KeyValueAccess
+from gossamer.peers.model.api import BoundedMap, Catalog, Expected, KeyValueAccess
 from gossamer.peers.system.http import (
     Answer,
     Headers,
@@ -50,6 +50,11 @@ _INERT: Headers = (
 # Bytes of values that are encoded in one slice, which takes 1 to 3 ms.
 _SLICE_BYTES = 512 * 1024
 _EACH = 4096
+# Lists are kept until the store changes, since many clients ask for the same ones.
+_KEPT_LISTS = 8
+_KEPT_BYTES = 1024 * 1024
+_KEPT_EACH = 400
+_KEPT_CREATED = 4096
 
 DeleteUnseen = Callable[[str, str | None], object]
 """Deletes the earlier values under a prefix that arrive later, by an author; checks no rights."""
@@ -74,6 +79,9 @@ class KvHandlers:
         self._kv = kv
         self._delete_unseen = delete_unseen
         self._indexes = Indexes(lambda: catalog.condition().time)
+        self._lists = BoundedMap[tuple[str, bool], _Values](_KEPT_LISTS)
+        # The `CreateIndex` by key and stamp; the history of a key is slow to read.
+        self._created = BoundedMap[tuple[str, str], int](_KEPT_CREATED)
 
     def read(self, request: Request) -> Answer:
         """Return a value, or all that begin with the key; with `index`, after the next change."""
@@ -119,6 +127,9 @@ class KvHandlers:
 
     async def _find_all(self, prefix: str, *, names_only: bool) -> _Values:
         seen, values, checksum, effort = self._kv.index, [], 0, 0
+        kept = self._lists.get((prefix, names_only))
+        if kept is not None and kept.seen == seen:
+            return kept
         for each in self._kv.each(prefix):
             if _is_below(each.key, prefix):
                 checksum = crc32(f"{each.stamp}{each.key}".encode("utf-8", "replace"), checksum)
@@ -129,7 +140,12 @@ class KvHandlers:
                 effort = 0
                 await trio.lowlevel.checkpoint()
         values.sort(key=lambda each: shown_key(each.key))
-        return _Values(values, self._indexes.of_list(prefix, checksum), seen)
+        found = _Values(values, self._indexes.of_list(prefix, checksum), seen)
+        is_small = sum(len(each.value) + _KEPT_EACH for each in values) <= _KEPT_BYTES
+        # Of traffic rules, each caller may see others.
+        if is_small and not one_name(prefix).startswith(TRAFFIC_KEYS):
+            self._lists.keep((prefix, names_only), found)
+        return found
 
     async def _list(self, prefix: str, query: Query, given: int | None, wait: float) -> Response:
         read = partial(self._find_all, prefix, names_only=read_flag(query, "keys"))
@@ -158,15 +174,19 @@ class KvHandlers:
             "Key": shown_key(found.key),
             "Flags": flags_of(found.content_type),
             "Value": b64encode(found.value).decode() if found.value else None,
-            "CreateIndex": modify_index(self._first_stamp(found)),
+            "CreateIndex": self._create_index(found),
             "ModifyIndex": modify_index(found.stamp),
         }
 
-    def _first_stamp(self, found: KeyValue) -> str:
-        """Return the stamp of the earliest write that is kept since the key was last deleted."""
+    def _create_index(self, found: KeyValue) -> int:
+        """Return the index of the earliest write that is kept since the key was last deleted."""
+        if (index := self._created.get((found.key, found.stamp))) is not None:
+            return index
         earlier = (each for each in self._kv.history(found.key) if each.stamp < found.stamp)
         living = takewhile(lambda each: not each.is_deleted, earlier)
-        return min((each.stamp for each in living), default=found.stamp)
+        index = modify_index(min((each.stamp for each in living), default=found.stamp))
+        self._created.keep((found.key, found.stamp), index)
+        return index
 
     def write(self, request: Request) -> Answer:
         """Write a value."""

@@ -371,7 +371,7 @@ class KeyValueMount:
             raise HttpError(400, "Give either cas or a header If-Match, not both.", "cas")
         expected, secured = expect_stamp(query["cas"]), read_securing(catalog.securing, request)
         is_secured = isinstance(secured(Response(204)), Pending)
-        change = partial(self._kv.change_if, key, value, expected, holds_copy=is_secured)
+        change = partial(self._kv.change_if, key, value, expected, is_secured=is_secured)
         if value is not None:
             ttl, instance = _read_ttl(query.get("ttl")), query.get("instance")
             change = partial(

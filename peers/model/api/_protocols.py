@@ -423,13 +423,13 @@ class KeyValueAccess(Protocol):
         expected: Expected,
         *,
         within: float = CAS_WITHIN,
-        holds_copy: bool = False,
+        is_secured: bool = False,
         **fields: Unpack[CasFields],
     ) -> KeyValue | None:
         """Write a value by compare-and-set, or delete the key if it is None; return the write.
 
         The result is None if there was nothing to delete.
-        With `holds_copy`, `securing` covers the write, although another peer may have made it.
+        With `is_secured`, it raises if this peer has no room for the copy that `securing` needs.
         Raises the errors of `put`. After `Unavailable` for `cas`, the write may have been made.
         """
         ...

@@ -182,7 +182,7 @@ class KeyValues(KeyValueAccess):
         expected: Expected,
         *,
         within: float = CAS_WITHIN,
-        holds_copy: bool = False,
+        is_secured: bool = False,
         **fields: Unpack[CasFields],
     ) -> KeyValue | None:
         await trio.lowlevel.checkpoint()
@@ -208,10 +208,11 @@ class KeyValues(KeyValueAccess):
         if request.error is not None:
             raise request.error
         written = request.result
-        if written is not None and (holds_copy or self._life.disk) and self._life.is_running:
+        if written is not None and self._life.is_running:
+            # `secure` covers only this peer's own records, and another peer may have written.
             with self._life.acting(publishes=False) as now:
                 has_room = self._store.hold(key, written.stamp, now)
-            if holds_copy and not has_room:
+            if is_secured and not has_room:
                 raise Unavailable("the change is made, but this peer is full", field="durable")
         return written
 

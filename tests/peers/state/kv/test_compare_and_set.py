@@ -291,15 +291,13 @@ async def test_the_first_peer_waits_for_its_mesh_after_a_restart(autojump_clock)
         assert await outcome(await mesh.restart(0), "a", "again", 0) == "changed"
 
 
-async def test_a_secured_write_is_on_the_disk_of_the_asked_peer(tmp_path, autojump_clock):
-    async with memory_mesh(1) as mesh:
-        peer = await mesh.start(data_dir=tmp_path)
-        await mesh.agreed()
+async def test_the_asked_peer_keeps_a_record_that_it_can_secure(autojump_clock):
+    async with memory_mesh(2) as mesh:
+        peer = mesh.peers[1]
         keys = [f"a{number}" for number in range(8)]
         for key in keys:
             await peer.kv.put(key, "1", cas=0)
         await trio.sleep(0.5)
-        await peer.secure(durable=True)
         own = peer._gossip.parts[peer.name].records
         assert sorted(each.rpartition("\n")[2] for each in own if each[0] == "v") == keys
 

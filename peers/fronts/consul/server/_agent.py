@@ -208,6 +208,7 @@ class Agent:
         return done()
 
     def _report(self, request: Request, status: CheckStatus, output: str) -> None:
+        self._nodes.reports += 1
         if (check := self._of_node.find(request.parameters["id"])) is not None:
             self._of_node.report(check, status, output)
             return

@@ -228,7 +228,8 @@ class ListCache:
         if question.service is not None:
             version = self._nodes.shared_version
             return self._spellings.indexes(question.service), version, self._count_lost(question)
-        return self._registry.index(None), self._nodes.version, self._count_lost(question)
+        own = self._nodes.reports if question.kind == "agent/checks" else self._count_lost(question)
+        return self._registry.index(None), self._nodes.version, own
 
     def _count_lost(self, question: ListQuery) -> int:
         """Count the instances of dead peers in a list, whose ends change no index.
@@ -314,7 +315,8 @@ class ListCache:
             return
         if kind == "agent/checks":
             own = self._nodes.peers()[self._nodes.own]
-            checks = (*own.checks[1:], *own.own_checks)
+            records = self._nodes.index.checks("", own.name)
+            checks = (*own.checks[1:], *self._nodes.with_reports(own.own_checks, records))
             yield from (ListItem(each["CheckID"], each) for each in checks if fits(each))
         if kind in {"catalog/nodes", "health/node", "health/state"}:
             for node in self._nodes.every(question.namespace):
@@ -376,7 +378,7 @@ class ListCache:
         if kind == "agent/services":
             shown = show_own(instance, self._nodes.of(instance))
             return (ListItem(shown["ID"], shown, instance),) if fits(shown) else ()
-        checks = show_checks(instance, self._nodes.own)
+        checks = self._nodes.with_reports(show_checks(instance, self._nodes.own), [instance])
         return [ListItem(each["CheckID"], each, instance) for each in checks if fits(each)]
 
     def _show(self, instance: Instance, question: ListQuery, fits: Predicate) -> Sequence[ListItem]:

@@ -10,12 +10,22 @@ from gossamer.peers.model import (
     CheckDefinition,
     Instance,
     NotFound,
+    clean_output,
     one_name,
     split_name,
 )
 from gossamer.peers.model.api import Catalog
 
-from ._mapping import DATACENTER, Document, Node, is_from_client, show_host, show_peer, unpack
+from ._mapping import (
+    DATACENTER,
+    Document,
+    Node,
+    check_id,
+    is_from_client,
+    show_host,
+    show_peer,
+    unpack,
+)
 from ._node_index import CHECKS, NodeIndex, NodeKey, show_node_checks
 
 # Looking at these takes some milliseconds.
@@ -60,6 +70,8 @@ class Nodes:
         # By the service in lower case: service, id and owner of the instances of dead peers.
         self._of_dead: dict[str, list[tuple[str, str, str]]] | None = None
         self._version = self._shared_version = 0
+        self.reports = 0
+        """The number of reports for checks with a TTL; most of them change no record."""
 
     @property
     def version(self) -> int:
@@ -202,6 +214,24 @@ class Nodes:
             return self._registry.find(instance.service, instance.id, owner=self.own)
         except NotFound:
             return None
+
+    def with_reports(
+        self, checks: Sequence[Document], instances: Sequence[Instance]
+    ) -> Sequence[Document]:
+        """Return this peer's checks with the outputs of their last reports, which only it has."""
+        if not any(each["Type"] == "ttl" for each in checks):
+            return checks
+        said: dict[tuple[str, str], str] = {}
+        for each in instances:
+            with suppress(NotFound):  # another peer runs them
+                runs = self._registry.check_runs(each.service, each.id)
+                said |= {(check_id(run.name, each), run.result): run.output for run in runs}
+        return [
+            {**each, "Output": clean_output(said[key])}
+            if each["Type"] == "ttl" and (key := (each["CheckID"], each["Status"])) in said
+            else each
+            for each in checks
+        ]
 
     def is_readable(self, instance: Instance) -> bool:
         """Whether the fields of Consul in an instance can be read; if not, it is set aside."""

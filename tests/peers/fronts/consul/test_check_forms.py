@@ -91,6 +91,17 @@ async def test_a_pass_counts_at_once_after_many_failures(
         assert await client.passing("web") == ["web"]
 
 
+@pytest.mark.parametrize("owner", [{}, {"ServiceID": "web"}])
+async def test_the_agent_shows_the_output_of_the_last_report(
+    owner: dict[str, str], client: Client, autojump_clock: MockClock
+) -> None:
+    await client.register(Name="web", Port=80)
+    await client.done("agent/check/register", {"Name": "beat", "TTL": "1m", **owner})
+    for note in ("one", "two", "three"):
+        await client.done(f"agent/check/pass/beat?note={note}")
+        assert (await client.read("agent/checks"))["beat"]["Output"] == note
+
+
 def test_failures_are_counted_at_the_interval() -> None:
     """So `FailuresBeforeCritical` tolerates as long an outage as at an agent."""
     verdict = CheckVerdict(rise=1, fall=3, status="passing", consul=True)

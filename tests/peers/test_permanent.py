@@ -376,12 +376,13 @@ async def test_a_service_in_consuls_catalog_outlives_the_peer_with_its_checks(
     one, two, three = await town.start_many(3)
     entry = {"Node": "rds", "Address": "10.7.0.5", "Service": {"Service": "db", "Port": 5432}}
     async with consul.open_client(one) as client:
-        await client.done("catalog/register", {**entry, "Check": {"CheckID": "a"}})
+        critical = {"CheckID": "a", "ServiceID": "db"}
+        await client.done("catalog/register", {**entry, "Check": critical})
     await one.leave()
     await until(lambda: two.lookup("db", all=True)[0].verified, 5)
     other = two if two.lookup("db", all=True)[0].owner == "p3" else three
     async with consul.open_client(other) as client:
-        passing = {"CheckID": "b", "Status": "passing"}
+        passing = {"CheckID": "b", "ServiceID": "db", "Status": "passing"}
         await client.done("catalog/register", {**entry, "Check": passing})
         [found] = await client.read("health/service/db")
         assert found["Node"]["Node"] == "rds"

@@ -49,6 +49,7 @@ _STOPPED = Reason(
     "stopped", "this peer has stopped: its answers are as old as that; open another peer"
 )
 
+_PORTLESS = LookupFields(portless=True)
 _STALLED = Reason(
     "stalled",
     "this process was stopped, or is too busy: it may have missed what changed meanwhile",
@@ -104,13 +105,17 @@ class Lookups(Reading):
         self._lookups += 1
         if "namespace" in filters:
             service = full_name(service, filters.pop("namespace"))
-        if not filters or (len(filters) == 1 and "portless" in filters):
+        if not filters:
             # As the registry would do it, in half the time.
             snapshots = self._snapshots if time() < self._pulse.due else self._doubted
             snapshot = snapshots.get(service)
             if snapshot is not None:
-                if filters and filters["portless"]:
-                    snapshot = snapshot.with_portless or snapshot
+                return snapshot.every if all else snapshot.up
+        elif filters == _PORTLESS:  # each question of DNS; apart, so that the usual way stays short
+            snapshots = self._snapshots if time() < self._pulse.due else self._doubted
+            snapshot = snapshots.get(service)
+            if snapshot is not None:
+                snapshot = snapshot.with_portless or snapshot
                 return snapshot.every if all else snapshot.up
         if one_name(service) not in self._snapshots:
             self._unknown += 1

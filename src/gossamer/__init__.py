@@ -9,6 +9,7 @@ __version__ = "0.5.0"
 if TYPE_CHECKING:
     from gossamer.peers import (
         BadInput as BadInput,
+        Changed as Changed,
         Check as Check,
         CheckFailed as CheckFailed,
         CheckRun as CheckRun,
@@ -58,7 +59,7 @@ else:
     # Names are imported when first used: `gossamer lookup` starts faster without trio, and programs
     # that import only `gossamer.gossip` run this file too, but need no sockets.
     __all__ = (
-        "BadInput", "Check", "CheckFailed", "CheckRun", "CheckState", "CheckWarning",
+        "BadInput", "Changed", "Check", "CheckFailed", "CheckRun", "CheckState", "CheckWarning",
         "CommandCheck", "ConfigError", "Conflict", "EventWatch", "GossamerError", "GrpcCheck",
         "HistoryEvent", "HttpCheck", "Instance", "InstanceStatus", "KeyValue", "KeyValues",
         "KeyWatch", "KnownStatus", "Lookup", "MemberInfo", "NoInstanceError", "NotFound",

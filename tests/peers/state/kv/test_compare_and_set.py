@@ -7,9 +7,9 @@ import pytest
 import trio
 from virtual.whole_peers import alive, schedule_by_seed, until
 
+from gossamer import BadInput, Changed, Unavailable
 from gossamer.gossip import Malformed, encode
 from gossamer.gossip.sync import QuestionCall
-from gossamer.peers import BadInput, Changed, Unavailable
 from gossamer.peers.model import KV_VALUE_BYTES
 from gossamer.peers.state.kv import _decider, _store, compare_and_set
 from gossamer.peers.state.kv._decider import SETTLE, Question, Result, Step

@@ -369,7 +369,8 @@ class KeyValueMount:
         key, query = request.parameters["key"], request.arguments
         if request.header(b"if-match") or request.header(b"if-none-match"):
             raise HttpError(400, "Give either cas or a header If-Match, not both.", "cas")
-        expected, secured = expect_stamp(query["cas"]), read_securing(catalog.securing, request)
+        expected = expect_stamp(query["cas"].strip('"'))  # `ETag` has the stamp in quotes
+        secured = read_securing(catalog.securing, request)
         is_secured = isinstance(secured(Response(204)), Pending)
         change = partial(self._kv.change_if, key, value, expected, is_secured=is_secured)
         if value is not None:

@@ -245,6 +245,13 @@ async def test_cas_changes_only_the_value_with_that_stamp(
     assert (await wire.ask("DELETE", f"/v1/kv/key?cas={second.json['stamp']}")).status == 204
 
 
+async def test_cas_takes_the_etag_as_it_came(wire: Wire, autojump_clock: MockClock) -> None:
+    await wire.ask("PUT", "/v1/kv/key", b"1")
+    etag = (await wire.ask("GET", "/v1/kv/key")).headers["etag"]
+    target = "/v1/kv/key?cas=" + etag.replace('"', "%22")
+    assert [(await wire.ask("PUT", target, b"2")).status for _ in range(2)] == [200, 412]
+
+
 async def test_locks_are_refused_with_the_reason(wire: Wire) -> None:
     """During a partition, a client on each side could get the same lock."""
     for target in ("/v1/kv/key?acquire=x", "/v1/session/create", "/v1/lock/a"):

@@ -169,8 +169,15 @@ def show_pairs(pairs: Sequence[tuple[str, str]], style: str = "") -> None:
     console().print(table)
 
 
+# A longer cell, such as metadata of 32 KiB, moves its own line and does not widen all others.
+_ALIGNED_MOST = 128
+
+
 def _show_plain(lines: list[list[str]], right: list[bool]) -> None:
-    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    widths = [
+        max((len(cell) for cell in column if len(cell) <= _ALIGNED_MOST), default=0)
+        for column in zip(*lines, strict=True)
+    ]
     for line in lines:
         cells = [
             (cell or "-").rjust(width) if flush_right else (cell or "-").ljust(width)

@@ -142,6 +142,9 @@ async def test_a_decider_that_was_given_up_writes_nothing_on_its_old_copy(autoju
 async def test_the_smaller_side_of_a_cut_refuses(autojump_clock):
     async with memory_mesh(3) as mesh:
         key = key_of(mesh, 0, 1)
+        # A member that it has never heard itself would be dropped, and no longer count.
+        members = decider(mesh.peers[0])._gossip.members
+        await until(lambda: not any(each.hearsay for each in members.values()), within=10)
         mesh.cut([0])
         assert await outcome(mesh.peers[0], key, "1", 0) == "refused"
         await trio.sleep(60)

@@ -1,7 +1,8 @@
 """Registers and ends nodes, services and checks in the catalog, for hosts without an agent.
 
 A service is known by its node and its id, and so is a check. They stay until they are deregistered,
-also when this peer is gone; a node outlives its last service.
+also when this peer is gone; a node outlives its last service. A node that registers with the `ID`
+of another one ends that one, with its services and checks.
 
 Each service has a copy of its node. A caller changes only the copies in services that it may
 register, and it changes the node's record and checks only if it may register all of them.
@@ -110,7 +111,25 @@ class CatalogWrites:
                 self._rewrite(each, node, added, taken)
             yield
         yield from self._apply_checks(namespace, name)
+        if has_node:
+            yield from self._end_earlier_names(namespace, node)
         return json_response(True)
+
+    def _end_earlier_names(self, namespace: str, node: Document) -> Iterator[None]:
+        """End the nodes that had the `ID` of a node, if the caller may deregister them."""
+        for name in self._index.names_with_id(namespace, node.get("ID", "")):
+            if name == node["Node"].lower() or self._nodes.peer(name) is not None:
+                continue
+            entries = self._index.entries(namespace, name)
+            if all(map(may_change, entries)):
+                yield from _end(self._catalog, entries)
+                yield from self._end_node(namespace, name)
+
+    def _end_node(self, namespace: str, node: str) -> Iterator[None]:
+        """End the checks and the record of a node."""
+        record = self._index.record(namespace, node)
+        found = (*self._index.checks(namespace, node), *filter(None, [record]))
+        return _end(self._registry, found)
 
     def _read_node(self, fields: Fields, namespace: str) -> Document:
         name = check_texts(fields, "node").get("node")
@@ -236,15 +255,9 @@ class CatalogWrites:
         if wanted and found and peer is None and record is None and len(found) == len(entries):
             kept = unpack(found[0].foreign)["node"]
             register_lasting(self._registry, node_record(namespace, kept))
-        for each in found:
-            with suppress(NotFound):  # it has ended meanwhile
-                self._catalog.deregister(each.service, each.id)
-            yield
+        yield from _end(self._catalog, found)
         if not wanted:
-            for each in (*self._index.checks(namespace, node), *filter(None, [record])):
-                with suppress(NotFound):
-                    self._registry.deregister(each.service, each.id)
-                yield
+            yield from self._end_node(namespace, node)
         return json_response(True)
 
     def _deregister_check(self, namespace: str, node: str, id: str) -> Iterator[None]:
@@ -265,6 +278,13 @@ class CatalogWrites:
         if not self._nodes.is_readable(instance) or (id and service_id(instance) != id):
             return False
         return self._nodes.of(instance).name.lower() == node.lower()
+
+
+def _end(catalog: Catalog, instances: Sequence[Instance]) -> Iterator[None]:
+    for each in instances:
+        with suppress(NotFound):  # it has ended meanwhile
+            catalog.deregister(each.service, each.id)
+        yield
 
 
 def _is_of_agent(instance: Instance) -> bool:

@@ -5,7 +5,7 @@ node, is an instance without a port in the namespace `consul-nodes`. So they are
 and exported as all instances are, and the peer runs such a check like any other.
 """
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
@@ -81,6 +81,8 @@ class NodeIndex:
         self._watch = registry.watch("*/")
         self._of_service: dict[str, Mapping[str, tuple[Instance, NodeKey]]] = {}
         self._of_node: dict[NodeKey, dict[tuple[str, str], Instance]] = {}
+        # By the `ID` of a node: for each node, the number of instances that give it this `ID`.
+        self._of_id: dict[str, Counter[NodeKey]] = {}
         self.displaced: deque[Instance] = deque(maxlen=_DISPLACED)
         """Entries whose ids the entries of other nodes have taken; the reader removes them."""
 
@@ -110,12 +112,25 @@ class NodeIndex:
                 del self._of_node[key][service, name]
                 if not self._of_node[key]:
                     del self._of_node[key]
+                self._count_id(key, instance, -1)
                 yield key, instance
         for name, known in now.items():
             if before.get(name) is not known:
                 instance, key = known
                 self._of_node.setdefault(key, {})[service, name] = instance
+                self._count_id(key, instance, 1)
                 yield key, instance
+
+    def _count_id(self, key: NodeKey, instance: Instance, step: int) -> None:
+        if node_id := unpack(instance.foreign)["node"].get("ID", "").lower():
+            counts = self._of_id.setdefault(node_id, Counter())
+            counts += Counter({key: step})  # drops a count of 0
+            if not counts:
+                del self._of_id[node_id]
+
+    def names_with_id(self, namespace: str, id: str) -> list[str]:
+        """Return the names of the nodes that have an `ID`, in lower case."""
+        return [name for within, name in self._of_id.get(id.lower(), ()) if within == namespace]
 
     def names(self, namespace: str) -> list[str]:
         """Return the names of the nodes of a namespace, in lower case and in order."""

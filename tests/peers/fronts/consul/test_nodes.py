@@ -214,3 +214,32 @@ async def test_the_services_of_a_dead_peer_are_critical(
     assert await client.read("health/service/db") == []
     peer.forget("p2")
     assert await client.read("health/service/web") == []
+
+
+async def test_a_node_with_the_id_of_another_one_ends_that_one(
+    peer: Peer, client: Client, autojump_clock: MockClock
+) -> None:
+    """As at the agent 1.7.3, where this is how a host gets another name."""
+    old = {**RDS, "ID": "40e4a748-2192-161a-0510-9bf59fe950b5"}
+    await client.done("catalog/register", {**old, "Service": PG, "Check": {"Name": "ping"}})
+    await client.done("catalog/register", {**old, "Service": {"Service": "backup", "Port": 1}})
+    await client.done("catalog/register", {**RDS, "Node": "other"})
+    await client.done("catalog/register", {**old, "Node": "new", "Service": PG})
+    assert await names(client) == ["p1", "new", "other"]
+    assert [each["Node"] for each in await client.read("catalog/service/pg")] == ["new"]
+    assert await client.read("health/node/rds") == []
+    assert not peer.knows("backup")
+
+
+async def test_a_token_for_one_service_ends_no_other_through_the_id_of_their_node(
+    peer: Peer, client: Client, tmp_path: Path, autojump_clock: MockClock
+) -> None:
+    file = tmp_path / "tokens"
+    file.write_text(f'[mine]\ntoken = "{"m" * 24}"\nscopes = ["register:mine"]')
+    file.chmod(0o600)
+    old = {**RDS, "ID": "40e4a748-2192-161a-0510-9bf59fe950b5"}
+    await client.done("catalog/register", {**old, "Service": PG})
+    new = {**old, "Node": "new", "Service": {"Service": "mine"}}
+    async with open_client(peer, Authenticator(PeerConfig(name="p1", http_token_file=file))) as own:
+        assert (await own.put("catalog/register", new, X_Consul_Token="m" * 24)).status == 200
+    assert await client.passing("pg") == ["pg"]

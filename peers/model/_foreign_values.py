@@ -28,7 +28,7 @@ def host_in(text: str) -> str:
 
 def shown_address(address: str, given: str | None) -> str:
     """Return the text that a client gave as its address, unless the address has changed since."""
-    return given if given is not None and host_in(given) == address else address
+    return given if given is not None and clean_address(host_in(given)) == address else address
 
 
 def zone_in(value: object) -> str | None:

@@ -179,7 +179,7 @@ def read_service(
         address = address or node["Address"]
     # The agent takes any text, such as a URL; the registry refuses a wildcard, as the agent does.
     host = address if not address or is_wildcard(address.strip("[]")) else host_in(address)
-    if host != address:
+    if host != address or (address or "").endswith((".", "]")):  # the registry drops these
         kept["address"] = address
     registration = Registration(
         service=name,

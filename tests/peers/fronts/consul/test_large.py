@@ -44,6 +44,8 @@ async def test_it_may_have_more_than_eight_checks(
         ("https://10.0.0.9:8443/api", "10.0.0.9"),
         ("10.0.0.9:80", "10.0.0.9"),
         ("[fd00::9]:80", "fd00::9"),
+        ("[fd00::9]", "fd00::9"),
+        ("db.example.com.", "db.example.com"),
         ("unix:///run/web.sock", "no-host.invalid"),
     ],
 )

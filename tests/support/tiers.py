@@ -4,11 +4,13 @@
    `make test` runs the quick tests, and `make test-all` all others.
 2. The marks are enforced: a test fails if it starts a process without `processes`,
    or binds a real socket without `processes` or `sockets`.
+   Without these two, it reaches no other host by TCP: the addresses of its instances are made up.
 3. Peers in real time do not report that the machine is busy, unless the test is marked `lags`.
 4. In CI, a test in real time that fails is repeated once, and is named as flaky if it then passes.
    A test on a virtual clock is never repeated: if its result varies, that is a fault.
 """
 
+import errno
 import multiprocessing.process
 import os
 import socket
@@ -69,6 +71,17 @@ def _only_if_marked(call: Callable[..., Any], what: str, *marks: str) -> Callabl
     return guarded
 
 
+def _only_to_loopback(connect: Callable[..., Any]) -> Callable[..., Any]:
+    def guarded(sock: socket.socket, address: Any) -> Any:
+        is_tcp = sock.type == socket.SOCK_STREAM and isinstance(address, tuple)
+        is_abroad = is_tcp and not address[0].startswith(("127.", "::1", "localhost"))
+        if is_abroad and _current.isdisjoint(_REAL_TIME):
+            raise OSError(errno.ENETUNREACH, os.strerror(errno.ENETUNREACH))
+        return connect(sock, address)
+
+    return guarded
+
+
 @pytest.fixture(scope="session", autouse=True)
 def _enforced_marks() -> Iterator[None]:
     """Keep real processes and sockets out of the tests that are not marked for them."""
@@ -83,6 +96,7 @@ def _enforced_marks() -> Iterator[None]:
             patch.setattr(owner, name, start)
         bind = _only_if_marked(socket.socket.bind, "binds a real socket", "sockets", "processes")
         patch.setattr(socket.socket, "bind", bind)
+        patch.setattr(socket.socket, "connect", _only_to_loopback(socket.socket.connect))
         yield
 
 

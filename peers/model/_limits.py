@@ -70,7 +70,7 @@ KV_VALUE_BYTES = 512 * 1024
 # an accepted one.
 MOMENT_MOST = (1 << 44) - 1
 
-# Frozen: the limits of 0.1.0 and earlier. Beyond one, an instance is large: see records/_large.py.
+# Frozen: the limits before version 0.6.0. Beyond one, an instance is large: see records/_large.py.
 SMALL_SERVICE_LENGTH = 128
 SMALL_ID_LENGTH = 256
 SMALL_TAG_COUNT = 32

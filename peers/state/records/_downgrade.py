@@ -23,7 +23,7 @@ from ._record_format import (
     renewed,
 )
 
-# Versions before 0.1.0 know none of these families, and 0.1.0 does not know the large ones.
+# Versions before 0.1.0 know none of these families, and those before 0.6.0 not the large ones.
 _LATER_FAMILIES = frozenset((*NAMESPACED.values(), PACKED, *LARGE.values()))
 _ANY_PEER = ANY_PEER.encode()
 _NOOP_REPORT = f"{NOOPS}\n{NoopKind.REPORT}\n"

@@ -57,7 +57,7 @@ def lookup(
     all: bool = False,
     portless: bool = False,
 ) -> RequestLine:
-    """Peers up to 0.1.0 refuse `portless`."""
+    """Peers before 0.6.0 refuse `portless`."""
     query: dict[str, object] = {f"meta.{key}": value for key, value in metadata.items()}
     query |= {"tag": tags, "zone": zone, "near": near, "namespace": namespace, "all": _flag(all)}
     return RequestLine("GET", _path("services", service), query | {"portless": _flag(portless)})

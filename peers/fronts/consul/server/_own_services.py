@@ -3,6 +3,7 @@
 A registration replaces the service with its id at this peer. It continues one of another peer only
 if id, address and port are the same, and the address is not a loopback address. Any other service
 with the same usual id in the registry is another instance, so this one gets a longer id.
+When a service gets another port, the records that it left at other peers end.
 
 Two peers may give away one usual id before they hear of each other. Then the peer whose instance
 is hidden moves it to a longer id.
@@ -90,7 +91,10 @@ class OwnServices:
         if (shown.port or "none") == sent.fields.port:
             return True
         mine = self._nodes.own_record(shown)  # a program may have changed it at another peer
-        return mine is not None and mine.registered_at == shown.registered_at < shown.updated_at
+        if mine is None:
+            return False
+        is_reserve = mine.netloc == shown.netloc
+        return is_reserve or mine.registered_at == shown.registered_at < shown.updated_at
 
     def load(self) -> Iterator[None]:
         """Learn the services from before a restart whose ids others may have taken, in steps."""
@@ -109,7 +113,7 @@ class OwnServices:
         sent = None if mine is None else self.sent_for(mine)
         if mine is None or sent is None or not self._nodes.is_readable(shown):
             return
-        if self._is_same(shown, sent):
+        if self._is_same(shown, sent) or unpack(shown.foreign).get("was") == mine.port:
             if is_local(shown.address):  # only changed elsewhere
                 self._exposed.keep((shown.service, shown.id), None)
             return
@@ -133,11 +137,18 @@ class OwnServices:
         """Register a service in place of `present`; `withdraws` spares other peers' records."""
         address = sent.fields.address
         has_ttl = any("ttl" in each.definition for each in sent.checks)
-        if has_ttl or (address is not None and is_local(str(address))):
+        is_shared = address is not None and not is_local(str(address))
+        former = self._at_former_port(sent) if is_shared else []
+        if has_ttl or (address is not None and not is_shared):
             # The client reports here from now on, so this peer must become the owner. It would
             # only keep a reserve if the registration were equal to that at another peer.
             sent = sent._replace(kept={**sent.kept, "at": self._mark})
-        instance, _ = catalog.register_or_replace(sent.registration)
+        # The new record may reach a peer before the end of its own, which must not give way.
+        marked = sent._replace(kept={**sent.kept, "was": former[0].port}) if former else sent
+        instance, _ = catalog.register_or_replace(marked.registration)
+        for each in former:
+            with suppress(NotFound):  # it has ended with another one
+                catalog.deregister(each.service, each.id, owner=each.owner)
         place = instance.service, instance.id
         self._sent.keep(place, sent)
         if address is not None:
@@ -152,6 +163,20 @@ class OwnServices:
                 self.deregister(catalog, present)
         _report_first_statuses(catalog, instance, sent.checks, present)
         return instance
+
+    def _at_former_port(self, sent: SentService) -> list[Instance]:
+        """Return the records that other peers have of a service whose port changes now."""
+        before = self._nodes.find_instance(sent.fields.full_name, str(sent.fields.id))
+        if before is None or (before.port or "none") == sent.fields.port:
+            return []
+        found = []
+        for peer in self._registry.each_member():
+            with suppress(NotFound):
+                theirs = self._registry.find(before.service, before.id, owner=peer.name)
+                is_old = is_from_client(theirs) and theirs.netloc == before.netloc
+                if is_old and peer.name != self._nodes.own:
+                    found.append(theirs)
+        return found
 
     def deregister(self, catalog: Catalog, instance: Instance) -> None:
         """End a service."""

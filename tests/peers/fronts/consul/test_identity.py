@@ -55,6 +55,52 @@ async def test_an_instance_with_a_longer_id_is_the_same_at_another_peer(
     assert ids(peers[0], "web") == ["web@10.1.1.1", "web@10.1.1.1@81"]
 
 
+@pytest.mark.parametrize("is_down", [False, True])
+@pytest.mark.parametrize("tags", [[], ["new"]])  # with equal values the first peer stays the owner
+@pytest.mark.long
+async def test_a_former_port_does_not_return_from_the_disk_of_a_former_peer(
+    tags: list[str], is_down: bool, town: Town, tmp_path: Path, autojump_clock: MockClock
+) -> None:
+    first, second = await town.start(1, data_dir=tmp_path), await town.start(2)
+    web = {"Name": "web", "Address": "10.1.1.1"}
+    async with open_client(second) as two:
+        async with open_client(first) as one:
+            await one.register(**web, Port=80)
+            await until(lambda: second.lookup("web"), 5)
+            await two.register(**web, Port=80, Tags=tags)
+            await trio.sleep(1)
+            if not is_down:
+                await two.register(**web, Port=81, Tags=tags)
+                await trio.sleep(1)
+                assert await places(one, "web") == {("p2", 81)}
+            await first.secure(durable=True)
+        first.abort()
+        await first.left()
+        if is_down:
+            await trio.sleep(10)
+            await two.register(**web, Port=81, Tags=tags)
+        first = await town.start(1, data_dir=tmp_path)
+        async with open_client(first) as one:
+            await trio.sleep(5)
+            assert await places(one, "web") == await places(two, "web") == {("p2", 81)}
+
+
+async def test_a_service_in_maintenance_stays_out_at_another_peer_and_port(
+    town: Town, autojump_clock: MockClock
+) -> None:
+    first, second = await town.start_many(2)
+    async with open_client(first) as one, open_client(second) as two:
+        await one.register(Name="web", Address="10.1.1.1", Port=80)
+        await one.done("agent/service/maintenance/web?enable=true")
+        for port in (80, 81):
+            await trio.sleep(1)
+            await two.register(Name="web", Address="10.1.1.1", Port=port, Tags=["new"])
+        await trio.sleep(1)
+    for peer in (first, second):
+        found = peer.lookup("web", all=True)
+        assert [(each.port, each.status) for each in found] == [(81, "OUT_OF_SERVICE")]
+
+
 async def test_two_nodes_of_the_catalog_with_one_address_stay_two(
     peer: Peer, client: Client, autojump_clock: MockClock
 ) -> None:

@@ -257,12 +257,12 @@ from ._validation import (
 
 set_module(
     "gossamer",
-    BadInput, Check, CheckRun, CheckState, ConfigError, Conflict, GossamerError, HistoryEvent,
-    Instance, KeyValue, Lookup, MemberInfo, NoInstanceError, NotFound, Override, PartedMember,
-    PeerInfo, Reason, TooLarge, Traffic, Unavailable, WaitTimeout,
+    BadInput, Changed, Check, CheckRun, CheckState, ConfigError, Conflict, GossamerError,
+    HistoryEvent, Instance, KeyValue, Lookup, MemberInfo, NoInstanceError, NotFound, Override,
+    PartedMember, PeerInfo, Reason, TooLarge, Traffic, Unavailable, WaitTimeout,
 )  # fmt: skip
 set_module(
     "gossamer.peers",
-    Changed, IdTaken, Preserved, Registration, RegistryConfig, ServiceList, ServiceSummary,
+    IdTaken, Preserved, Registration, RegistryConfig, ServiceList, ServiceSummary,
     WrongLoop,
 )  # fmt: skip

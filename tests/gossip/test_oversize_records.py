@@ -6,6 +6,7 @@ from virtual.http_wire import open_peer_lab
 from virtual.whole_peers import open_town, until
 
 from gossamer.peers import METADATA_VALUE_LENGTH, RECORD_BYTES, BadInput, GossamerError
+from gossamer.peers.state.records._large import split_names
 from gossamer.peers.state.records._record_format import decode_record, encode_record
 
 MEBIBYTE = 1 << 20
@@ -22,7 +23,7 @@ async def test_a_mebibyte_of_metadata_is_refused_by_the_python_api(
             peer.register("orders", port=80, metadata={"team": "x" * MEBIBYTE})
         assert caught.value.field == "metadata"
         assert str(caught.value) == (
-            "metadata value of team must have at most 1024 characters, not 1048576"
+            "metadata value of team must have at most 32768 characters, not 1048576"
         )
         assert peer.info().root == before
         assert not peer.lookup("orders", all=True)
@@ -36,19 +37,19 @@ async def test_a_mebibyte_of_metadata_is_refused_over_http(autojump_clock: MockC
             body = {"port": 80, "metadata": {"team": "x" * MEBIBYTE}}
             reply = await lab.connect().ask("PUT", "/v1/services/orders/instances/one", body)
             assert (reply.status, reply.json["field"]) == (413, "body")
-            assert "metadata value 1024 characters" in reply.error
+            assert "metadata value 32768 characters" in reply.error
             body = {"port": 80, "metadata": {"team": "x" * (METADATA_VALUE_LENGTH + 1)}}
             reply = await lab.connect().ask("PUT", "/v1/services/orders/instances/one", body)
             assert (reply.status, reply.json["field"]) == (400, "metadata")
-            assert "metadata value of team must have at most 1024 characters" in reply.error
+            assert "metadata value of team must have at most 32768 characters" in reply.error
         assert not peer.lookup("orders", all=True)
 
 
-@pytest.mark.parametrize(("length", "fits"), [(1023, True), (1024, True), (1025, False)])
+@pytest.mark.parametrize(("length", "fits"), [(32_768, True), (32_769, False)])
 async def test_a_metadata_value_at_its_limit(
     length: int, fits: bool, autojump_clock: MockClock
 ) -> None:
-    """A metadata value may have 1,024 characters, and no more."""
+    """A metadata value may have 32,768 characters, and no more."""
     async with open_town() as town:
         peer = await town.start(1)
         try:
@@ -59,12 +60,13 @@ async def test_a_metadata_value_at_its_limit(
 
 
 def _padded(size: int) -> dict[str, str]:
-    """Return 8 kB of metadata, and `size` bytes more."""
-    metadata = {f"k{number}": "x" * 1000 for number in range(8)}
+    """Return 57 kB of metadata, and `size` bytes more."""
+    metadata = {f"k{number}": "x" * 19_000 for number in range(3)}
     return {**metadata, "rest": "y" * size}
 
 
-async def test_a_record_of_8_kib_travels_by_a_stream(autojump_clock: MockClock) -> None:
+@pytest.mark.long
+async def test_the_largest_record_travels_by_a_stream(autojump_clock: MockClock) -> None:
     """The largest permitted record reaches other peers by a fetch; one byte more is refused."""
     async with open_town() as town:
         first, second, third = await town.start_many(3)
@@ -78,10 +80,10 @@ async def test_a_record_of_8_kib_travels_by_a_stream(autojump_clock: MockClock) 
         assert 0 < rest < 399
         with pytest.raises(GossamerError, match=str(RECORD_BYTES)):
             first.register("big", id="one", port=80, metadata=_padded(rest))
-        value = first._gossip.parts["p1"].records["i\nbig\none"]
+        (value,) = first._gossip.parts["p1"].records.values()
         # The stamp is added after the check, and takes up to nine bytes.
         assert RECORD_BYTES <= len(value) < RECORD_BYTES + 9
-        assert encode_record(decode_record(value)) == value
+        assert encode_record(decode_record(value)) == split_names(value)[2]
         await until(
             lambda: all(
                 [dict(found.metadata) for found in peer.lookup("big")] == [_padded(rest - 1)]

@@ -180,7 +180,7 @@ async def test_mistakes_name_the_remedy(autojump_clock: MockClock) -> None:
             mesh.crash(2)
         nothing: list[list[list[int]]] = [[], [[]], [[0, 1]], [[0], []]]
         for groups in nothing:
-            with pytest.raises(BadInput, match="on both sides"):
+            with pytest.raises(BadInput, match="needs two sides"):
                 mesh.cut(*groups)
         with pytest.raises(BadInput, match="two groups"):
             mesh.cut([0, 1], [1])

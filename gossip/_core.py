@@ -166,6 +166,11 @@ class Gossip:
         return self._context.table.rows
 
     @property
+    def dropped(self) -> Mapping[str, float]:
+        """By name: when a member that never answered was dropped, unless it is listed again."""
+        return self._components.membership.dropped
+
+    @property
     def parts(self) -> Mapping[str, OwnerState]:
         """The parts of all owners, including this peer; read only."""
         return self._context.store.parts

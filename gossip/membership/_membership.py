@@ -36,7 +36,7 @@ from gossamer.gossip.state import (
     read_tail,
     update_about,
 )
-from gossamer.gossip.util import Metric, measured
+from gossamer.gossip.util import BoundedMap, Metric, measured
 
 from ._local_member import LocalMember
 from ._probe_order import ProbeOrder
@@ -50,6 +50,8 @@ Channel = Literal["rumor", "exchange", "direct", "met"]
 
 `direct` is a datagram from the member itself, and `met` an exchange with it.
 """
+# Dropped members whose names are kept.
+_DROPPED = 256
 
 
 class Membership(Component):
@@ -86,6 +88,7 @@ class Membership(Component):
             enlist=self._add_verified,
             drop=self._drop_unverified,
         )
+        self.dropped = BoundedMap[str, float](_DROPPED)
         self.removals = Removals(context, broadcaster, turn=self._apply)
 
     def merge(
@@ -181,7 +184,7 @@ class Membership(Component):
         if row is None or not row.status.living:
             return
         if self.unverified_members.may_be_invented(row):
-            self._drop_unverified(row)
+            self._drop_unverified(row, now)
             self.unverified_members.distrust(now)
             return
         update = replace(update_about(row, self._me.name), status=Status.SUSPECT)
@@ -303,6 +306,7 @@ class Membership(Component):
             self._tombstones.spare(update.name)
             return Outcome.DECLINED
         row = self._put(update, payload, now)
+        self.dropped.pop(row.name, None)
         if channel != "met" and row.status.living:
             self.unverified_members.listed(row)
         if update.status is Status.SUSPECT:
@@ -318,11 +322,12 @@ class Membership(Component):
         """List a new member that has answered a ping."""
         self.merge(update, payload, source, "met", now)
 
-    def _drop_unverified(self, row: Member) -> None:
+    def _drop_unverified(self, row: Member, now: float) -> None:
         """Remove a member that may never have existed, without accusing it."""
         self.suspicions.end(row.name)
         self._probe_order.remove(row.name)
         self._table.remove(row.name)
+        self.dropped.keep(row.name, now)
         self._clock.forget(row.name)
         self._tombstones.spare(row.name)
         self._events.append(MemberForgotten(row.name))

@@ -65,7 +65,7 @@ class UnverifiedMembers(Component):
         broadcaster: Broadcaster,
         unverified: UnverifiedQueue,
         enlist: Callable[[MemberUpdate, bytes, str, float], object],
-        drop: Callable[[Member], None],
+        drop: Callable[[Member, float], None],
     ) -> None:
         """`enlist` takes a new member that answered, `drop` a listed one that did not."""
         super().__init__(context)
@@ -211,7 +211,7 @@ class UnverifiedMembers(Component):
         self._counters.add("refused_introductions")
         row = self._table.get(candidate.update.name)
         if row is not None and row.status.living and self.may_be_invented(row):
-            self._drop(row)
+            self._drop(row, now)
         self.distrust(now)
         self._ping_more(now)
 

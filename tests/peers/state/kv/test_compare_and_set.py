@@ -139,12 +139,18 @@ async def test_a_decider_that_was_given_up_writes_nothing_on_its_old_copy(autoju
         assert [each.text for each in mesh.peers[0].kv.history(key)] == ["2", "1"]
 
 
-async def test_the_smaller_side_of_a_cut_refuses(autojump_clock):
+def never_heard(peer, name):
+    """Let a peer know a member only from others, as it may just after a join."""
+    gossip = peer._gossip
+    gossip._components.membership.unverified_members.listed(gossip.members[name])
+
+
+@pytest.mark.parametrize("has_just_joined", [False, True])
+async def test_the_smaller_side_of_a_cut_refuses(has_just_joined, autojump_clock):
     async with memory_mesh(3) as mesh:
         key = key_of(mesh, 0, 1)
-        # A member that it has never heard itself would be dropped, and no longer count.
-        members = decider(mesh.peers[0])._gossip.members
-        await until(lambda: not any(each.hearsay for each in members.values()), within=10)
+        if has_just_joined:
+            never_heard(mesh.peers[0], "peer-2")
         mesh.cut([0])
         assert await outcome(mesh.peers[0], key, "1", 0) == "refused"
         await trio.sleep(60)
@@ -153,6 +159,28 @@ async def test_the_smaller_side_of_a_cut_refuses(autojump_clock):
             await mesh.peers[0].kv.put(key, "1", cas=0)
         assert trio.current_time() == began, "the client can ask another peer at once"
         assert await outcome(mesh.peers[2], key, "1", 0) == "written"
+
+
+async def test_a_dropped_member_stops_counting_when_the_dead_are_removed(autojump_clock):
+    async with memory_mesh(3) as mesh:
+        peer = mesh.peers[0]
+        never_heard(peer, "peer-2")
+        mesh.cut([0])
+        await trio.sleep(60)
+        assert list(peer._gossip.dropped) == ["peer-2"]
+        peer.forget("peer-1")
+        assert await outcome(peer, "a", "1", 0) == "written"
+
+
+async def test_a_dropped_member_that_returns_counts_once(autojump_clock):
+    async with memory_mesh(3) as mesh:
+        peer = mesh.peers[0]
+        never_heard(peer, "peer-2")
+        mesh.cut([0])
+        await until(lambda: peer._gossip.dropped, 30)
+        mesh.heal()
+        await until(lambda: alive(peer) == 3, 60)
+        assert not peer._gossip.dropped
 
 
 async def test_if_both_halves_succeed_the_loser_is_a_conflict(autojump_clock):

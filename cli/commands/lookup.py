@@ -102,7 +102,7 @@ def lookup(
     if not found.get("instances"):
         if not portless and _finds(client, asked(all=all, portless=True)):
             raise NegativeAnswer(
-                f"The instances of {service} have no port, so you cannot call them;"
+                f"The instances of {service} have no port or no host, so you cannot call them;"
                 " 'gossamer lookup --portless' shows them."
             )
         filters = {"--tag": tags, "--meta": [f"{k}={v}" for k, v in metadata.items()]}

@@ -76,6 +76,7 @@ from ._event import (
 )
 from ._foreign_values import (
     NO_HOST as NO_HOST,
+    can_be_called as can_be_called,
     host_in as host_in,
     shown_address as shown_address,
     zone_in as zone_in,

@@ -15,6 +15,11 @@ _AUTHORITY = re.compile(
 )
 
 
+def can_be_called(address: str, port: int) -> bool:
+    """Whether an instance has a host and a port; only lookups with `portless` show the others."""
+    return port != 0 and address != NO_HOST
+
+
 def host_in(text: str) -> str:
     """Return the text if it is an address; else the host of a URL or of HOST:PORT, or `NO_HOST`."""
     with suppress(BadInput):

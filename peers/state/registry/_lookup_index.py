@@ -2,6 +2,7 @@
 
 Instances without a port are only in answers that ask for them, also among "all" instances: clients
 and gateways of every version follow all instances, and call those that are `UP`.
+Here an instance without a host counts as one without a port.
 """
 
 from bisect import bisect_left, insort
@@ -16,6 +17,7 @@ from gossamer.peers.model import (
     InstanceStatus,
     Lookup,
     ServiceSummary,
+    can_be_called,
     left_out,
     one_name,
 )
@@ -91,7 +93,7 @@ class Snapshot:
 
 
 def _with_port(found: Lookup) -> Lookup:
-    instances = [each for each in found if each.port]
+    instances = [each for each in found if can_be_called(each.address, each.port)]
     return Lookup(found.service, instances, reasons=found.reasons, index=found.index)
 
 
@@ -232,7 +234,7 @@ class _ServiceInstances:
         if old is not None:
             self.every.remove(old)
             self.unverified -= not old.verified
-            self.portless -= not old.port
+            self.portless -= not can_be_called(old.address, old.port)
             if old.status != "UP":
                 self.hidden -= 1
             elif self.up is not self.every:
@@ -241,7 +243,7 @@ class _ServiceInstances:
             self.shown[id] = instance
             self.every.add(instance)
             self.unverified += not instance.verified
-            self.portless += not instance.port
+            self.portless += not can_be_called(instance.address, instance.port)
             if instance.status != "UP":
                 self.hidden += 1
             elif self.up is not self.every:
@@ -267,7 +269,7 @@ class _ServiceInstances:
         """Show exactly these instances."""
         self.every, self.shown = Listing(shown.values()), shown
         self.unverified = sum(not each.verified for each in shown.values())
-        self.portless = sum(not each.port for each in shown.values())
+        self.portless = sum(not can_be_called(each.address, each.port) for each in shown.values())
         self._list_up()
 
 

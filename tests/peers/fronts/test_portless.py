@@ -104,6 +104,20 @@ async def test_eureka_and_prometheus_leave_them_out(wire: Wire, autojump_clock: 
     assert [each["targets"] for each in targets] == [["10.1.0.1:80"]]
 
 
+async def test_an_instance_without_a_host_is_not_called_either(
+    peer: Peer, wire: Wire, autojump_clock: MockClock
+) -> None:
+    """Nacos accepts `0.0.0.0`, which names no host."""
+    async with nacos.open_client(peer) as client:
+        await client.register("web", "0.0.0.0")
+        with pytest.raises(NoInstanceError):
+            peer.choose("web")
+        assert list(await eureka.Client(wire).instances()) == ["api"]
+        assert (await wire.get("/eureka/apps/WEB/web-0.0.0.0-80")).status == 404
+        targets = (await wire.get("/v1/sd/prometheus?all")).json
+        assert [each["targets"] for each in targets] == [["10.1.0.1:80"]]
+
+
 async def test_dns_shows_them_as_consul_does(peer: Peer, autojump_clock: MockClock) -> None:
     """They have an address, and an SRV record with port 0."""
     resolver = open_resolver(peer)

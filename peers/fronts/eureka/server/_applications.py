@@ -23,7 +23,7 @@ import trio
 
 from gossamer.peers.fronts.eureka.codec import INT_MOST, vip_addresses
 from gossamer.peers.fronts.eureka.codec.encodings import Action, Form
-from gossamer.peers.model import Instance, NotFound, Unavailable
+from gossamer.peers.model import Instance, NotFound, Unavailable, can_be_called
 from gossamer.peers.model.api import Catalog, unguarded
 
 # As on Eureka's server: six times the interval of the clients.
@@ -100,7 +100,7 @@ class Applications:
         self.registered: deque[tuple[float, Subject]] = deque(maxlen=LAST)
         self.cancelled: deque[tuple[float, Subject]] = deque(maxlen=LAST)
         for at, instance in catalog.ended():
-            if not instance.port:
+            if not can_be_called(instance.address, instance.port):
                 continue
             shown = CachedInstance(instance, "DELETED", time.time() + at - clock())
             self._keep((instance.service.upper(), instance.id), shown, at)
@@ -162,8 +162,9 @@ class Applications:
         usual = app.lower()
         for service in (usual, *sorted(self._names.get(app.upper(), set()) - {usual})):
             with suppress(NotFound):
-                # Eureka cannot show that an instance has no port.
-                if (found := self._guarded.find(service, id)).port:
+                # Eureka cannot show that an instance has no port, or no host.
+                found = self._guarded.find(service, id)
+                if can_be_called(found.address, found.port):
                     return found
         raise NotFound(f"application {app.upper()} has no instance {id!r}", field="id")
 

@@ -54,4 +54,4 @@ async def test_other_interfaces_get_the_host_in_an_address(
 ) -> None:
     await client.register(Name="web", Port=80, Address=given)
     assert [each["ServiceAddress"] for each in await client.read("catalog/service/web")] == [given]
-    assert [each.address for each in peer.lookup("web")] == [host]
+    assert [each.address for each in peer.lookup("web", portless=True)] == [host]

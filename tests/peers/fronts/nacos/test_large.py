@@ -42,4 +42,4 @@ async def test_only_nacos_clients_get_a_wildcard_address(
 ) -> None:
     await client.register("web", "0.0.0.0")
     assert list(await client.hosts("web")) == ["0.0.0.0"]
-    assert [each.address for each in peer.lookup("web")] == ["no-host.invalid"]
+    assert [each.address for each in peer.lookup("web", portless=True)] == ["no-host.invalid"]

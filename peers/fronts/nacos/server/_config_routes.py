@@ -96,9 +96,10 @@ class ConfigurationRequests:
     async def _search(self, fields: Fields) -> Response:
         tenant, pacer = read_namespace(fields), Pacer()
         is_group, is_name = (_matcher(fields, name) for name in ("group", "dataId"))
+        is_wanted = _content_matcher(fields)
         places = []
         for group, name in self._settings.names(tenant):
-            if is_group(group) and is_name(name):
+            if is_group(group) and is_name(name) and self._passes((tenant, group, name), is_wanted):
                 places.append((tenant, group, name))
             await pacer.step()
         frame, shown = page_of(fields, places)
@@ -109,6 +110,13 @@ class ConfigurationRequests:
                     items.append(encode_json(_describe(place, found)))
             await pacer.step()
         return Response(200, b'%b,"pageItems":[%b]}' % (encode_json(frame)[:-1], b",".join(items)))
+
+    def _passes(self, place: Place, is_wanted: Callable[[NacosConfig], bool] | None) -> bool:
+        if is_wanted is None:
+            return True
+        with suppress(BadInput):
+            return (found := self._settings.get(*place)) is not None and is_wanted(found)
+        return False
 
     def publish(self, request: Request, fields: Fields) -> object:
         """Write a configuration."""
@@ -244,6 +252,22 @@ def _matcher(fields: Fields, name: str) -> Callable[[str], object]:
         return text.__eq__
     # `fnmatchcase` would keep 32,768 patterns of clients.
     return re.compile(translate(text or "*")).match
+
+
+def _content_matcher(fields: Fields) -> Callable[[NacosConfig], bool] | None:
+    """Return the test of a search for text and type; None if it has none."""
+    for name in ("appName", "config_tags"):
+        if fields.get(name, "").strip():
+            raise BadInput(name, f"a peer does not keep {name}: search by dataId or group")
+    text, types = (check_length(name, fields.get(name, "")) for name in ("config_detail", "types"))
+    if not (text.strip() or types.strip()):
+        return None
+    # As in Nacos, the pattern is for the whole text; `?` and `[` are usual signs in it.
+    pattern = re.sub(r"[?[]", r"[\g<0>]", text) if text.strip() else "*"
+    is_exact = text.strip() and fields["search"] == "accurate"
+    is_text = text.__eq__ if is_exact else re.compile(translate(pattern)).match
+    kinds = types.replace(",", " ").split()
+    return lambda found: (not kinds or found.type in kinds) and bool(is_text(found.content))
 
 
 def _read_place(fields: Fields) -> Place:

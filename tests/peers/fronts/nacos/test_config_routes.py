@@ -121,6 +121,35 @@ async def test_configurations_are_found_by_a_pattern(
     assert [each["dataId"] for each in found["pageItems"]] == ["b.json"]
 
 
+@pytest.mark.parametrize(
+    ("fields", "names"),
+    [
+        ({"config_detail": "*limit*"}, ["a", "b"]),
+        ({"config_detail": "*[5]*"}, ["a"]),
+        ({"config_detail": "limit"}, []),
+        ({"config_detail": "limit=5", "search": "accurate"}, ["b"]),
+        ({"types": "yaml,json", "appName": ""}, ["a"]),
+    ],
+)
+async def test_configurations_are_found_by_text_and_type(
+    client: Client, fields: dict[str, str], names: list[str], autojump_clock: MockClock
+) -> None:
+    for name, text, kind in (("a", "x: 1\nlimit: [5]\n", "yaml"), ("b", "limit=5", "text")):
+        await client.done("POST", "v1/cs/configs", dataId=name, group="g", content=text, type=kind)
+    found = await client.read("v1/cs/configs", **{"search": "blur", **fields})
+    assert [each["dataId"] for each in found["pageItems"]] == names
+    assert found["totalCount"] == len(names)
+
+
+@pytest.mark.parametrize("name", ["appName", "config_tags"])
+async def test_a_search_for_what_is_not_kept_is_refused(
+    client: Client, name: str, autojump_clock: MockClock
+) -> None:
+    reply = await client.ask("GET", "v1/cs/configs", search="blur", **{name: "shop"})
+    assert reply.status == 400
+    assert name.encode() in reply.body
+
+
 async def test_each_configuration_has_a_number(client: Client, autojump_clock: MockClock) -> None:
     """The search of the SDK for Go fails for any other id."""
     for name in ("a.yaml", "b.yaml"):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -100,21 +101,22 @@ def lookup(
         found["instances"] = choose(found.get("instances", []), near)
     _print(found, one=one, near=near, as_json=as_json)
     if not found.get("instances"):
-        if not portless and _finds(client, asked(all=all, portless=True)):
-            raise NegativeAnswer(
-                f"The instances of {service} have no port or no host, so you cannot call them;"
-                " 'gossamer lookup --portless' shows them."
-            )
+        if not portless and (hint := portless_hint(client, service, asked(all=all, portless=True))):
+            raise NegativeAnswer(hint)
         filters = {"--tag": tags, "--meta": [f"{k}={v}" for k, v in metadata.items()]}
         filters["--zone"] = [zone] if zone else []
         raise NegativeAnswer(_nothing(service, filters, near, all=all))
 
 
-def _finds(client: PeerClient, line: routes.RequestLine) -> bool:
-    try:
-        return bool(client.ask(line).get("instances"))
-    except click.ClickException:  # it is only for a hint, and earlier versions refuse it
-        return False
+def portless_hint(client: PeerClient, service: str, line: routes.RequestLine) -> str | None:
+    """Explain an empty answer, if the same lookup with `portless` finds instances."""
+    with suppress(click.ClickException):  # it is only for a hint, and earlier versions refuse it
+        if client.ask(line).get("instances"):
+            return (
+                f"The instances of {service} have no port or no host, so you cannot call them;"
+                " 'gossamer lookup --portless' shows them."
+            )
+    return None
 
 
 def _print(found: Json, *, one: bool, near: str | None, as_json: bool) -> None:

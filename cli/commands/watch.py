@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 from collections import OrderedDict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
 from threading import Condition, Thread
@@ -26,7 +26,7 @@ from gossamer.cli.common.options import namespace_option, not_empty, peer_option
 from gossamer.cli.common.output import STYLES, natural, note, print_json
 from gossamer.peers.system.inputs import Json, routes
 
-from .lookup import address, remark
+from .lookup import address, portless_hint, remark
 
 # Fields that matter to callers. `updated_at` does not: it changes when an instance repeats its
 # registration.
@@ -105,7 +105,12 @@ def watch(
     elif as_json:
         _print_each(lookups)
     else:
-        _show_each(lookups, causes, service)
+
+        def why_empty(name: str) -> str | None:
+            line = routes.lookup(name, tags=tags, zone=zone, all=every, portless=True)
+            return portless_hint(client, name, line)
+
+        _show_each(lookups, causes, service, why_empty)
 
 
 def _select(found: Json, tags: tuple[str, ...], zone: str | None) -> Json:
@@ -134,12 +139,19 @@ def _print_each(lookups: Iterable[Json]) -> None:
         printed[name] = found
 
 
-def _show_each(lookups: Iterable[Json], causes: Causes, service: str | None) -> None:
+def _show_each(
+    lookups: Iterable[Json],
+    causes: Causes,
+    service: str | None,
+    why_empty: Callable[[str], str | None],
+) -> None:
     known: dict[str, Instances] = {}
     for found in lookups:
         name, now = _by_id(found)
         if not now and service is not None and name not in known:
             note(f"There is no such instance of {service} yet; waiting for one.")
+            if hint := why_empty(service):
+                note(hint)
         _show_changes(name, known.get(name), now, causes)
         sys.stdout.flush()
         known[name] = now

@@ -9,6 +9,7 @@ from real.processes import RunningPeer, peers_in
 from virtual.canned_peer import canned_peer
 
 from gossamer.cli.commands.lookup import choose
+from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import UserError
 from gossamer.peers.balancing.policies import Chooser
 from gossamer.peers.model import Filter, Instance, Lookup
@@ -55,6 +56,17 @@ def test_a_service_that_has_no_port_is_explained(monkeypatch: pytest.MonkeyPatch
     assert "--portless" in ended.err
     answers[shown] = UserError("There is no parameter 'portless'")  # as earlier versions answer
     assert "try --all" in gossamer("lookup", "mail").err
+
+
+@pytest.mark.parametrize("hidden", [[], [{"port": 0}]])
+def test_watch_explains_it_too(monkeypatch: pytest.MonkeyPatch, hidden: list[object]) -> None:
+    """It would wait for ever, though the service has instances."""
+    shown = routes.lookup("mail", portless=True).target
+    canned_peer(monkeypatch, {shown: {"instances": hidden}, "/v1/events": UserError("no history")})
+    monkeypatch.setattr(PeerClient, "events", lambda *_: [{"service": "mail", "instances": []}])
+    said = gossamer("watch", "mail").err
+    assert "waiting for one" in said
+    assert ("--portless" in said) == bool(hidden)
 
 
 @pytest.mark.processes

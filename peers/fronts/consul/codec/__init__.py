@@ -12,6 +12,12 @@ from ._fields import (
     read_fields as read_fields,
     split_tags as split_tags,
 )
+from ._ids import (
+    NODES_NAMESPACE as NODES_NAMESPACE,
+    READABLE as READABLE,
+    hashed_id as hashed_id,
+    record_id as record_id,
+)
 from ._values import (
     flags_of as flags_of,
     shown_key as shown_key,

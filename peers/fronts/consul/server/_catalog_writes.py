@@ -14,7 +14,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any
 
-from gossamer.peers.fronts.consul.codec import Fields, check_texts, pack_foreign
+from gossamer.peers.fronts.consul.codec import Fields, check_texts, pack_foreign, record_id
 from gossamer.peers.model import IMPORT, Changed, Instance, NotFound, full_name, host_in, one_name
 from gossamer.peers.model.api import Catalog, register_lasting
 from gossamer.peers.system.http import HttpError, Request, current_caller, json_response, shorten
@@ -32,7 +32,7 @@ from ._mapping import (
     unpack,
 )
 from ._node_checks import NodeChecks
-from ._node_index import CHECKS, check_record, node_record, record_id
+from ._node_index import CHECKS, check_record, node_record
 from ._nodes import Nodes
 from ._own_services import carry_override
 from ._registry_ids import is_form_of, longer_id

@@ -7,12 +7,13 @@ operator's override wins over it. The peer that owns an instance keeps the overr
 from contextlib import suppress
 from dataclasses import replace
 
+from gossamer.peers.fronts.consul.codec import NODES_NAMESPACE, record_id
 from gossamer.peers.model import IMPORT, CheckStatus, Instance, NotFound
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import current_caller, shorten
 
 from ._mapping import BY_NODE_CHECK, SentCheck, SentService, is_down_with_node, unpack
-from ._node_index import CHECKS, NAMESPACE, check_record, record_id
+from ._node_index import CHECKS, check_record
 from ._nodes import Nodes
 
 
@@ -64,7 +65,7 @@ class NodeChecks:
         if not (is_down or (self._nodes.failing and instance.override is None)):
             return  # the usual case
         # An import copies the health of its own source.
-        is_apart = instance.source == IMPORT or instance.service.startswith(f"{NAMESPACE}/")
+        is_apart = instance.source == IMPORT or instance.service.startswith(f"{NODES_NAMESPACE}/")
         if is_apart or not self._nodes.is_readable(instance):
             return
         checks = self._nodes.of(instance).own_checks

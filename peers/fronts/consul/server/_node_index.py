@@ -9,28 +9,19 @@ from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
-from gossamer.peers.fronts.consul.codec import pack_foreign
+from gossamer.peers.fronts.consul.codec import NODES_NAMESPACE, pack_foreign, record_id
 from gossamer.peers.model import BadInput, Instance, Registration, clean_address, split_name
 from gossamer.peers.model.api import Reading
 
 from ._mapping import Document, show_checks, unpack
-from ._registry_ids import hashed_id
 
-NAMESPACE = "consul-nodes"
-NODES = f"{NAMESPACE}/node"
-CHECKS = f"{NAMESPACE}/check"
+NODES = f"{NODES_NAMESPACE}/node"
+CHECKS = f"{NODES_NAMESPACE}/check"
 # As many as a peer may own.
 _DISPLACED = 20_000
 
 NodeKey = tuple[str, str]
 """The namespace of a node, and its name in lower case."""
-
-
-def record_id(namespace: str, node: str, check: str = "") -> str:
-    """Return the id in the registry of a node, or of one of its checks."""
-    words = f"{check}@{node}" if check else node
-    readable = "".join(each if each.isalnum() or each in "@.-_" else "-" for each in words.lower())
-    return hashed_id(readable.encode("ascii", "ignore").decode(), namespace, node.lower(), check)
 
 
 def node_record(namespace: str, node: Document) -> Registration:
@@ -40,7 +31,7 @@ def node_record(namespace: str, node: Document) -> Registration:
         address = clean_address(node["Address"])
     return Registration(
         service="node",
-        namespace=NAMESPACE,
+        namespace=NODES_NAMESPACE,
         id=record_id(namespace, node["Node"]),
         address=address,
         port="none",
@@ -54,7 +45,7 @@ def check_record(namespace: str, node: str, check: str, **more: object) -> Regis
     kept = {"ns": namespace, "node": {"Node": node, "Address": ""}, "id": check, **more}
     return Registration(
         service="check",
-        namespace=NAMESPACE,
+        namespace=NODES_NAMESPACE,
         id=record_id(namespace, node, check),
         port="none",
         source="http",

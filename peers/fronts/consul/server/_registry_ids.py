@@ -6,26 +6,19 @@ that id already, as with two hosts that both say `localhost`, the later one gets
 """
 
 import re
-from hashlib import sha256
 
+from gossamer.peers.fronts.consul.codec import READABLE, hashed_id
 from gossamer.peers.model import is_loopback
 
 _PLAIN = re.compile(r"[\w.-]+", re.ASCII)
-# Characters; with a hash, it is still an id that all versions accept.
-_READABLE = 200
 
 
 def longer_id(usual: str, node: str, id: str) -> str:
     """Return the id of a service whose `usual` one is taken; no other node and id lead to it."""
     longer = f"{usual}@{node.lower()}"
-    if _PLAIN.fullmatch(node) and "/" not in id and len(longer) <= _READABLE:
+    if _PLAIN.fullmatch(node) and "/" not in id and len(longer) <= READABLE:
         return longer
     return hashed_id(usual, node.lower(), id)
-
-
-def hashed_id(readable: str, *names: str) -> str:
-    """Return an id that begins with a text, and differs for all other names."""
-    return f"{readable[:_READABLE]}~{sha256(ascii(names).encode()).hexdigest()[:12]}"
 
 
 def is_local(address: str) -> bool:
@@ -35,4 +28,4 @@ def is_local(address: str) -> bool:
 
 def is_form_of(id: str, usual: str) -> bool:
     """Whether an id is a usual one, or a longer one that was made of it."""
-    return id == usual or id.startswith((f"{usual}@", f"{usual[:_READABLE]}~"))
+    return id == usual or id.startswith((f"{usual}@", f"{usual[:READABLE]}~"))

@@ -5,14 +5,19 @@
 It returns them in the form of `[[service]]` tables. Letter case and underscores of fields do not
 matter, as in Consul. Fields for Consul's own proxies are ignored; unknown fields of a check are
 refused. A service and its checks may name one namespace; so may the file, for all its services.
+
+A check without a service is one of the peer, and becomes an instance as at Consul's port. If it
+cannot be read, it is left out with a warning, and the services of its file still count.
 """
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from itertools import chain
 from typing import Any
 
 from gossamer.peers.fronts.consul.codec import (
     DEFAULT_NAMESPACE,
+    NODES_NAMESPACE,
     Fields,
     as_list,
     check_texts,
@@ -20,10 +25,13 @@ from gossamer.peers.fronts.consul.codec import (
     pack_foreign,
     read_check,
     read_fields,
+    record_id,
     set_fields,
     split_tags,
 )
 from gossamer.peers.model import BadInput, one_namespace, shorten
+from gossamer.peers.runtime.health import read_checks
+from gossamer.peers.system.log import logger
 
 # Fields about Consul itself, and not about the service.
 _IGNORED = {
@@ -33,7 +41,7 @@ _IGNORED = {
 _SAME = ("name", "id", "port", "address")
 
 
-def read_definitions(document: object) -> Iterator[tuple[Fields, Fields]]:
+def read_definitions(document: object, peer: str) -> Iterator[tuple[Fields, Fields]]:
     """Return the services of a file; raises `BadInput` when it comes to a faulty one.
 
     Each is a table, with the fields of its registration that no table has.
@@ -50,10 +58,16 @@ def read_definitions(document: object) -> Iterator[tuple[Fields, Fields]]:
         each["namespace"] = namespace = _namespace(table, outer)
         names[namespace][each.get("id") or each.get("name")] = each.get("name")
         services.append(each)
+    of_node: dict[str, tuple[Fields, Fields]] = {}
     for check in [*as_list(top.get("check")), *as_list(top.get("checks"))]:
         wanted = check_texts(read_fields(check, "a check"), "serviceid").get("serviceid")
-        if wanted is None:
-            continue  # a check of the host; here peers watch each other
+        if not wanted:
+            try:
+                of_node |= _node_check(read_fields(check, "a check"), names[""], peer)
+            except BadInput as error:
+                said = "a check of the node in a file of services is left out: %s"
+                logger.warning(said, error, extra={"peer": peer, "topic": "files"})
+            continue
         found = [each for each in services if wanted == (each.get("id") or each.get("name"))]
         if len({each["namespace"] for each in found}) > 1 or any(namespaces_in(check)):
             found = [each for each in found if each["namespace"] == _namespace(check, outer)]
@@ -62,7 +76,30 @@ def read_definitions(document: object) -> Iterator[tuple[Fields, Fields]]:
                 "checks", f"a check is for the service {wanted!r}: move it to that service"
             )
         found[0]["checks"] = [*as_list(found[0].get("checks")), check]
-    return (_service(each, names[each["namespace"]]) for each in services)
+    return chain((_service(each, names[each["namespace"]]) for each in services), of_node.values())
+
+
+def _node_check(
+    fields: Fields, names: Mapping[Any, Any], peer: str
+) -> dict[str, tuple[Fields, Fields]]:
+    """Return the instance that stands for a check of a peer, by the id of the check."""
+    if not set_fields(fields):
+        return {}
+    check_texts(fields, "id", "checkid", "name", "notes", "status")
+    own_id = fields.get("checkid") or fields.get("id") or fields.get("name")
+    if not own_id:
+        raise BadInput("checks", "it has no name")
+    check = read_check(fields, names) | {"name": "check"}
+    check.pop("deregister_after", None)  # as in Consul, this ends only services
+    read_checks([check])
+    said = {name: fields[name] for name in ("name", "notes", "status") if fields.get(name)}
+    said = {"name": own_id, **said, "id": own_id, "type": next(iter(check))}
+    kept = {"ns": "", "node": {"Node": peer, "Address": ""}, "id": own_id}
+    more = {"foreign": pack_foreign({**kept, "checks": {"check": said}})}
+    if said.get("status") in ("passing", "warning"):
+        more["status"] = "UP"  # until the check has a result
+    table = {"name": "check", "namespace": NODES_NAMESPACE, "port": "none", "checks": [check]}
+    return {own_id: ({**table, "id": record_id("", peer, own_id)}, more)}
 
 
 def _namespace(document: object, outer: list[object]) -> str:

@@ -144,10 +144,10 @@ class FileSource:
         try:
             data = read_file(path, SIZE_MOST)
             if len(data) > _SMALL:
-                services = await trio.to_thread.run_sync(_parse, path, data, is_alone)
+                services = await trio.to_thread.run_sync(_parse, path, data, is_alone, self._peer)
             else:
                 await trio.lowlevel.checkpoint()  # a thousand small files take 0.2 s
-                services = _parse(path, data, is_alone)
+                services = _parse(path, data, is_alone, self._peer)
         except OSError as error:
             self._refuse(path, file, f"{path} cannot be read: {error.strerror}")
             file.read = _UNREAD  # try again with the next look
@@ -248,8 +248,8 @@ class FileSource:
             logger.warning("%s", sentence, extra={"peer": self._peer, "topic": "files"})
 
 
-def _parse(path: Path, data: bytes, is_alone: bool) -> tuple[Registration, ...]:
-    return parse_services(path, data, alone=is_alone)
+def _parse(path: Path, data: bytes, is_alone: bool, peer: str) -> tuple[Registration, ...]:
+    return parse_services(path, data, alone=is_alone, peer=peer)
 
 
 def _stamp(path: Path) -> _Stamp:

@@ -87,12 +87,14 @@ def read_services(path: Path, *, alone: bool = True) -> tuple[Registration, ...]
     return parse_services(path, data, alone=alone)
 
 
-def parse_services(path: Path, data: bytes, *, alone: bool) -> tuple[Registration, ...]:
-    """Return the services in the content of a file, as `read_services`."""
+def parse_services(
+    path: Path, data: bytes, *, alone: bool, peer: str = ""
+) -> tuple[Registration, ...]:
+    """Return the services in the content of a file, as `read_services`; `peer` runs them."""
     text = None
     try:
         if path.suffix.lower() == ".json":
-            return _registrations(read_definitions(parse_json(data)))
+            return _registrations(read_definitions(parse_json(data), peer))
         text = decode_text(data)
         return _registrations((each, {}) for each in _tables(parse_toml(text), alone))
     except BadText as error:

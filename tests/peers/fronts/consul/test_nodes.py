@@ -1,5 +1,6 @@
 """Nodes: their maintenance, their checks and their metadata, also without services."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -243,3 +244,21 @@ async def test_a_token_for_one_service_ends_no_other_through_the_id_of_their_nod
     async with open_client(peer, Authenticator(PeerConfig(name="p1", http_token_file=file))) as own:
         assert (await own.put("catalog/register", new, X_Consul_Token="m" * 24)).status == 200
     assert await client.passing("pg") == ["pg"]
+
+
+async def test_a_check_of_the_node_in_a_file_runs_until_its_file_is_gone(
+    town: Town, tmp_path: Path, autojump_clock: MockClock
+) -> None:
+    check = {"id": "disk", "name": "Disk", "ttl": "1m", "status": "passing"}
+    (tmp_path / "disk.json").write_text(json.dumps({"check": check}))
+    (tmp_path / "web.json").write_text(json.dumps({"service": {"name": "web", "port": 80}}))
+    peer = await town.start(1, services_dir=tmp_path)
+    async with open_client(peer) as client:
+        await trio.sleep(1)
+        shown = (await client.read("agent/checks"))["disk"]
+        assert [shown[each] for each in ("Name", "Type", "ServiceID")] == ["Disk", "ttl", ""]
+        assert (shown["Status"], len(peer.lookup("web"))) == ("passing", 1)
+        await client.done("agent/check/fail/disk")
+        await until(lambda: not peer.lookup("web"), 1)
+        (tmp_path / "disk.json").unlink()
+        await until(lambda: peer.lookup("web"), 5)

@@ -148,3 +148,12 @@ def test_the_namespace_of_a_file_is_that_of_its_services(tmp_path: Path) -> None
     assert found.full_name == "red/db"
     with pytest.raises(ConfigError, match="'blue' and 'red' are both named"):
         read(tmp_path / "a.json", {"namespace": "red", "service": service | {"namespace": "blue"}})
+
+
+@pytest.mark.parametrize("check", [{"name": "x", "os_service": "x"}, {"name": "x", "ttl": "soon"}])
+def test_a_faulty_check_of_the_node_leaves_the_services(
+    tmp_path: Path, check: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    (found,) = read(tmp_path / "a.json", {"service": {"name": "db", "port": 1}, "check": check})
+    assert found.service == "db"
+    assert "a check of the node in a file of services is left out" in caplog.text

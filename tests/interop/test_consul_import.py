@@ -170,13 +170,13 @@ def test_services_move_to_the_mesh_without_a_gap(agent: Agent, peers: Peers) -> 
     first, second = peers.mesh(2, "--consul", "127.0.0.1:0")
     names = ("orders", "stock")
     for name in names:
-        register(agent, name, Address="127.0.0.1")
+        register(agent, name, Address="192.0.2.7")
     with importing(f"consul://{agent.http}", first, "--keep", "1") as command:
         lookups = {name: partial(second.lookup, name) for name in names}
         eventually(lambda: all(look() for look in lookups.values()), LIMIT)
         with meanwhile(lookups):
             for name in names:
-                service = json.dumps({"Name": name, "Port": 8080, "Address": "127.0.0.1"})
+                service = json.dumps({"Name": name, "Port": 8080, "Address": "192.0.2.7"})
                 path = "/v1/agent/service/register"
                 assert ask(address(second, "consul"), "PUT", path, service).status == 200
                 eventually(lambda name=name: sources(first, name) == ["http"], LIMIT)

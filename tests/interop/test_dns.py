@@ -198,7 +198,7 @@ def test_prometheus_finds_targets(host: Host) -> None:
     data = f"--storage.tsdb.path={host.directory / 'data'}"
 
     def targets(job: str) -> set[str]:
-        asked = host.run("curl", "-s", "http://127.0.0.1:9090/api/v1/targets?state=active")
+        asked = host.run("curl", "-sf", "http://127.0.0.1:9090/api/v1/targets?state=active")
         if asked.returncode:
             return set()
         return {

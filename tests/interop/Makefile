@@ -94,6 +94,8 @@ $(BUILD)/consul-routes: $(wildcard go/go.* go/routes/*) | $(BUILD)/consul
 	@if test -d $(BUILD)/consul; then echo "Building an editor of routes in Go ..."; \
 		$(BUILD)/consul/bin/go build -C go -buildvcs=false -o "$(abspath $@)" ./routes; fi
 
-$(BUILD)/consul-template: | $(BUILD)/consul
-	@if test -d $(BUILD)/consul; then echo "Building consul-template ..."; \
-		GOBIN="$(abspath $(BUILD))" $(BUILD)/consul/bin/go install github.com/hashicorp/consul-template@v0.42.1; fi
+# It needs a later Go than conda-forge has.
+$(BUILD)/consul-template: | tools
+	@echo "Building consul-template ..."
+	@GOBIN="$(abspath $(BUILD))" go install github.com/hashicorp/consul-template@v0.42.1 \
+		|| echo "There is no go 1.26.4 or later, so nothing is tried with consul-template."

@@ -77,6 +77,10 @@ def test_spring_uses_its_token_for_settings_and_services(
         caller.await_ready(f"/call/{called.name}")
 
 
+@pytest.mark.skipif(
+    not (BUILD / "consul-template").exists(),
+    reason="`make interop-all` builds consul-template if there is go 1.26.4 or later",
+)
 def test_consul_template_follows_services_and_keys(
     peers: Peers, mesh: list[RunningPeer], stack: ExitStack, tmp_path: Path
 ) -> None:

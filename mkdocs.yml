@@ -55,6 +55,7 @@ nav:
           - Clients of Eureka: guides/integrate/eureka.md
           - Clients of Consul: guides/integrate/consul.md
           - Clients of Nacos: guides/integrate/nacos.md
+          - The sidecar: guides/integrate/sidecar.md
           - Envoy and gRPC: guides/integrate/xds.md
           - Traffic rules: guides/integrate/traffic.md
       - Move:

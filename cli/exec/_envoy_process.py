@@ -16,9 +16,11 @@ from tempfile import TemporaryDirectory
 
 import trio
 
-from gossamer.cli.commands.xds import Address, ClientTls, configure_envoy, describe_node
 from gossamer.cli.common.failures import CannotStart, CommandNotFound, UserError
 from gossamer.cli.common.output import note
+from gossamer.cli.envoy.bootstrap import configure_envoy, describe_node
+from gossamer.cli.envoy.control_plane import ClientTls
+from gossamer.cli.envoy.parts import Address
 from gossamer.peers import HttpCheck, Peer, TcpCheck
 from gossamer.peers.model import format_address, is_wildcard
 from gossamer.peers.runtime.settings import parse_bind

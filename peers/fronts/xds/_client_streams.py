@@ -28,6 +28,7 @@ from gossamer.peers.model import ALL_NAMESPACES, one_namespace, split_name
 from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import EVERYTHING, HttpError, shorten
 
+from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE, Resource
 from ._requests import (
     CANARY,
     LOOK_AGAIN,
@@ -39,18 +40,9 @@ from ._requests import (
     require_reading,
     service_of,
 )
-from ._resources import (
-    ALL_SERVICES,
-    CLUSTER,
-    ENDPOINTS,
-    LISTENER,
-    ROUTE,
-    ClientLocality,
-    Listing,
-    Resource,
-    Resources,
-)
+from ._resources import ClientLocality, Listing, Resources
 from ._restart_grace import RestartGrace
+from ._routes import ALL_SERVICES
 
 # Clients create a cluster before they ask for its endpoints.
 KINDS: Final = (CLUSTER, ENDPOINTS, LISTENER, ROUTE)

@@ -15,7 +15,7 @@ from gossamer.peers.model.api import Catalog, Metric, counter
 
 _log = logging.getLogger("gossamer.xds")
 
-# Envoy's own clusters in `cli/commands/xds.py`, and the name by which it asks for all.
+# Envoy's own clusters in `cli/envoy`, and the name by which it asks for all.
 _RESERVED: Final = frozenset({"gossamer/peers", "gossamer/others", "gossamer/program", "*"})
 _ADDRESS: Final = re.compile(r"localhost|[0-9]+(\.[0-9]+){3}", re.IGNORECASE | re.ASCII)
 # Of the log, for one answer: thousands would stop the peer.

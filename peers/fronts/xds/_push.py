@@ -12,8 +12,9 @@ from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import HttpError, shorten
 
 from ._client_streams import DeltaXdsClient, Followers, XdsClient
+from ._encoding import CLUSTER, ENDPOINTS, ROUTE
 from ._requests import no_request
-from ._resources import CLUSTER, ENDPOINTS, ROUTE, Resources
+from ._resources import Resources
 from ._restart_grace import RestartGrace
 
 _log = logging.getLogger("gossamer.xds")

@@ -9,97 +9,50 @@ An unknown service has all of these too, without endpoints: a resource that does
 clients tear down what they have.
 
 Only what belongs to a service of the registry is kept, so a client's names end with its request.
-Resources are copies of models, since `ParseDict` takes 0.4 ms for one route.
 """
 
 import json
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set as AbstractSet
-from functools import cache, lru_cache
-from hashlib import blake2b
-from typing import Any, Final, NamedTuple
+from typing import NamedTuple
 
 import trio
 from envoy.config.cluster.v3.cluster_pb2 import Cluster
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
-from envoy.config.listener.v3.listener_pb2 import Listener
 from envoy.config.route.v3.route_pb2 import RouteConfiguration
-from envoy.extensions.filters.http.router.v3.router_pb2 import Router
-from envoy.extensions.filters.network.http_connection_manager.v3 import (
-    http_connection_manager_pb2 as connections,
-)
-from envoy.extensions.retry.host.previous_hosts.v3.previous_hosts_pb2 import PreviousHostsPredicate
-from envoy.extensions.retry.priority.previous_priorities.v3.previous_priorities_config_pb2 import (
-    PreviousPrioritiesConfig,
-)
-from google.protobuf.any_pb2 import Any as Packed
-from google.protobuf.json_format import MessageToDict, ParseDict
+from google.protobuf.json_format import MessageToDict
 
-from gossamer.peers.model import Canary, Instance, Lookup, Traffic, split_name
+from gossamer.peers.model import Instance, Lookup, Traffic, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 
+from ._clusters import cluster_fields
 from ._conflicts import as_host, can_be_cluster, one_per_address, rank, report, why_no_host
+from ._encoding import (
+    CLUSTER,
+    ENDPOINTS,
+    LISTENER,
+    ROUTE,
+    Resource,
+    pack,
+    wrap,
+)
+from ._endpoints import assign
 from ._pacing import TimeBudget
 from ._requests import CANARY, cluster_for_grpc, service_of
-
-_TYPE: Final = "type.googleapis.com/"
-LISTENER, ROUTE, CLUSTER, ENDPOINTS, _MANAGER, _ROUTER, _HOSTS, _PRIORITIES = (
-    _TYPE + each.DESCRIPTOR.full_name
-    for each in (
-        Listener,
-        RouteConfiguration,
-        Cluster,
-        ClusterLoadAssignment,
-        connections.HttpConnectionManager,
-        Router,
-        PreviousHostsPredicate,
-        PreviousPrioritiesConfig,
-    )
+from ._routes import (
+    ALL_SERVICES,
+    NO_RULES,
+    domains_of,
+    listener_for_grpc,
+    route_from,
+    route_to_others,
+    routes_as_json,
+    routes_of_envoy,
+    routes_of_grpc,
 )
-ALL_SERVICES: Final = "gossamer"
-"""The name of the route that leads to all services."""
-OTHERS: Final = "gossamer/others"
-"""The cluster of Envoy's own configuration for hosts that are no services."""
 
-_NO_RULES: Final = Traffic()
-# The sum of the weights of both clusters: shares may have two decimal places.
-_ALL: Final = 10_000
-
-# Answers that are kept, each for one service or namespace; and models, each for one set of rules.
-_KEPT, _MODELS = 16_384, 256
-# Stands for the name of a service in a model; no name has such a character.
-_ANY: Final = "\x01"
-_FROM_STREAM: Final = {"ads": {}, "resourceApiVersion": "V3"}
-_HEALTHY = 1
-_NEVER_ARRIVED: Final = "connect-failure,refused-stream,retriable-headers"
-# The Envoy beside an instance answers with this header if its program does not: see
-# `cli/commands/xds.py`.
-_SILENT: Final = "x-gossamer-silent"
-# A request with this header has come through an Envoy that looked for its host elsewhere.
-_PASSED: Final = "x-gossamer-passed"
-_RETRIES: Final = 3
-_RETRY_POLICY: Final = {
-    "retryHostPredicate": [{"name": "others", "typedConfig": {"@type": _HOSTS}}],
-    "hostSelectionRetryMaxAttempts": 5,
-}
-# The budget of retries is that of `gossamer.balance`: a fifth of the calls. The retries that are
-# always allowed cover the death of one of a few instances.
-_THRESHOLDS: Final = {
-    "maxConnections": 10_000,
-    "maxPendingRequests": 10_000,
-    "maxRequests": 10_000,
-    "retryBudget": {"budgetPercent": {"value": 20.0}, "minRetryConcurrency": 100},
-}
-
-
-class Resource(NamedTuple):
-    """One resource."""
-
-    version: str
-    """Differs after each change of the content, and is equal at all peers."""
-    packed: Packed
-    size: int
-    """In bytes."""
+# Answers that are kept, each for one service or namespace.
+_KEPT = 16_384
 
 
 class ClientLocality(NamedTuple):
@@ -215,7 +168,7 @@ class Resources:
                     found.clusters[f"{service}{CANARY}"] = None
             loser, why = service, why_no_host(service)
             if why is None:
-                found.hosts[service] = _NO_RULES if rules is None else rules
+                found.hosts[service] = NO_RULES if rules is None else rules
                 host = as_host(service)
                 if (other := holders.setdefault(host, service)) == service:
                     continue
@@ -244,10 +197,10 @@ class Resources:
                 parts = [RouteConfiguration(name=ALL_SERVICES).SerializeToString()]
                 for service, rules in listing.hosts.items():
                     await self.pace.step()
-                    one = _route_from(_routes_of_envoy(rules), service, service, _domains(service))
+                    one = route_from(routes_of_envoy(rules), service, service, domains_of(service))
                     parts.append(one.SerializeToString())
-                parts.append(_others().SerializeToString(deterministic=True))
-                listing.route = _wrap(ROUTE, b"".join(parts))
+                parts.append(route_to_others().SerializeToString(deterministic=True))
+                listing.route = wrap(ROUTE, b"".join(parts))
             return listing.route
 
     async def route_as_json(self, listing: Listing) -> str:
@@ -255,10 +208,10 @@ class Resources:
         hosts = []
         for service, rules in listing.hosts.items():
             await self.pace.step()
-            name, domains = json.dumps(service), json.dumps(_domains(service))
-            routes = name[1:-1].join(_routes_as_json(rules))
+            name, domains = json.dumps(service), json.dumps(domains_of(service))
+            routes = name[1:-1].join(routes_as_json(rules))
             hosts.append(f'{{"name":{name},"domains":{domains},"routes":{routes}}}')
-        hosts.append(json.dumps(MessageToDict(_others().virtual_hosts[0])))
+        hosts.append(json.dumps(MessageToDict(route_to_others().virtual_hosts[0])))
         return f'{{"@type":"{ROUTE}","name":"{ALL_SERVICES}","virtualHosts":[{",".join(hosts)}]}}'
 
     async def as_json(self, resource: Resource) -> str:
@@ -282,21 +235,21 @@ class Resources:
     def get(self, kind: str, name: str, place: ClientLocality) -> Resource:
         """Return a resource of one service, for a client at a place."""
         if kind == CLUSTER:
-            return _wrap(kind, Cluster(name=name).SerializeToString() + _cluster())
+            return wrap(kind, Cluster(name=name).SerializeToString() + cluster_fields())
         service = service_of(name, place.namespace)
         if kind == ENDPOINTS:
             return self._get_endpoints(name, service, place.zone)
         if kind == LISTENER:
-            return _pack(_listener(name, service))
-        model = _routes_of_grpc(self._catalog.traffic(service) or _NO_RULES)
-        route = _route_from(model, cluster_for_grpc(service), name, ["*"])
+            return pack(listener_for_grpc(name, service))
+        model = routes_of_grpc(self._catalog.traffic(service) or NO_RULES)
+        route = route_from(model, cluster_for_grpc(service), name, ["*"])
         route.name = name
-        return _pack(route)
+        return pack(route)
 
     def _get_endpoints(self, name: str, service: str, zone: str) -> Resource:
         if not self._catalog.knows(service):
             self._endpoints.pop(service, None)
-            return _pack(ClusterLoadAssignment(cluster_name=name))
+            return pack(ClusterLoadAssignment(cluster_name=name))
         found, rules = self._catalog.lookup(service), self._catalog.traffic(service)
         kept = self._endpoints.get(service)
         if kept is None or kept.found is not found or kept.rules is not rules:
@@ -308,201 +261,7 @@ class Resources:
         zone = zone if zone in kept.zones else ""
         made = kept.made.get((name, zone))
         if made is None:
-            made = _pack(assign(name, kept.usable, zone, None if rules is None else rules.canary))
+            made = pack(assign(name, kept.usable, zone, None if rules is None else rules.canary))
             if name.removesuffix(CANARY) in {service, split_name(service)[1]}:
                 kept.made[name, zone] = made
         return made
-
-
-def _pack(message: Any) -> Resource:
-    kind = _TYPE + message.DESCRIPTOR.full_name
-    return _wrap(kind, message.SerializeToString(deterministic=True))
-
-
-def _wrap(kind: str, value: bytes) -> Resource:
-    version = blake2b(value, digest_size=8).hexdigest()
-    return Resource(version, Packed(type_url=kind, value=value), len(value))
-
-
-def _listener(name: str, route: str) -> Any:
-    manager = connections.HttpConnectionManager.FromString(_manager())
-    manager.rds.route_config_name = route
-    listener = Listener(name=name)
-    listener.api_listener.api_listener.Pack(manager, deterministic=True)
-    return listener
-
-
-@cache
-def _manager() -> bytes:
-    document = {
-        "rds": {"configSource": _FROM_STREAM},
-        "httpFilters": [{"name": "router", "typedConfig": {"@type": _ROUTER}}],
-    }
-    return _encode(document, connections.HttpConnectionManager())
-
-
-def _encode(document: Mapping[str, Any], message: Any) -> bytes:
-    return bytes(ParseDict(dict(document), message).SerializeToString(deterministic=True))
-
-
-def _domains(service: str) -> list[str]:
-    _, host = split_name(service)
-    return [host, f"{host}:*"]
-
-
-def _route_from(model: bytes, service: str, name: str, domains: Sequence[str]) -> Any:
-    """Return a route with one host, which leads to a service."""
-    found = RouteConfiguration.FromString(model)
-    host = found.virtual_hosts[0]
-    host.name = name
-    host.domains.extend(domains)
-    for each in host.routes:
-        action = each.route
-        if action.cluster:
-            action.cluster = service
-        else:
-            for cluster in action.weighted_clusters.clusters:
-                cluster.name = cluster.name.replace(_ANY, service)
-    return found
-
-
-@lru_cache(_MODELS)
-def _routes_of_grpc(rules: Traffic) -> bytes:
-    # gRPC ignores the time-out of a route. It knows another one, which ends calls up to two seconds
-    # too early: https://github.com/grpc/grpc/issues/40633
-    return _encode({"virtualHosts": [{"routes": [_lead("", _ANY, rules)]}]}, RouteConfiguration())
-
-
-@lru_cache(_MODELS)
-def _routes_of_envoy(rules: Traffic) -> bytes:
-    return _encode({"virtualHosts": [{"routes": _repeating(_ANY, rules)}]}, RouteConfiguration())
-
-
-@lru_cache(_MODELS)
-def _routes_as_json(rules: Traffic) -> Sequence[str]:
-    """Return the parts between which the name of the service belongs."""
-    host = RouteConfiguration.FromString(_routes_of_envoy(rules)).virtual_hosts[0]
-    text = json.dumps(MessageToDict(host)["routes"], separators=(",", ":"))
-    return text.split(json.dumps(_ANY)[1:-1])
-
-
-@cache
-def _others() -> Any:
-    # Programs may have the proxy for all their requests.
-    host = {"name": OTHERS, "domains": ["*"], "routes": _lead_elsewhere()}
-    return ParseDict({"virtualHosts": [host]}, RouteConfiguration())
-
-
-def _lead(prefix: str, cluster: str, rules: Traffic = _NO_RULES) -> dict[str, Any]:
-    share = 0 if rules.canary is None else round(rules.canary.percent / 100 * _ALL)
-    weights = {cluster: _ALL - share, f"{cluster}{CANARY}": share}
-    clusters = [{"name": name, "weight": weight} for name, weight in weights.items() if weight]
-    target = {"weightedClusters": {"clusters": clusters}} if share else {"cluster": cluster}
-    return {
-        "match": {"prefix": prefix},
-        "route": {**target, "timeout": f"{rules.timeout or 0:.3f}s"},
-    }
-
-
-def _lead_elsewhere() -> list[dict[str, Any]]:
-    """Return the routes to hosts that are no services.
-
-    A request for the address of Envoy itself would come back again and again.
-    """
-    again = {"prefix": "/", "headers": [{"name": _PASSED, "presentMatch": True}]}
-    text = "Call a service by its name, as in 'Host: orders'.\n"
-    refusal = {"match": again, "directResponse": {"status": 404, "body": {"inlineString": text}}}
-    mark = {"header": {"key": _PASSED, "value": "1"}}
-    return [refusal, {**_lead("/", OTHERS), "requestHeadersToAdd": [mark]}]
-
-
-def _repeating(cluster: str, rules: Traffic) -> list[dict[str, Any]]:
-    """Return the routes to a service, with retries at other instances.
-
-    A request that may have been carried out is repeated only if it changes nothing.
-    """
-    reading, any_other = _lead("/", cluster, rules), _lead("/", cluster, rules)
-    reading["match"]["headers"] = [
-        {"name": ":method", "stringMatch": {"safeRegex": {"regex": "GET|HEAD|OPTIONS|TRACE"}}}
-    ]
-    retries = _RETRIES if rules.retries is None else rules.retries
-    if retries:
-        # The second retry leaves the zone: all its instances may have failed.
-        leaves = {"@type": _PRIORITIES, "updateFrequency": min(retries, 2)}
-        policy = {
-            **_RETRY_POLICY,
-            "numRetries": retries,
-            "retryPriority": {"name": "other zones", "typedConfig": leaves},
-        }
-        reading["route"]["retryPolicy"] = {
-            **policy,
-            "retryOn": f"{_NEVER_ARRIVED},reset",
-            "retriableHeaders": [{"name": _SILENT, "presentMatch": True}],
-        }
-        any_other["route"]["retryPolicy"] = {
-            **policy,
-            "retryOn": _NEVER_ARRIVED,
-            "retriableHeaders": [{"name": _SILENT, "stringMatch": {"exact": "unreached"}}],
-        }
-    return [reading, any_other]
-
-
-@cache
-def _cluster() -> bytes:
-    """Return all fields of a cluster but its name."""
-    document = {
-        "type": "EDS",
-        "edsClusterConfig": {"edsConfig": _FROM_STREAM},
-        "connectTimeout": "5s",
-        # An instance that fails gets no calls for a while. An error 500 is an answer.
-        "outlierDetection": {
-            "splitExternalLocalOriginErrors": True,
-            "consecutiveLocalOriginFailure": 3,
-            "enforcingConsecutive5xx": 0,
-            "enforcingSuccessRate": 0,
-            "enforcingLocalOriginSuccessRate": 0,
-            "consecutiveGatewayFailure": 5,
-            "enforcingConsecutiveGatewayFailure": 100,
-            "baseEjectionTime": "5s",
-            "maxEjectionPercent": 50,
-        },
-        # Else Envoy uses a dead instance for up to a second if another one has just come.
-        "commonLbConfig": {"updateMergeWindow": "0s"},
-        "circuitBreakers": {"thresholds": [_THRESHOLDS]},
-    }
-    return _encode(document, Cluster())
-
-
-# Endpoints
-
-
-def assign(name: str, usable: Sequence[Instance], zone: str, canary: Canary | None = None) -> Any:
-    """Return the endpoints of a cluster: those in the zone of the client first.
-
-    If there is a canary, the instances of the other version come after those of the cluster's own.
-    Behind all others come instances whose peers do not answer, since they may be gone.
-    """
-    is_canary = name.endswith(CANARY)
-    groups: dict[tuple[bool, bool, bool], dict[str, list[Instance]]] = {}
-    for each in usable:
-        is_other = canary is not None and canary.has(each) is not is_canary
-        group = not each.verified, is_other, zone not in {"", each.zone}
-        groups.setdefault(group, {}).setdefault(each.zone or "", []).append(each)
-    assignment = ClusterLoadAssignment(cluster_name=name)
-    # Clients refuse priorities with a gap.
-    for priority, (_, by_zone) in enumerate(sorted(groups.items())):
-        for where, instances in sorted(by_zone.items()):
-            _add_locality(assignment, priority, where, instances)
-    return assignment
-
-
-def _add_locality(assignment: Any, priority: int, zone: str, instances: Sequence[Instance]) -> None:
-    locality = assignment.endpoints.add(priority=priority)
-    locality.locality.zone = zone
-    # Without a weight, gRPC ignores the whole locality.
-    locality.load_balancing_weight.value = sum(max(each.weight, 1) for each in instances)
-    for each in instances:
-        endpoint = locality.lb_endpoints.add(health_status=_HEALTHY)
-        endpoint.load_balancing_weight.value = max(each.weight, 1)
-        address = endpoint.endpoint.address.socket_address
-        address.address, address.port_value = each.ip, each.port

@@ -135,7 +135,8 @@ class XdsMount:
         self, kind: int, names: Sequence[str], place: "ClientLocality", known: str
     ) -> bytes | None:
         """Return the answer; None if the client has its version."""
-        from ._resources import ALL_SERVICES, CLUSTER, ENDPOINTS, LISTENER, ROUTE
+        from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE
+        from ._routes import ALL_SERVICES
 
         resources = self._resources
         assert resources is not None, "they are loaded first"

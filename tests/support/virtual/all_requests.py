@@ -16,7 +16,7 @@ from google.protobuf.json_format import ParseDict
 from vendors import eureka, nacos_wire
 
 from gossamer.peers.fronts.xds._client_streams import KINDS
-from gossamer.peers.fronts.xds._resources import CLUSTER
+from gossamer.peers.fronts.xds._encoding import CLUSTER
 from gossamer.peers.model import TRAFFIC_KEYS
 from gossamer.peers.system.http import HttpError, Route
 from virtual.guarded_peer import ADDRESS, NAMESPACES, Answer, GuardedPeer, secret

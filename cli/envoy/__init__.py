@@ -1,0 +1,1 @@
+"""The bootstrap configuration of Envoy, for `gossamer xds bootstrap` and `gossamer sidecar`."""

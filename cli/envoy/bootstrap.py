@@ -1,0 +1,60 @@
+"""The whole bootstrap, put together from its sections."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from gossamer.cli.envoy.control_plane import ClientTls, cluster_of_peers
+from gossamer.cli.envoy.inbound import inbound_section
+from gossamer.cli.envoy.outbound import outbound_section
+from gossamer.cli.envoy.parts import (
+    FROM_PEERS,
+    PEERS,
+    Address,
+    Section,
+    socket_address,
+)
+
+
+def describe_node(name: str, zone: str | None, namespace: str | None) -> Mapping[str, Any]:
+    """Return what a client says of itself to the peers."""
+    found = {"id": name, "cluster": "gossamer", "locality": {"region": "", "zone": zone or ""}}
+    return {**found, "metadata": {"namespace": namespace}} if namespace else found
+
+
+def configure_envoy(
+    node: Mapping[str, Any],
+    peers: Sequence[Address],
+    outbound: Address,
+    admin: Address | None,
+    *,
+    inbound: tuple[Address, int] | None = None,
+    token: str | None = None,
+    tls: ClientTls | None = None,
+) -> Mapping[str, Any]:
+    """Return the configuration of Envoy, which sends the `token` to the peers.
+
+    With `inbound` it also receives requests at an address, for the program at a port of this host.
+    """
+    sections = [Section(clusters=[cluster_of_peers(peers, tls)]), outbound_section(outbound)]
+    if inbound is not None:
+        sections.append(inbound_section(*inbound))
+    listeners = [each for section in sections for each in section.listeners]
+    clusters = [each for section in sections for each in section.clusters]
+    service: dict[str, Any] = {"envoy_grpc": {"cluster_name": PEERS}}
+    if token is not None:
+        service["initial_metadata"] = [{"key": "authorization", "value": f"Bearer {token}"}]
+    found = {
+        "node": node,
+        "dynamic_resources": {
+            "ads_config": {
+                "api_type": "DELTA_GRPC",
+                "transport_api_version": "V3",
+                "grpc_services": [service],
+            },
+            "cds_config": FROM_PEERS,
+        },
+        "static_resources": {"listeners": listeners, "clusters": clusters},
+    }
+    return found if admin is None else {**found, "admin": {"address": socket_address(*admin)}}

@@ -1,0 +1,54 @@
+"""Names and building blocks that all sections of the bootstrap use."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+EXTENSIONS = "type.googleapis.com/envoy.extensions"
+# Peers leave out services with these full names.
+PEERS, OTHERS, PROGRAM = "gossamer/peers", "gossamer/others", "gossamer/program"
+FROM_PEERS = {"ads": {}, "resource_api_version": "V3"}
+
+Address = tuple[str, int]
+
+
+class Section(NamedTuple):
+    """A part of the static configuration."""
+
+    listeners: Sequence[Mapping[str, Any]] = ()
+    clusters: Sequence[Mapping[str, Any]] = ()
+
+
+def http_listener(
+    name: str, at: Address, routes: Mapping[str, Any], filters: Sequence[Mapping[str, Any]] = ()
+) -> Mapping[str, Any]:
+    """Return a listener for HTTP."""
+    router = {
+        "name": "router",
+        "typed_config": {"@type": f"{EXTENSIONS}.filters.http.router.v3.Router"},
+    }
+    manager = {
+        "@type": f"{EXTENSIONS}.filters.network.http_connection_manager.v3.HttpConnectionManager",
+        "stat_prefix": name,
+        **routes,
+        "http_filters": [*filters, router],
+    }
+    chain = {"filters": [{"name": "http", "typed_config": manager}]}
+    return {"name": name, "address": socket_address(*at), "filter_chains": [chain]}
+
+
+def fixed_cluster(name: str, kind: str, places: Sequence[Address]) -> dict[str, Any]:
+    """Return a cluster with these addresses."""
+    endpoints = [{"endpoint": {"address": socket_address(*each)}} for each in places]
+    return {
+        "name": name,
+        "type": kind,
+        "connect_timeout": "1s",
+        "load_assignment": {"cluster_name": name, "endpoints": [{"lb_endpoints": endpoints}]},
+    }
+
+
+def socket_address(host: str, port: int) -> Mapping[str, Any]:
+    """Return an address as Envoy writes it."""
+    return {"socket_address": {"address": host, "port_value": port}}

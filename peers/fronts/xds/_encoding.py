@@ -1,0 +1,46 @@
+"""The types of xDS resources, and their bytes."""
+
+from collections.abc import Mapping
+from hashlib import blake2b
+from typing import Any, Final, NamedTuple
+
+from envoy.config.cluster.v3.cluster_pb2 import Cluster
+from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
+from envoy.config.listener.v3.listener_pb2 import Listener
+from envoy.config.route.v3.route_pb2 import RouteConfiguration
+from google.protobuf.any_pb2 import Any as Packed
+from google.protobuf.json_format import ParseDict
+
+TYPE: Final = "type.googleapis.com/"
+LISTENER, ROUTE, CLUSTER, ENDPOINTS = (
+    TYPE + each.DESCRIPTOR.full_name
+    for each in (Listener, RouteConfiguration, Cluster, ClusterLoadAssignment)
+)
+FROM_STREAM: Final = {"ads": {}, "resourceApiVersion": "V3"}
+
+
+class Resource(NamedTuple):
+    """One resource."""
+
+    version: str
+    """Differs after each change of the content, and is equal at all peers."""
+    packed: Packed
+    size: int
+    """In bytes."""
+
+
+def pack(message: Any) -> Resource:
+    """Return a message as a resource."""
+    kind = TYPE + message.DESCRIPTOR.full_name
+    return wrap(kind, message.SerializeToString(deterministic=True))
+
+
+def wrap(kind: str, value: bytes) -> Resource:
+    """Return the bytes of a message as a resource."""
+    version = blake2b(value, digest_size=8).hexdigest()
+    return Resource(version, Packed(type_url=kind, value=value), len(value))
+
+
+def encode(document: Mapping[str, Any], message: Any) -> bytes:
+    """Return the bytes of a message that is given in the form of JSON."""
+    return bytes(ParseDict(dict(document), message).SerializeToString(deterministic=True))

@@ -1,0 +1,44 @@
+"""Endpoints: the instances of a cluster, in the order in which a client takes them."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
+
+from gossamer.peers.model import Canary, Instance
+
+from ._requests import CANARY
+
+_HEALTHY = 1
+
+
+def assign(name: str, usable: Sequence[Instance], zone: str, canary: Canary | None = None) -> Any:
+    """Return the endpoints of a cluster: those in the zone of the client first.
+
+    If there is a canary, the instances of the other version come after those of the cluster's own.
+    Behind all others come instances whose peers do not answer, since they may be gone.
+    """
+    is_canary = name.endswith(CANARY)
+    groups: dict[tuple[bool, bool, bool], dict[str, list[Instance]]] = {}
+    for each in usable:
+        is_other = canary is not None and canary.has(each) is not is_canary
+        group = not each.verified, is_other, zone not in {"", each.zone}
+        groups.setdefault(group, {}).setdefault(each.zone or "", []).append(each)
+    assignment = ClusterLoadAssignment(cluster_name=name)
+    # Clients refuse priorities with a gap.
+    for priority, (_, by_zone) in enumerate(sorted(groups.items())):
+        for where, instances in sorted(by_zone.items()):
+            _add_locality(assignment, priority, where, instances)
+    return assignment
+
+
+def _add_locality(assignment: Any, priority: int, zone: str, instances: Sequence[Instance]) -> None:
+    locality = assignment.endpoints.add(priority=priority)
+    locality.locality.zone = zone
+    # Without a weight, gRPC ignores the whole locality.
+    locality.load_balancing_weight.value = sum(max(each.weight, 1) for each in instances)
+    for each in instances:
+        endpoint = locality.lb_endpoints.add(health_status=_HEALTHY)
+        endpoint.load_balancing_weight.value = max(each.weight, 1)
+        address = endpoint.endpoint.address.socket_address
+        address.address, address.port_value = each.ip, each.port

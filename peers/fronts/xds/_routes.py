@@ -1,0 +1,181 @@
+"""Routes: which cluster gets a request, and when it is repeated.
+
+Routes are copies of models, since `ParseDict` takes 0.4 ms for one.
+"""
+
+import json
+from collections.abc import Sequence
+from functools import cache, lru_cache
+from typing import Any, Final
+
+from envoy.config.listener.v3.listener_pb2 import Listener
+from envoy.config.route.v3.route_pb2 import RouteConfiguration
+from envoy.extensions.filters.http.router.v3.router_pb2 import Router
+from envoy.extensions.filters.network.http_connection_manager.v3 import (
+    http_connection_manager_pb2 as connections,
+)
+from envoy.extensions.retry.host.previous_hosts.v3.previous_hosts_pb2 import PreviousHostsPredicate
+from envoy.extensions.retry.priority.previous_priorities.v3.previous_priorities_config_pb2 import (
+    PreviousPrioritiesConfig,
+)
+from google.protobuf.json_format import MessageToDict, ParseDict
+
+from gossamer.peers.model import Traffic, split_name
+
+from ._encoding import (
+    FROM_STREAM,
+    TYPE,
+    encode,
+)
+from ._requests import CANARY
+
+_ROUTER, _HOSTS, _PRIORITIES = (
+    TYPE + each.DESCRIPTOR.full_name
+    for each in (Router, PreviousHostsPredicate, PreviousPrioritiesConfig)
+)
+ALL_SERVICES: Final = "gossamer"
+"""The name of the route that leads to all services."""
+OTHERS: Final = "gossamer/others"
+"""The cluster of Envoy's own configuration for hosts that are no services."""
+
+NO_RULES: Final = Traffic()
+# The sum of the weights of both clusters: shares may have two decimal places.
+_ALL: Final = 10_000
+# Models that are kept, each for one set of rules.
+_MODELS = 256
+# Stands for the name of a service in a model; no name has such a character.
+_ANY: Final = "\x01"
+_NEVER_ARRIVED: Final = "connect-failure,refused-stream,retriable-headers"
+# The Envoy beside an instance answers with this header if its program does not: see
+# `cli/envoy/inbound.py`.
+_SILENT: Final = "x-gossamer-silent"
+# A request with this header has come through an Envoy that looked for its host elsewhere.
+_PASSED: Final = "x-gossamer-passed"
+_RETRIES: Final = 3
+_RETRY_POLICY: Final = {
+    "retryHostPredicate": [{"name": "others", "typedConfig": {"@type": _HOSTS}}],
+    "hostSelectionRetryMaxAttempts": 5,
+}
+
+
+def listener_for_grpc(name: str, route: str) -> Any:
+    """Return a listener, which only names a route."""
+    manager = connections.HttpConnectionManager.FromString(_manager())
+    manager.rds.route_config_name = route
+    listener = Listener(name=name)
+    listener.api_listener.api_listener.Pack(manager, deterministic=True)
+    return listener
+
+
+@cache
+def _manager() -> bytes:
+    document = {
+        "rds": {"configSource": FROM_STREAM},
+        "httpFilters": [{"name": "router", "typedConfig": {"@type": _ROUTER}}],
+    }
+    return encode(document, connections.HttpConnectionManager())
+
+
+def domains_of(service: str) -> list[str]:
+    """Return the values of `Host` that mean a service."""
+    _, host = split_name(service)
+    return [host, f"{host}:*"]
+
+
+def route_from(model: bytes, service: str, name: str, domains: Sequence[str]) -> Any:
+    """Return a route with one host, which leads to a service."""
+    found = RouteConfiguration.FromString(model)
+    host = found.virtual_hosts[0]
+    host.name = name
+    host.domains.extend(domains)
+    for each in host.routes:
+        action = each.route
+        if action.cluster:
+            action.cluster = service
+        else:
+            for cluster in action.weighted_clusters.clusters:
+                cluster.name = cluster.name.replace(_ANY, service)
+    return found
+
+
+@lru_cache(_MODELS)
+def routes_of_grpc(rules: Traffic) -> bytes:
+    """Return the model of a service's route for gRPC."""
+    # gRPC ignores the time-out of a route. It knows another one, which ends calls up to two seconds
+    # too early: https://github.com/grpc/grpc/issues/40633
+    return encode({"virtualHosts": [{"routes": [_lead("", _ANY, rules)]}]}, RouteConfiguration())
+
+
+@lru_cache(_MODELS)
+def routes_of_envoy(rules: Traffic) -> bytes:
+    """Return the model of a service's route for Envoy."""
+    return encode({"virtualHosts": [{"routes": _repeating(_ANY, rules)}]}, RouteConfiguration())
+
+
+@lru_cache(_MODELS)
+def routes_as_json(rules: Traffic) -> Sequence[str]:
+    """Return the parts between which the name of the service belongs."""
+    host = RouteConfiguration.FromString(routes_of_envoy(rules)).virtual_hosts[0]
+    text = json.dumps(MessageToDict(host)["routes"], separators=(",", ":"))
+    return text.split(json.dumps(_ANY)[1:-1])
+
+
+@cache
+def route_to_others() -> Any:
+    """Return the route to hosts that are no services: programs may send all to the proxy."""
+    host = {"name": OTHERS, "domains": ["*"], "routes": _lead_elsewhere()}
+    return ParseDict({"virtualHosts": [host]}, RouteConfiguration())
+
+
+def _lead(prefix: str, cluster: str, rules: Traffic = NO_RULES) -> dict[str, Any]:
+    share = 0 if rules.canary is None else round(rules.canary.percent / 100 * _ALL)
+    weights = {cluster: _ALL - share, f"{cluster}{CANARY}": share}
+    clusters = [{"name": name, "weight": weight} for name, weight in weights.items() if weight]
+    target = {"weightedClusters": {"clusters": clusters}} if share else {"cluster": cluster}
+    return {
+        "match": {"prefix": prefix},
+        "route": {**target, "timeout": f"{rules.timeout or 0:.3f}s"},
+    }
+
+
+def _lead_elsewhere() -> list[dict[str, Any]]:
+    """Return the routes to hosts that are no services.
+
+    A request for the address of Envoy itself would come back again and again.
+    """
+    again = {"prefix": "/", "headers": [{"name": _PASSED, "presentMatch": True}]}
+    text = "Call a service by its name, as in 'Host: orders'.\n"
+    refusal = {"match": again, "directResponse": {"status": 404, "body": {"inlineString": text}}}
+    mark = {"header": {"key": _PASSED, "value": "1"}}
+    return [refusal, {**_lead("/", OTHERS), "requestHeadersToAdd": [mark]}]
+
+
+def _repeating(cluster: str, rules: Traffic) -> list[dict[str, Any]]:
+    """Return the routes to a service, with retries at other instances.
+
+    A request that may have been carried out is repeated only if it changes nothing.
+    """
+    reading, any_other = _lead("/", cluster, rules), _lead("/", cluster, rules)
+    reading["match"]["headers"] = [
+        {"name": ":method", "stringMatch": {"safeRegex": {"regex": "GET|HEAD|OPTIONS|TRACE"}}}
+    ]
+    retries = _RETRIES if rules.retries is None else rules.retries
+    if retries:
+        # The second retry leaves the zone: all its instances may have failed.
+        leaves = {"@type": _PRIORITIES, "updateFrequency": min(retries, 2)}
+        policy = {
+            **_RETRY_POLICY,
+            "numRetries": retries,
+            "retryPriority": {"name": "other zones", "typedConfig": leaves},
+        }
+        reading["route"]["retryPolicy"] = {
+            **policy,
+            "retryOn": f"{_NEVER_ARRIVED},reset",
+            "retriableHeaders": [{"name": _SILENT, "presentMatch": True}],
+        }
+        any_other["route"]["retryPolicy"] = {
+            **policy,
+            "retryOn": _NEVER_ARRIVED,
+            "retriableHeaders": [{"name": _SILENT, "stringMatch": {"exact": "unreached"}}],
+        }
+    return [reading, any_other]

@@ -1,11 +1,28 @@
-"""Clusters: how a client connects to the instances of a service."""
+"""Clusters: how a client connects to the instances of a service.
 
+A cluster depends on the features of its client, never on the instances: else an endpoint could
+arrive before the settings that it needs. Each endpoint chooses its transport by its metadata.
+A bootstrap lists its features in its node, as `"metadata": {"features": ["http2"]}`.
+"""
+
+import sys
+from collections.abc import Mapping
 from functools import cache
-from typing import Final
+from typing import Any, Final
 
 from envoy.config.cluster.v3.cluster_pb2 import Cluster
+from envoy.extensions.transport_sockets.tls.v3.tls_pb2 import UpstreamTlsContext
+from envoy.extensions.upstreams.http.v3.http_protocol_options_pb2 import HttpProtocolOptions
 
-from ._encoding import FROM_STREAM, encode
+from ._encoding import FROM_STREAM, TYPE, encode
+
+ENVOY: Final = "envoy"
+"""The feature of each Envoy, whatever its bootstrap. gRPC refuses a cluster with transports."""
+HTTP2: Final = "http2"
+"""The feature of a bootstrap that routes only gRPC as HTTP/2, and all else as HTTP/1.1."""
+_FEATURES: Final = frozenset({HTTP2})
+TRANSPORT: Final = "envoy.transport_socket_match"
+"""The key in the metadata of an endpoint that a cluster's transports are matched against."""
 
 # The budget of retries is that of `gossamer.balance`: a fifth of the calls. The retries that are
 # always allowed cover the death of one of a few instances.
@@ -15,12 +32,22 @@ _THRESHOLDS: Final = {
     "maxRequests": 10_000,
     "retryBudget": {"budgetPercent": {"value": 20.0}, "minRetryConcurrency": 100},
 }
+# Linux has TCP_USER_TIMEOUT. Without it, a request to a dead host is sent again for 15 minutes.
+_GIVE_UP: Final = {"level": 6, "name": 18, "intValue": 10_000, "state": "STATE_PREBIND"}
+
+
+def read_features(node: Any) -> frozenset[str]:
+    """Return the features of a client that this release knows."""
+    listed = node.metadata.fields.get("features")
+    found = () if listed is None else (each.string_value for each in listed.list_value.values)
+    known = _FEATURES.intersection(found)
+    return known | {ENVOY} if node.user_agent_name == ENVOY else known
 
 
 @cache
-def cluster_fields() -> bytes:
+def cluster_fields(features: frozenset[str]) -> bytes:
     """Return all fields of a cluster but its name."""
-    document = {
+    document: dict[str, Any] = {
         "type": "EDS",
         "edsClusterConfig": {"edsConfig": FROM_STREAM},
         "connectTimeout": "5s",
@@ -40,4 +67,43 @@ def cluster_fields() -> bytes:
         "commonLbConfig": {"updateMergeWindow": "0s"},
         "circuitBreakers": {"thresholds": [_THRESHOLDS]},
     }
+    if ENVOY in features:
+        document["transportSocketMatches"] = _transports()
+        document["typedExtensionProtocolOptions"] = _protocols(features)
+        # A silent stream has nothing to send again, so only probes show that its host is dead.
+        probes = {"keepaliveTime": 4, "keepaliveInterval": 2, "keepaliveProbes": 3}
+        document["upstreamConnectionOptions"] = {"tcpKeepalive": probes}
+        if sys.platform == "linux":
+            document["upstreamBindConfig"] = {"socketOptions": [_GIVE_UP]}
     return encode(document, Cluster())
+
+
+def _transports() -> list[Mapping[str, Any]]:
+    """Return the transports; an endpoint takes the first that matches, or else plain TCP."""
+    # No authority is known for the certificate of a program, so it is not checked. Without ALPN
+    # here, Envoy offers the protocol that it is going to speak.
+    context = {
+        "@type": TYPE + UpstreamTlsContext.DESCRIPTOR.full_name,
+        "commonTlsContext": {"tlsParams": {"tlsMaximumProtocolVersion": "TLSv1_3"}},
+        "autoHostSni": True,
+        # Envoy would offer the session of one instance to another.
+        "maxSessionKeys": 0,
+    }
+    https = {"name": "tls", "typedConfig": context}
+    return [{"name": "https", "match": {"https": True}, "transportSocket": https}]
+
+
+def _protocols(features: frozenset[str]) -> Mapping[str, Any]:
+    """Return how Envoy speaks HTTP to instances; `cli/envoy/http.py` has the same limits."""
+    name = HttpProtocolOptions.DESCRIPTOR.full_name
+    http1 = {"httpProtocolOptions": {"enableTrailers": True}}
+    both = {**http1, "http2ProtocolOptions": {}}
+    # Envoy closes an idle connection before the server does: a request that meets the server's
+    # close is lost, and a POST may not be repeated.
+    common = {"idleTimeout": "0.750s", "maxHeadersCount": 1000, "maxResponseHeadersKb": 256}
+    options: dict[str, Any] = {"@type": TYPE + name, "commonHttpProtocolOptions": common}
+    if HTTP2 in features:
+        options["useDownstreamProtocolConfig"] = both
+    else:
+        options["explicitHttpConfig"] = http1
+    return {name: options}

@@ -7,9 +7,11 @@ from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 
 from gossamer.peers.model import Canary, Instance
 
+from ._clusters import TRANSPORT
 from ._requests import CANARY
 
 _HEALTHY = 1
+_WITH_TLS = frozenset({"https", "wss", "grpcs"})
 
 
 def assign(name: str, usable: Sequence[Instance], zone: str, canary: Canary | None = None) -> Any:
@@ -42,3 +44,12 @@ def _add_locality(assignment: Any, priority: int, zone: str, instances: Sequence
         endpoint.load_balancing_weight.value = max(each.weight, 1)
         address = endpoint.endpoint.address.socket_address
         address.address, address.port_value = each.ip, each.port
+        _choose_transport(endpoint, each)
+
+
+def _choose_transport(endpoint: Any, instance: Instance) -> None:
+    """Add the metadata that the transports of the cluster match."""
+    if instance.scheme in _WITH_TLS:
+        endpoint.metadata.filter_metadata[TRANSPORT]["https"] = True
+        if instance.address != instance.ip:
+            endpoint.endpoint.hostname = instance.address  # for SNI

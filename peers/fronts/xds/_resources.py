@@ -61,6 +61,8 @@ class ClientLocality(NamedTuple):
     zone: str = ""
     namespace: str = ""
     """That of its plain names; Envoy finds the services of this namespace alone."""
+    features: frozenset[str] = frozenset()
+    """What its bootstrap can do: see `read_features`."""
 
 
 class Listing:
@@ -235,7 +237,9 @@ class Resources:
     def get(self, kind: str, name: str, place: ClientLocality) -> Resource:
         """Return a resource of one service, for a client at a place."""
         if kind == CLUSTER:
-            return wrap(kind, Cluster(name=name).SerializeToString() + cluster_fields())
+            return wrap(
+                kind, Cluster(name=name).SerializeToString() + cluster_fields(place.features)
+            )
         service = service_of(name, place.namespace)
         if kind == ENDPOINTS:
             return self._get_endpoints(name, service, place.zone)

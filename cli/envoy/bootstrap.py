@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from gossamer.cli.envoy.control_plane import ClientTls, cluster_of_peers
+from gossamer.cli.envoy.http2_callers import FEATURE, INTERNAL_LISTENERS
 from gossamer.cli.envoy.inbound import inbound_section
 from gossamer.cli.envoy.outbound import outbound_section
 from gossamer.cli.envoy.parts import (
@@ -30,6 +31,7 @@ def configure_envoy(
     admin: Address | None,
     *,
     inbound: tuple[Address, int] | None = None,
+    scheme: str | None = None,
     token: str | None = None,
     tls: ClientTls | None = None,
 ) -> Mapping[str, Any]:
@@ -39,14 +41,17 @@ def configure_envoy(
     """
     sections = [Section(clusters=[cluster_of_peers(peers, tls)]), outbound_section(outbound)]
     if inbound is not None:
-        sections.append(inbound_section(*inbound))
+        sections.append(inbound_section(*inbound, scheme))
     listeners = [each for section in sections for each in section.listeners]
     clusters = [each for section in sections for each in section.clusters]
     service: dict[str, Any] = {"envoy_grpc": {"cluster_name": PEERS}}
     if token is not None:
         service["initial_metadata"] = [{"key": "authorization", "value": f"Bearer {token}"}]
+    metadata = node.get("metadata", {})
+    features = [*metadata.get("features", ()), FEATURE]
     found = {
-        "node": node,
+        "node": {**node, "metadata": {**metadata, "features": features}},
+        "bootstrap_extensions": [INTERNAL_LISTENERS],
         "dynamic_resources": {
             "ads_config": {
                 "api_type": "DELTA_GRPC",

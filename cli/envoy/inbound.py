@@ -1,35 +1,71 @@
-"""How Envoy receives the calls for the program beside it."""
+"""How Envoy receives the calls for the program beside it.
+
+The program gets gRPC as HTTP/2, and all else as HTTP/1.1, unless its scheme says otherwise.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
+from gossamer.cli.envoy.http_options import cluster_options, manager_options
 from gossamer.cli.envoy.parts import (
+    EXTENSIONS,
     PROGRAM,
     Address,
     Section,
     fixed_cluster,
     http_listener,
+    routes_by_version,
 )
+from gossamer.cli.envoy.silent_mark import MARK, marks
+
+WITHOUT_TLS: Final = {"https": "http", "wss": "ws", "grpcs": "grpc"}
+"""The schemes of programs that speak TLS, each with the scheme of their inbound port."""
+_ONLY_HTTP2: Final = frozenset({"h2c", "grpc", "grpcs"})
+_CALLER: Final = "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"
 
 
-def inbound_section(at: Address, port: int) -> Section:
-    """Return the listener for calls to the program at a port of this host, and its cluster."""
-    route = {"match": {"prefix": "/"}, "route": {"cluster": PROGRAM, "timeout": "0s"}}
-    host = {"name": "program", "domains": ["*"], "routes": [route]}
-    marks = [_silent("UF", "unreached"), _silent("UC", "broken")]
+def inbound_section(at: Address, port: int, scheme: str | None = None) -> Section:
+    """Return the listener for calls to the program at a port of this host, and its clusters."""
+    usual, for_grpc = PROGRAM, f"{PROGRAM}//grpc"
+    host = {"name": "program", "domains": ["*"], "routes": routes_by_version(usual, for_grpc)}
+    table = {"name": "inbound", "virtual_hosts": [host], "response_headers_to_remove": [MARK]}
     routes = {
-        "route_config": {"name": "inbound", "virtual_hosts": [host]},
-        "local_reply_config": {"mappers": marks},
+        **manager_options(default_host="localhost"),
+        "route_config": {**table, **_name_the_caller()},
+        "local_reply_config": {"mappers": marks()},
     }
-    program = fixed_cluster(PROGRAM, "STATIC", [("127.0.0.1", port)])
-    return Section([http_listener("inbound", at, routes)], [program])
+    clusters = [
+        _program(usual, port, scheme, http2=scheme in _ONLY_HTTP2),
+        _program(for_grpc, port, scheme, http2=True),
+    ]
+    return Section([http_listener("inbound", at, routes)], clusters)
 
 
-def _silent(flag: str, value: str) -> Mapping[str, Any]:
-    """Mark the answer that Envoy gives for a program, so that the caller's Envoy tries another."""
+def _name_the_caller() -> Mapping[str, Any]:
+    """Return the changes by which each header with the caller's address has the true one."""
+    headers = {
+        "x-original-forwarded-for": "%REQ(x-forwarded-for)%",
+        "x-forwarded-for": _CALLER,
+        "x-real-ip": _CALLER,
+    }
     return {
-        "filter": {"response_flag_filter": {"flags": [flag]}},
-        "headers_to_add": [{"header": {"key": "x-gossamer-silent", "value": value}}],
+        "request_headers_to_remove": ["forwarded", "x-envoy-external-address"],
+        "request_headers_to_add": [
+            {"header": {"key": key, "value": value}, "append_action": "OVERWRITE_IF_EXISTS_OR_ADD"}
+            for key, value in headers.items()
+        ],
     }
+
+
+def _program(name: str, port: int, scheme: str | None, *, http2: bool) -> Mapping[str, Any]:
+    found = fixed_cluster(name, "STATIC", [("127.0.0.1", port)]) | cluster_options(http2=http2)
+    if scheme in WITHOUT_TLS:
+        # The connection stays on this host, so the certificate is not checked.
+        context = {
+            "@type": f"{EXTENSIONS}.transport_sockets.tls.v3.UpstreamTlsContext",
+            "common_tls_context": {"tls_params": {"tls_maximum_protocol_version": "TLSv1_3"}},
+        }
+        found["transport_socket"] = {"name": "tls", "typed_config": context}
+    return found

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from gossamer.cli.envoy.http2_callers import accept_http2
+from gossamer.cli.envoy.http_options import cluster_options
 from gossamer.cli.envoy.parts import (
     EXTENSIONS,
     FROM_PEERS,
@@ -13,18 +15,24 @@ from gossamer.cli.envoy.parts import (
     Section,
     http_listener,
 )
+from gossamer.cli.envoy.silent_mark import distrust_mark, hide_mark
 
 
 def outbound_section(at: Address) -> Section:
     """Return the listener for the calls of programs, and the cluster for outside hosts."""
+    # Envoy wants settings for TLS beside our limits, but this cluster speaks none.
+    plain = {**_dns("clusters", "ClusterConfig"), "allow_insecure_cluster_options": True}
     others = {
         "name": OTHERS,
         "lb_policy": "CLUSTER_PROVIDED",
-        "cluster_type": {"name": "others", "typed_config": _dns("clusters", "ClusterConfig")},
+        "cluster_type": {"name": "others", "typed_config": plain},
+        **cluster_options(),
     }
     rds = {"route_config_name": "gossamer", "config_source": FROM_PEERS}
     filters = [{"name": "others", "typed_config": _dns("filters.http", "FilterConfig")}]
-    return Section([http_listener("outbound", at, {"rds": rds}, filters)], [others])
+    listener = http_listener("outbound", at, {"rds": rds}, [hide_mark(), *filters], distrust_mark())
+    listeners, clusters = accept_http2(listener)
+    return Section(listeners, [others, *clusters])
 
 
 def _dns(folder: str, kind: str) -> Mapping[str, Any]:

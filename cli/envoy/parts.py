@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from gossamer.cli.envoy.http_options import manager_options, probes_of_callers
+
 EXTENSIONS = "type.googleapis.com/envoy.extensions"
 # Peers leave out services with these full names.
 PEERS, OTHERS, PROGRAM = "gossamer/peers", "gossamer/others", "gossamer/program"
@@ -21,21 +23,40 @@ class Section(NamedTuple):
 
 
 def http_listener(
-    name: str, at: Address, routes: Mapping[str, Any], filters: Sequence[Mapping[str, Any]] = ()
+    name: str,
+    at: Address,
+    routes: Mapping[str, Any],
+    filters: Sequence[Mapping[str, Any]] = (),
+    upstream_filters: Sequence[Mapping[str, Any]] = (),
 ) -> Mapping[str, Any]:
     """Return a listener for HTTP."""
+    kind = f"{EXTENSIONS}.filters.http.router.v3.Router"
     router = {
         "name": "router",
-        "typed_config": {"@type": f"{EXTENSIONS}.filters.http.router.v3.Router"},
+        "typed_config": {"@type": kind, "upstream_http_filters": upstream_filters},
     }
     manager = {
         "@type": f"{EXTENSIONS}.filters.network.http_connection_manager.v3.HttpConnectionManager",
         "stat_prefix": name,
+        **manager_options(),
         **routes,
         "http_filters": [*filters, router],
     }
     chain = {"filters": [{"name": "http", "typed_config": manager}]}
-    return {"name": name, "address": socket_address(*at), "filter_chains": [chain]}
+    return {
+        "name": name,
+        "address": socket_address(*at),
+        "socket_options": probes_of_callers(),
+        "filter_chains": [chain],
+    }
+
+
+def routes_by_version(http1: str, http2: str) -> list[Mapping[str, Any]]:
+    """Return the routes that lead gRPC to the cluster with HTTP/2, and all else to the other."""
+    return [
+        {"match": {"prefix": "/", "grpc": {}}, "route": {"cluster": http2, "timeout": "0s"}},
+        {"match": {"prefix": "/"}, "route": {"cluster": http1, "timeout": "0s"}},
+    ]
 
 
 def fixed_cluster(name: str, kind: str, places: Sequence[Address]) -> dict[str, Any]:

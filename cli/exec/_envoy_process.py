@@ -20,6 +20,7 @@ from gossamer.cli.common.failures import CannotStart, CommandNotFound, UserError
 from gossamer.cli.common.output import note
 from gossamer.cli.envoy.bootstrap import configure_envoy, describe_node
 from gossamer.cli.envoy.control_plane import ClientTls
+from gossamer.cli.envoy.inbound import WITHOUT_TLS
 from gossamer.cli.envoy.parts import Address
 from gossamer.peers import HttpCheck, Peer, TcpCheck
 from gossamer.peers.model import format_address, is_wildcard
@@ -46,6 +47,8 @@ class ProxySpec:
     """Where the command finds all other services."""
     port: int
     """The command's own port."""
+    scheme: str | None = None
+    """What the command speaks at this port."""
     access: Credentials = field(default=Credentials(), repr=False)
     """What Envoy shows to the peer, if that has tokens or TLS."""
 
@@ -86,9 +89,11 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
         spec.outbound,
         None,
         inbound=(inbound, spec.port),
+        scheme=spec.scheme,
         token=spec.access.token,
         tls=_tls(peer, spec.access),
     )
+    _warn_of_open_port(inbound)
     with TemporaryDirectory(prefix="gossamer-") as folder:
         file = Path(folder) / "envoy.json"
         file.write_text(json.dumps(document))
@@ -97,6 +102,16 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
             await _wait_for(spec.outbound, peer)
             yield inbound
             nursery.cancel_scope.cancel()
+
+
+def _warn_of_open_port(inbound: Address) -> None:
+    """A program that listens only on loopback may trust all its callers."""
+    is_local = inbound[0] == "::1" or inbound[0].startswith("127.")
+    note(
+        f"Warning: without TLS, the inbound port {format_address(inbound)} opens the program to"
+        f" {'all users of this machine' if is_local else 'the network'}, in plain text. Its calls"
+        " come from 127.0.0.1; the header X-Forwarded-For of HTTP has the true caller."
+    )
 
 
 def _tls(peer: Peer, access: Credentials) -> ClientTls | None:
@@ -186,6 +201,8 @@ def through(spec: CommandSpec, inbound: Address) -> CommandSpec:
     assert spec.proxy is not None, "the command has no proxy"
     host, port = inbound
     fields = {**spec.fields, "port": port}
+    if spec.proxy.scheme in WITHOUT_TLS:
+        fields["scheme"] = WITHOUT_TLS[spec.proxy.scheme]
     if not is_wildcard(host):
         fields.setdefault("address", host)
     found = spec.check.get("check")

@@ -69,6 +69,7 @@ def sidecar(
         # Two Envoys could share a port, and each would get calls of the other's command.
         outbound=(host, find_port(host, port, "--outbound")),
         port=given["port"],
+        scheme=given["scheme"] and given["scheme"].lower(),
         access=read_credentials(given),
     )
     code: int = ctx.invoke(exec_command, **given, http=None, proxy=proxy)

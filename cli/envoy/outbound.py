@@ -29,10 +29,23 @@ def outbound_section(at: Address) -> Section:
         **cluster_options(),
     }
     rds = {"route_config_name": "gossamer", "config_source": FROM_PEERS}
+    routes = {"rds": rds, "local_reply_config": {"mappers": [_service_down()]}}
     filters = [{"name": "others", "typed_config": _dns("filters.http", "FilterConfig")}]
-    listener = http_listener("outbound", at, {"rds": rds}, [hide_mark(), *filters], distrust_mark())
+    listener = http_listener("outbound", at, routes, [hide_mark(), *filters], distrust_mark())
     listeners, clusters = accept_http2(listener)
     return Section(listeners, [others, *clusters])
+
+
+def _service_down() -> Mapping[str, Any]:
+    """Return the answer for a service whose instances are all down; peers have the same."""
+    # The route to outside hosts adds this header.
+    outside = {"name": "x-gossamer-passed", "present_match": False}
+    filters = [{"response_flag_filter": {"flags": ["UH"]}}, {"header_filter": {"header": outside}}]
+    return {
+        "filter": {"and_filter": {"filters": filters}},
+        "body": {"inline_string": "no healthy upstream: this service has no instance that is UP"},
+        "headers_to_add": [{"header": {"key": "x-gossamer-error", "value": "service-down"}}],
+    }
 
 
 def _dns(folder: str, kind: str) -> Mapping[str, Any]:

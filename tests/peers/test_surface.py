@@ -16,6 +16,7 @@ OF_FRONTS = {
     "each_member",
     "own",
     "ended",
+    "emptied",
     "securing",
     "set_maintenance",
     "each_service",

@@ -16,7 +16,6 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set as AbstractSet
 from typing import NamedTuple
 
-import trio
 from envoy.config.cluster.v3.cluster_pb2 import Cluster
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 from envoy.config.route.v3.route_pb2 import RouteConfiguration
@@ -26,7 +25,7 @@ from gossamer.peers.model import Instance, Lookup, Traffic, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 
 from ._clusters import cluster_fields
-from ._conflicts import as_host, can_be_cluster, one_per_address, rank, report, why_no_host
+from ._conflicts import one_per_address, report
 from ._encoding import (
     CLUSTER,
     ENDPOINTS,
@@ -37,21 +36,21 @@ from ._encoding import (
     wrap,
 )
 from ._endpoints import assign
+from ._listings import Listing, Listings
 from ._pacing import TimeBudget
 from ._requests import CANARY, cluster_for_grpc, service_of
 from ._routes import (
     ALL_SERVICES,
     NO_RULES,
-    domains_of,
+    host_as_json,
     listener_for_grpc,
     route_from,
+    route_to,
     route_to_others,
-    routes_as_json,
-    routes_of_envoy,
     routes_of_grpc,
 )
 
-# Answers that are kept, each for one service or namespace.
+# Answers that are kept, each for one service.
 _KEPT = 16_384
 
 
@@ -63,26 +62,6 @@ class ClientLocality(NamedTuple):
     """That of its plain names; Envoy finds the services of this namespace alone."""
     features: frozenset[str] = frozenset()
     """What its bootstrap can do: see `read_features`."""
-
-
-class Listing:
-    """The services of a namespace, for clients that ask for all."""
-
-    def __init__(self) -> None:
-        self.clusters: dict[str, None] = {}
-        self.hosts: dict[str, Traffic] = {}
-        """The services in the route."""
-        self.left_out: dict[str, str] = {}
-        self.rivals: set[str] = set()
-        """The services that have the host of another one; their instances decide."""
-        self.route: Resource | None = None
-        self.building = trio.Lock()
-
-    def equals(self, other: "Listing") -> bool:
-        """Whether it has the same services and rules."""
-        return (self.clusters, self.hosts, self.left_out) == (
-            other.clusters, other.hosts, other.left_out,
-        )  # fmt: skip
 
 
 class _Endpoints(NamedTuple):
@@ -105,91 +84,19 @@ class Resources:
         catalog: Catalog,
         keys: KeyValueAccess,
         counts: Counter[str],
-        relisted: Callable[[str], None] = lambda _: None,
+        relisted: Callable[[str], None] | None = None,
     ) -> None:
         """`keys` have the traffic rules; `counts` gets the entries that are left out.
 
-        `relisted` is called with each namespace that gets another listing.
+        `relisted` is as for `Listings`.
         """
-        self._relisted = relisted
         self.pace = TimeBudget()
+        self.listings = Listings(catalog, keys, counts, self.pace, relisted)
+        self.listing, self.widen = self.listings.get, self.listings.widen
+        self.may_relist = self.listings.note
         self._catalog = catalog
-        self._keys = keys
         self._counts = counts
         self._endpoints = BoundedMap[str, _Endpoints](_KEPT)
-        # By namespace, each with the indices of the registry and the keys that it was made from.
-        self._listings = BoundedMap[str, tuple[tuple[int, int], Listing]](_KEPT)
-        self._listing = trio.Lock()
-
-    async def listing(self, namespace: str) -> Listing:
-        """Return the services of a namespace; the same object as long as they are the same."""
-        async with self._listing:
-            await self.pace.step()
-            indices = self._catalog.index(f"{namespace}/" if namespace else None), self._keys.index
-            made_at, kept = self._listings.get(namespace) or (None, Listing())
-            if made_at == indices:
-                return kept
-            services = [each.name for each in self._catalog.services(namespace)]
-            found = await self._list(services)
-            report(self._counts, found.left_out, kept.left_out)
-            if found.equals(kept):
-                found = kept
-            else:
-                self._relisted(namespace)
-            if services:
-                self._listings.keep(namespace, (indices, found))
-            else:
-                self._listings.pop(namespace, None)
-            return found
-
-    async def widen(self, listing: Listing, former: AbstractSet[str]) -> Listing:
-        """Return a listing with more clusters, which one client has from an earlier stream."""
-        if former <= listing.clusters.keys():
-            return listing
-        services = set()
-        for each in (*listing.clusters, *former):
-            await self.pace.step()
-            services.add(service_of(each))
-        found = await self._list(sorted(services))
-        canaries = (each for each in former if each.removesuffix(CANARY) in found.clusters)
-        found.clusters |= dict.fromkeys(sorted(canaries))
-        return found
-
-    async def _list(self, services: Sequence[str]) -> Listing:
-        found = Listing()
-        holders: dict[bytes, str] = {}
-        for service in services:
-            await self.pace.step()
-            rules = self._catalog.traffic(service)
-            # Routes of a user's own may lead to a cluster that this route leaves out.
-            if can_be_cluster(service):
-                found.clusters[service] = None
-                # The cluster stays when the canary has ended: clients may drop it before they have
-                # the new route.
-                if rules is not None:
-                    found.clusters[f"{service}{CANARY}"] = None
-            loser, why = service, why_no_host(service)
-            if why is None:
-                found.hosts[service] = NO_RULES if rules is None else rules
-                host = as_host(service)
-                if (other := holders.setdefault(host, service)) == service:
-                    continue
-                found.rivals |= {service, other}
-                holders[host], loser = sorted((service, other), key=self._rank)
-                why = f"Envoy cannot tell it from {holders[host]}"
-                del found.hosts[loser]
-            found.left_out[f"the route to the service {loser}"] = why
-        return found
-
-    def _rank(self, service: str) -> tuple[bool, float, str]:
-        return rank(service, self._catalog)
-
-    def may_relist(self, service: str) -> bool:
-        """Whether a change of a service's instances may change the listing of its namespace."""
-        kept = self._listings.get(split_name(service)[0])
-        if kept is None or service in kept[1].rivals:
-            return True
-        return self._catalog.knows(service) != (service in kept[1].clusters)
 
     async def route(self, listing: Listing) -> Resource:
         """Return the route that leads to all services of a listing."""
@@ -197,24 +104,25 @@ class Resources:
             if listing.route is None:
                 # Messages that follow each other are one message, with all their hosts.
                 parts = [RouteConfiguration(name=ALL_SERVICES).SerializeToString()]
-                for service, rules in listing.hosts.items():
+                for name in sorted(listing.hosts):
                     await self.pace.step()
-                    one = route_from(routes_of_envoy(rules), service, service, domains_of(service))
-                    parts.append(one.SerializeToString())
+                    parts.append(route_to(listing.hosts[name]).SerializeToString())
                 parts.append(route_to_others().SerializeToString(deterministic=True))
                 listing.route = wrap(ROUTE, b"".join(parts))
             return listing.route
 
     async def route_as_json(self, listing: Listing) -> str:
-        """Return the same route in JSON; `MessageToDict` would take seconds."""
-        hosts = []
-        for service, rules in listing.hosts.items():
-            await self.pace.step()
-            name, domains = json.dumps(service), json.dumps(domains_of(service))
-            routes = name[1:-1].join(routes_as_json(rules))
-            hosts.append(f'{{"name":{name},"domains":{domains},"routes":{routes}}}')
-        hosts.append(json.dumps(MessageToDict(route_to_others().virtual_hosts[0])))
-        return f'{{"@type":"{ROUTE}","name":"{ALL_SERVICES}","virtualHosts":[{",".join(hosts)}]}}'
+        """Return the same route in JSON."""
+        async with listing.building:
+            if listing.route_as_json is None:
+                hosts = []
+                for name in sorted(listing.hosts):
+                    await self.pace.step()
+                    hosts.append(host_as_json(listing.hosts[name]))
+                hosts.append(json.dumps(MessageToDict(route_to_others().virtual_hosts[0])))
+                head = f'"@type":"{ROUTE}","name":"{ALL_SERVICES}"'
+                listing.route_as_json = f'{{{head},"virtualHosts":[{",".join(hosts)}]}}'
+            return listing.route_as_json
 
     async def as_json(self, resource: Resource) -> str:
         """Return a resource of one service in JSON."""

@@ -6,7 +6,7 @@ Routes are copies of models, since `ParseDict` takes 0.4 ms for one.
 import json
 from collections.abc import Sequence
 from functools import cache, lru_cache
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from envoy.config.listener.v3.listener_pb2 import Listener
 from envoy.config.route.v3.route_pb2 import RouteConfiguration
@@ -22,6 +22,7 @@ from google.protobuf.json_format import MessageToDict, ParseDict
 
 from gossamer.peers.model import Traffic, split_name
 
+from ._conflicts import as_host
 from ._encoding import (
     FROM_STREAM,
     TYPE,
@@ -51,11 +52,50 @@ _NEVER_ARRIVED: Final = "connect-failure,refused-stream,retriable-headers"
 _SILENT: Final = "x-gossamer-silent"
 # A request with this header has come through an Envoy that looked for its host elsewhere.
 _PASSED: Final = "x-gossamer-passed"
+# Says why Envoy answers for a service; `cli/envoy/outbound.py` has the same answer for one whose
+# instances are all down. gRPC shows the text as its message.
+_ERROR: Final = "x-gossamer-error"
+_REFUSALS: Final = {
+    "service-down": "no healthy upstream: this service has no instance that is UP",
+    "unknown-service": "unknown service: none has this name in the namespace of the caller."
+    " Call an outside host by a name with a dot, or list it in no_proxy.",
+}
+# Without a dot, and neither `localhost` nor an IPv6 address: only a service has such a name.
+_PLAIN_NAME: Final = [
+    {"name": ":authority", "stringMatch": {"safeRegex": {"regex": regex}}, "invertMatch": invert}
+    for regex, invert in ((r"[^.\[]*", False), (r"(?i)localhost(:[0-9]+)?", True))
+]
 _RETRIES: Final = 3
 _RETRY_POLICY: Final = {
     "retryHostPredicate": [{"name": "others", "typedConfig": {"@type": _HOSTS}}],
     "hostSelectionRetryMaxAttempts": 5,
 }
+
+
+class Host(NamedTuple):
+    """A virtual host of Envoy's route."""
+
+    service: str
+    rules: Traffic | None
+    """None if the service has no instances, and so no cluster."""
+
+
+def host_name(service: str) -> str:
+    """Return the name of a virtual host as a resource; Envoy wants that of the route in front."""
+    return f"{ALL_SERVICES}/{as_host(service).decode()}"
+
+
+def route_to(host: Host) -> Any:
+    """Return a route with one virtual host."""
+    service = host.service
+    return route_from(_routes_of_envoy(host.rules), service, service, _domains_of(service))
+
+
+def host_as_json(host: Host) -> str:
+    """Return a virtual host in JSON; `MessageToDict` would take seconds for all."""
+    name, domains = json.dumps(host.service), json.dumps(_domains_of(host.service))
+    routes = name[1:-1].join(_routes_as_json(host.rules))
+    return f'{{"name":{name},"domains":{domains},"routes":{routes}}}'
 
 
 def listener_for_grpc(name: str, route: str) -> Any:
@@ -76,7 +116,7 @@ def _manager() -> bytes:
     return encode(document, connections.HttpConnectionManager())
 
 
-def domains_of(service: str) -> list[str]:
+def _domains_of(service: str) -> list[str]:
     """Return the values of `Host` that mean a service."""
     _, host = split_name(service)
     return [host, f"{host}:*"]
@@ -107,15 +147,16 @@ def routes_of_grpc(rules: Traffic) -> bytes:
 
 
 @lru_cache(_MODELS)
-def routes_of_envoy(rules: Traffic) -> bytes:
+def _routes_of_envoy(rules: Traffic | None) -> bytes:
     """Return the model of a service's route for Envoy."""
-    return encode({"virtualHosts": [{"routes": _repeating(_ANY, rules)}]}, RouteConfiguration())
+    routes = [_refuse("service-down")] if rules is None else _repeating(_ANY, rules)
+    return encode({"virtualHosts": [{"routes": routes}]}, RouteConfiguration())
 
 
 @lru_cache(_MODELS)
-def routes_as_json(rules: Traffic) -> Sequence[str]:
+def _routes_as_json(rules: Traffic | None) -> Sequence[str]:
     """Return the parts between which the name of the service belongs."""
-    host = RouteConfiguration.FromString(routes_of_envoy(rules)).virtual_hosts[0]
+    host = RouteConfiguration.FromString(_routes_of_envoy(rules)).virtual_hosts[0]
     text = json.dumps(MessageToDict(host)["routes"], separators=(",", ":"))
     return text.split(json.dumps(_ANY)[1:-1])
 
@@ -141,13 +182,23 @@ def _lead(prefix: str, cluster: str, rules: Traffic = NO_RULES) -> dict[str, Any
 def _lead_elsewhere() -> list[dict[str, Any]]:
     """Return the routes to hosts that are no services.
 
+    A name without a dot is never looked up: the search domains of DNS might lead to a stranger.
     A request for the address of Envoy itself would come back again and again.
     """
     again = {"prefix": "/", "headers": [{"name": _PASSED, "presentMatch": True}]}
     text = "Call a service by its name, as in 'Host: orders'.\n"
     refusal = {"match": again, "directResponse": {"status": 404, "body": {"inlineString": text}}}
     mark = {"header": {"key": _PASSED, "value": "1"}}
-    return [refusal, {**_lead("/", OTHERS), "requestHeadersToAdd": [mark]}]
+    unknown = _refuse("unknown-service", headers=_PLAIN_NAME)
+    return [unknown, refusal, {**_lead("/", OTHERS), "requestHeadersToAdd": [mark]}]
+
+
+def _refuse(error: str, **match: Any) -> dict[str, Any]:
+    return {
+        "match": {"prefix": "/", **match},
+        "directResponse": {"status": 503, "body": {"inlineString": _REFUSALS[error]}},
+        "responseHeadersToAdd": [{"header": {"key": _ERROR, "value": error}}],
+    }
 
 
 def _repeating(cluster: str, rules: Traffic) -> list[dict[str, Any]]:

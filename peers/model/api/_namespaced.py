@@ -104,6 +104,9 @@ class _NamespacedCatalog:
             for each in found
         )
 
+    def emptied(self) -> Sequence[str]:
+        return [split_name(each)[1] for each in self._catalog.emptied(self._namespace)]
+
     def ended(self) -> Sequence[tuple[float, Instance]]:
         return [(at, _show(each)) for at, each in self._catalog.ended(self._namespace)]
 

@@ -132,6 +132,7 @@ PEER: Operations = {
     "find": _asks(ANYONE, subject=Scope.SERVICE),
     "own": _asks(),
     "silence": _asks(ANYONE, subject=Scope.SERVICE),
+    "emptied": _asks(ANYONE, subject=Scope.NAMESPACE),
     "ended": _asks(ANYONE, subject=Scope.NAMESPACE),
     "services": _reads(ANYONE, subject=Scope.SEVERAL),
     "each_service": _reads(ANYONE, subject=Scope.SEVERAL),

@@ -173,6 +173,13 @@ class Reading(Protocol):
         """
         ...
 
+    def emptied(self, namespace: str | None = None) -> Sequence[str]:
+        """Return the services that have lost their last instance while this peer ran.
+
+        The peer remembers the latest 1,024 of all namespaces.
+        """
+        ...
+
     def services(self, namespace: str | None = None) -> Sequence[ServiceSummary]:
         """Return every service of a namespace that has an instance, by its full name.
 

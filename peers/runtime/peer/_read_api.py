@@ -145,6 +145,10 @@ class Lookups(Reading):
         found = self._registry.ended(self._life.now)
         return [each for each in found if split_name(each[1].service)[0] == (namespace or "")]
 
+    def emptied(self, namespace: str | None = None) -> Sequence[str]:
+        found = self._registry.finding.emptied()
+        return [each for each in found if split_name(each)[0] == (namespace or "")]
+
     def knows(self, service: str, *, namespace: str | None = None) -> bool:
         return self._registry.knows(full_name(service, namespace))
 

@@ -60,6 +60,10 @@ class InstanceFinder:
                 if found is not None:
                     yield found
 
+    def emptied(self) -> list[str]:
+        """Return the services whose last instance has gone, as far as they are remembered."""
+        return self._view.services.emptied()
+
     def was_removed(self, instance: Instance) -> bool:
         """Whether a permanent instance was deregistered after it had these values."""
         entry = self._view.entry(self._view.spelled((instance.service, instance.id)))

@@ -344,6 +344,10 @@ class LookupIndex:
             self.instances += len(service.shown) - instances
             self.unverified += service.unverified - unverified
 
+    def emptied(self) -> list[str]:
+        """Return the latest services that have lost their last instance."""
+        return list(self._emptied)
+
     def index_of(self, service: str) -> int:
         """Return the index of a service, even if it is unknown."""
         service = one_name(service)

@@ -58,10 +58,10 @@ def cluster_of_peers(peers: Sequence[Address], tls: ClientTls | None) -> Mapping
         "dns_lookup_family": "V4_PREFERRED",
         "typed_extension_protocol_options": {name: options},
     }
-    return found if tls is None else {**found, "transport_socket": _tls_socket(peers, tls)}
+    return found if tls is None else {**found, "transport_socket": tls_socket(peers, tls)}
 
 
-def _tls_socket(peers: Sequence[Address], tls: ClientTls) -> Mapping[str, Any]:
+def tls_socket(peers: Sequence[Address], tls: ClientTls, protocol: str = "h2") -> dict[str, Any]:
     """Return how Envoy speaks TLS; by itself, it would check neither authority nor name."""
     from gossamer.peers.model import numeric
 
@@ -75,7 +75,7 @@ def _tls_socket(peers: Sequence[Address], tls: ClientTls) -> Mapping[str, Any]:
             for host in dict.fromkeys(host for host, _ in peers)
         ]
     context: dict[str, Any] = {
-        "alpn_protocols": ["h2"],
+        "alpn_protocols": [protocol],
         "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
         "validation_context": trust,
     }

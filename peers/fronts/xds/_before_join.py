@@ -6,11 +6,12 @@ At the join its stream ends, and it begins a usual one. Nothing here comes from 
 """
 
 from functools import cache
-from typing import Any, Final
+from typing import Any
 
 import trio
 from envoy.config.route.v3.route_pb2 import RouteConfiguration
 from envoy.service.discovery.v3.discovery_pb2 import DeltaDiscoveryRequest, DeltaDiscoveryResponse
+from google.protobuf.json_format import MessageToDict
 
 from gossamer.peers.model import ALL_NAMESPACES
 from gossamer.peers.model.api import Catalog
@@ -18,35 +19,43 @@ from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import HttpError
 
 from ._encoding import CLUSTER, ROUTE, Resource, encode, wrap
-from ._requests import is_small, no_request, require_reading
-from ._routes import ALL_SERVICES, OTHERS, lead_elsewhere
+from ._requests import is_small, require_reading
+from ._routes import ALL_SERVICES, route_to_others
 from ._tunnels import PLAIN_NAME, TO_OTHERS
 
-_SIDECAR: Final = "x-gossamer-sidecar"
 # In seconds.
-_LOOK: Final = 0.05
+_LOOK, _FIRST_WITHIN = 0.05, 5.0
 
 
 async def serve_before_join(stream: GrpcStream, catalog: Catalog, *, has_changes: bool) -> None:
     """Serve a sidecar's Envoy until it or the wait ends; raises 503 then, and for other clients."""
     refusal = HttpError(503, "This peer has not joined its mesh yet; use another one.")
-    if not has_changes or _SIDECAR not in dict(stream.call.headers):
+    if not has_changes:
         raise refusal
-    require_reading(stream.call.identify(), (ALL_NAMESPACES,))
     answered: set[str] = set()
+    first_until = trio.current_time() + _FIRST_WITHIN
     while not catalog.condition().answers:
+        if not answered and trio.current_time() > first_until:
+            raise refusal
         with trio.move_on_after(_LOOK):
             if (message := await anext(stream, None)) is None:
                 return
             if not is_small(message):
-                raise no_request()
+                raise refusal
             request: Any = DeltaDiscoveryRequest.FromString(message)
-            if request.initial_resource_versions:
-                raise refusal  # it keeps what it has
+            # An Envoy that has resources keeps them.
+            if request.initial_resource_versions or not (answered or _is_sidecar(request.node)):
+                raise refusal
+            require_reading(stream.call.identify(), (ALL_NAMESPACES,))
             if request.type_url in {CLUSTER, ROUTE} - answered:
                 answered.add(request.type_url)
                 stream.send(_response(request.type_url))
     raise HttpError(503, "This peer has joined its mesh; begin another stream.")
+
+
+def _is_sidecar(node: Any) -> bool:
+    mark = node.metadata.fields.get("sidecar")
+    return mark is not None and mark.bool_value
 
 
 def _response(kind: str) -> bytes:
@@ -59,10 +68,13 @@ def _response(kind: str) -> bytes:
 
 @cache
 def _route() -> Resource:
-    text = "This sidecar has not joined its mesh yet, so it knows no service; see its --join.\n"
+    text = "This sidecar has not joined its mesh yet, so it knows no service; see its --join."
+    mark = {"header": {"key": "x-gossamer-error", "value": "not-joined"}}
     refusal = {
         "match": {"prefix": "/", "headers": PLAIN_NAME},
         "directResponse": {"status": 503, "body": {"inlineString": text}},
+        "responseHeadersToAdd": [mark],
     }
-    host = {"name": OTHERS, "domains": ["*"], "routes": [*TO_OTHERS, refusal, *lead_elsewhere()]}
+    host = MessageToDict(route_to_others().virtual_hosts[0])
+    host["routes"] = [*TO_OTHERS, refusal, *host["routes"]]
     return wrap(ROUTE, encode({"name": ALL_SERVICES, "virtualHosts": [host]}, RouteConfiguration()))

@@ -16,6 +16,7 @@ from gossamer.cli.envoy.parts import (
     Section,
     socket_address,
 )
+from gossamer.cli.envoy.proxy_variables import Outside
 
 
 def describe_node(name: str, zone: str | None, namespace: str | None) -> Mapping[str, Any]:
@@ -32,6 +33,7 @@ def configure_envoy(
     *,
     inbound: tuple[Address, int] | None = None,
     scheme: str | None = None,
+    outside: Outside | None = None,
     token: str | None = None,
     tls: ClientTls | None = None,
 ) -> Mapping[str, Any]:
@@ -39,7 +41,10 @@ def configure_envoy(
 
     With `inbound` it also receives requests at an address, for the program at a port of this host.
     """
-    sections = [Section(clusters=[cluster_of_peers(peers, tls)]), outbound_section(outbound)]
+    sections = [
+        Section(clusters=[cluster_of_peers(peers, tls)]),
+        outbound_section(outbound, outside or Outside()),
+    ]
     if inbound is not None:
         sections.append(inbound_section(*inbound, scheme))
     listeners = [each for section in sections for each in section.listeners]

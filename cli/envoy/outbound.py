@@ -7,6 +7,7 @@ from typing import Any
 
 from gossamer.cli.envoy.http2_callers import accept_http2
 from gossamer.cli.envoy.http_options import cluster_options
+from gossamer.cli.envoy.outside import outside_section
 from gossamer.cli.envoy.parts import (
     EXTENSIONS,
     FROM_PEERS,
@@ -15,10 +16,11 @@ from gossamer.cli.envoy.parts import (
     Section,
     http_listener,
 )
+from gossamer.cli.envoy.proxy_variables import Outside
 from gossamer.cli.envoy.silent_mark import distrust_mark, hide_mark
 
 
-def outbound_section(at: Address) -> Section:
+def outbound_section(at: Address, outside: Outside) -> Section:
     """Return the listener for the calls of programs, and the cluster for outside hosts."""
     # Envoy wants settings for TLS beside our limits, but this cluster speaks none.
     plain = {**_dns("clusters", "ClusterConfig"), "allow_insecure_cluster_options": True}
@@ -33,7 +35,8 @@ def outbound_section(at: Address) -> Section:
     filters = [{"name": "others", "typed_config": _dns("filters.http", "FilterConfig")}]
     listener = http_listener("outbound", at, routes, [hide_mark(), *filters], distrust_mark())
     listeners, clusters = accept_http2(listener)
-    return Section(listeners, [others, *clusters])
+    beyond = outside_section(at, outside, others, filters[0])
+    return Section([*listeners, *beyond.listeners], [*beyond.clusters, *clusters])
 
 
 def _service_down() -> Mapping[str, Any]:

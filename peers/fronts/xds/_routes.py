@@ -48,7 +48,7 @@ _MODELS = 256
 _ANY: Final = "\x01"
 _NEVER_ARRIVED: Final = "connect-failure,refused-stream,retriable-headers"
 # The Envoy beside an instance answers with this header if its program does not: see
-# `cli/envoy/inbound.py`.
+# `cli/envoy/silent_mark.py`.
 _SILENT: Final = "x-gossamer-silent"
 # A request with this header has come through an Envoy that looked for its host elsewhere.
 _PASSED: Final = "x-gossamer-passed"
@@ -222,11 +222,16 @@ def _repeating(cluster: str, rules: Traffic) -> list[dict[str, Any]]:
         reading["route"]["retryPolicy"] = {
             **policy,
             "retryOn": f"{_NEVER_ARRIVED},reset",
-            "retriableHeaders": [{"name": _SILENT, "presentMatch": True}],
+            "retriableHeaders": [_marked("unreached"), _marked("broken")],
         }
         any_other["route"]["retryPolicy"] = {
             **policy,
             "retryOn": _NEVER_ARRIVED,
-            "retriableHeaders": [{"name": _SILENT, "stringMatch": {"exact": "unreached"}}],
+            "retriableHeaders": [_marked("unreached")],
         }
-    return [reading, any_other]
+    # The calling program could pass it on, and bootstraps before 0.7.0 do not remove it.
+    return [{**each, "responseHeadersToRemove": [_SILENT]} for each in (reading, any_other)]
+
+
+def _marked(value: str) -> dict[str, Any]:
+    return {"name": _SILENT, "stringMatch": {"exact": value}}

@@ -124,6 +124,10 @@ class CommandHome(Protocol):
         """Take the instance out of service; wait until all peers know it, or `grace` is over."""
         ...
 
+    async def finish(self) -> None:
+        """Wait for the answers that are still under way; the command has ended."""
+        ...
+
 
 def open_home(spec: CommandSpec) -> AbstractAsyncContextManager[CommandHome]:
     """Open the peer for a command; the instance is deregistered at the end of the block."""
@@ -167,6 +171,9 @@ async def _accompany(spec: CommandSpec, end: socket.socket) -> None:
             async for order in orders:
                 if order == "begin":
                     await home.mark_running()
+                elif order == "finish":
+                    await home.finish()
+                    await channel.say(finished=True)
                 else:
                     await home.drain()
                     await channel.say(drained=True)

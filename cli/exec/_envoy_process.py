@@ -1,4 +1,8 @@
-"""The Envoy beside a command: it receives the command's requests, and sends those that it makes."""
+"""The Envoy beside a command: it receives the command's requests, and sends those that it makes.
+
+An Envoy that ends before it has listened is an error of the start; later it is started again.
+It outlives the command until the answers under way have reached their callers.
+"""
 
 from __future__ import annotations
 
@@ -7,32 +11,43 @@ import os
 import shutil
 import socket
 import subprocess
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import gettempdir, mkdtemp
+from typing import NamedTuple
 
 import trio
 
 from gossamer.cli.common.failures import CannotStart, CommandNotFound, UserError
 from gossamer.cli.common.output import note
+from gossamer.cli.envoy.access_log import TERMINAL
 from gossamer.cli.envoy.bootstrap import configure_envoy, describe_node
 from gossamer.cli.envoy.control_plane import ClientTls
 from gossamer.cli.envoy.inbound import WITHOUT_TLS
 from gossamer.cli.envoy.parts import Address
-from gossamer.peers import HttpCheck, Peer, TcpCheck
-from gossamer.peers.model import format_address, is_wildcard
-from gossamer.peers.runtime.settings import parse_bind
+from gossamer.cli.envoy.supervised import listening_ports, supervised
+from gossamer.peers import Peer
+from gossamer.peers.model import format_address, is_wildcard, numeric
+from gossamer.peers.runtime.health import as_check
 from gossamer.peers.system.inputs import Credentials
 
 from ._companion import CommandSpec
+from ._envoy_admin import EnvoyAdmin
+from ._envoy_check import ThroughEnvoy, bind_source
 
 # In seconds.
 _START_MOST, _JOIN_MOST = 30.0, 5.0
 _LOOK = 0.05
 _PAUSE = 1.0
+_STOP_MOST = 2.0
+# In bytes: the path of a Unix socket has about 100 at most.
+_TEMPORARY_MOST = 64
+# Without the parts that Envoy shares with a successor, which would stay in /dev/shm after a kill.
+_FLAGS = "--log-level error --disable-hot-restart --concurrency 2 --file-flush-interval-msec 500"
+_PLAIN_HTTP = (None, "http", "ws", "h2c", "grpc")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,6 +55,8 @@ class ProxySpec:
     """An Envoy to run."""
 
     program: Path
+    folder: Path
+    """For its files; see `private_folder`."""
     inbound: Address | None
     """Where it receives requests for the command; port 0 means any free one, and None a free port
     at the peer's own host."""
@@ -51,6 +68,11 @@ class ProxySpec:
     """What the command speaks at this port."""
     access: Credentials = field(default=Credentials(), repr=False)
     """What Envoy shows to the peer, if that has tokens or TLS."""
+    metrics: Address | None = None
+    access_log: str | None = None
+    """An absolute path, or `TERMINAL`."""
+    drain_timeout: float = 30.0
+    """The seconds that answers under way may take after the end of the command."""
 
     @property
     def variables(self) -> Mapping[str, str]:
@@ -73,13 +95,47 @@ def find_envoy(given: str | None) -> Path:
     )
 
 
-@asynccontextmanager
-async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterator[Address]:
-    """Run Envoy until the block ends; yield the address where it receives requests.
+@contextmanager
+def private_folder() -> Iterator[Path]:
+    """Yield a folder that only this user can open.
 
-    It finds the services of the namespace.
+    Both the supervisor and the companion remove it, since either may be killed.
     """
-    host, port = spec.inbound or (parse_bind(peer.config.bind)[0], 0)
+    is_short = len(os.fsencode(gettempdir())) <= _TEMPORARY_MOST
+    folder = Path(mkdtemp(prefix="gossamer-", dir=None if is_short else "/tmp"))
+    try:
+        yield folder
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+class RunningProxy(NamedTuple):
+    """An Envoy that listens."""
+
+    spec: ProxySpec
+    inbound: Address
+    ports: set[int]
+    """All at which it receives calls for the command."""
+    check_port: int
+    """The port from which the health check connects."""
+    admin: EnvoyAdmin
+
+    async def finish_calls(self) -> None:
+        """Accept no more connections, and wait for the answers under way."""
+        with trio.move_on_after(self.spec.drain_timeout) as limit:
+            await self.admin.finish_calls(self.ports)
+        if limit.cancelled_caught and self.spec.drain_timeout:
+            note(
+                f"Calls that are still under way after {self.spec.drain_timeout:g} s are cut off;"
+                " see --drain-timeout."
+            )
+
+
+@asynccontextmanager
+async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterator[RunningProxy]:
+    """Run Envoy until the block ends; it finds the services of the namespace."""
+    host, port = spec.inbound or (peer.config.listens_at[0], 0)
+    host = _listening_host(host)
     inbound = host, port or find_port(host, 0, "--inbound")
     node = describe_node(peer.name, peer.config.zone, namespace)
     _check_access(peer, spec.access, namespace)
@@ -94,14 +150,39 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
         tls=_tls(peer, spec.access),
     )
     _warn_of_open_port(inbound)
-    with TemporaryDirectory(prefix="gossamer-") as folder:
-        file = Path(folder) / "envoy.json"
-        file.write_text(json.dumps(document))
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(_keep_running, spec.program, file)
-            await _wait_for(spec.outbound, peer)
-            yield inbound
-            nursery.cancel_scope.cancel()
+    admin, file = EnvoyAdmin(spec.folder / "admin"), spec.folder / "envoy.json"
+    try:
+        with bind_source(_listening_host("::"), 0) as kept:
+            check_port = kept.getsockname()[1]
+            document = supervised(
+                document, admin=admin.socket, check_port=check_port, access_log=spec.access_log
+            )
+            file.write_text(json.dumps(document))
+            async with trio.open_nursery() as nursery:
+                if spec.metrics is not None:
+                    from ._sidecar_metrics import serve_metrics
+
+                    await nursery.start(serve_metrics, peer, admin, spec.metrics)
+                has_started = trio.Event()
+                nursery.start_soon(_keep_running, spec.program, file, has_started)
+                await _wait_for(spec.outbound, peer)
+                has_started.set()
+                if spec.access_log not in (None, TERMINAL):
+                    nursery.start_soon(admin.follow_rotation, str(spec.access_log))
+                yield RunningProxy(spec, inbound, listening_ports(document), check_port, admin)
+                nursery.cancel_scope.cancel()
+    finally:
+        shutil.rmtree(spec.folder, ignore_errors=True)
+
+
+def _listening_host(host: str) -> str:
+    """Return an IP address, since Envoy takes no names; `::` only if this host has IPv6."""
+    if host == "::" and not socket.has_dualstack_ipv6():
+        return "0.0.0.0"
+    try:
+        return numeric(host) or str(socket.getaddrinfo(host, None)[0][4][0])
+    except OSError as error:
+        raise UserError(f"Envoy cannot listen at {host} ({error.strerror}).") from None
 
 
 def _warn_of_open_port(inbound: Address) -> None:
@@ -144,11 +225,13 @@ def _check_access(peer: Peer, access: Credentials, namespace: str) -> None:
         ) from None
 
 
-async def _keep_running(program: Path, file: Path) -> None:
-    command = [str(program), "-c", str(file), "--log-level", "error", "--use-dynamic-base-id"]
+async def _keep_running(program: Path, file: Path, has_started: trio.Event) -> None:
     while True:
-        code = await run_envoy([*command, "--concurrency", "2"])
-        note(f"Envoy has ended (exit code {code}), and starts again.")
+        code = await run_envoy([str(program), "-c", str(file), *_FLAGS.split()])
+        how = f"exit code {code}" if code >= 0 else f"signal {-code}"
+        if not has_started.is_set():
+            raise UserError(f"Envoy ({program}) has ended at its start ({how}).")
+        note(f"Envoy has ended ({how}), and starts again.")
         await trio.sleep(_PAUSE)
 
 
@@ -164,6 +247,9 @@ async def run_envoy(command: Sequence[str]) -> int:
         return await trio.to_thread.run_sync(process.wait, abandon_on_cancel=True)
     finally:
         process.terminate()
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(_STOP_MOST)
+        process.kill()  # it may be frozen
         process.wait()
 
 
@@ -179,14 +265,15 @@ async def _wait_for(address: Address, peer: Peer) -> None:
         note("No seed answers, so the command cannot call others yet.")
         return
     where = format_address(address)
-    raise CommandNotFound(f"Envoy does not listen at {where}; see its lines above.")
+    raise UserError(f"Envoy runs, but does not listen at {where} after {_START_MOST:g} s.")
 
 
 def find_port(host: str, port: int, flag: str) -> int:
     """Return the port, or a free one for 0; raises `UserError` if it is in use."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
-        with socket.create_server((host, port), family=family) as found:
+        is_dual = host == "::" and socket.has_dualstack_ipv6()
+        with socket.create_server((host, port), family=family, dualstack_ipv6=is_dual) as found:
             free: int = found.getsockname()[1]
             return free
     except OSError as error:
@@ -196,17 +283,21 @@ def find_port(host: str, port: int, flag: str) -> int:
         ) from None
 
 
-def through(spec: CommandSpec, inbound: Address) -> CommandSpec:
-    """Return a command that others reach through its proxy; checks still go to the command."""
+def through(spec: CommandSpec, proxy: RunningProxy) -> CommandSpec:
+    """Return a command that others reach through its proxy, and whose check covers that."""
     assert spec.proxy is not None, "the command has no proxy"
-    host, port = inbound
+    host, port = proxy.inbound
     fields = {**spec.fields, "port": port}
     if spec.proxy.scheme in WITHOUT_TLS:
         fields["scheme"] = WITHOUT_TLS[spec.proxy.scheme]
     if not is_wildcard(host):
         fields.setdefault("address", host)
-    found = spec.check.get("check")
-    if isinstance(found, HttpCheck | TcpCheck) and (found.port, found.address) == (None, None):
-        own = replace(found, port=spec.proxy.port, address="127.0.0.1")
-        return replace(spec, fields=fields, check={**spec.check, "check": own})
-    return replace(spec, fields=fields)
+    check = ThroughEnvoy(
+        as_check(spec.check["check"]),
+        port=spec.proxy.port,
+        ports=spec.fields.get("ports", {}).values(),
+        inbound=proxy.inbound,
+        source_port=proxy.check_port,
+        needs_http=spec.proxy.scheme in _PLAIN_HTTP,
+    )
+    return replace(spec, fields=fields, check={**spec.check, "check": check})

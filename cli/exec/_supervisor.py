@@ -1,7 +1,8 @@
 """The supervisor: the process of `gossamer exec` that the user starts, and that runs the command.
 
 It forwards signals to the command, and exits with the same code. It has two children: the command,
-and the companion, which keeps the command registered. If the companion fails, the command goes on.
+and the companion, which keeps the command registered. If the companion fails, the command goes on;
+but behind an Envoy, which ends with the companion, it is stopped, so that both are started again.
 The supervisor may also be the first process of a container. Then it inherits all orphans, and
 reaps them: nothing else in this process waits for children.
 
@@ -250,6 +251,8 @@ _BLOCKED = frozenset({*_PASSED_ON, signal.SIGCHLD})
 _SLACK = 1.0
 # Seconds that the companion may take to leave the mesh.
 _FAREWELL = 10.0
+# Seconds from SIGTERM to SIGKILL for a command that has lost its Envoy.
+_STOP_MOST = 10.0
 _PIECE = 65_536
 
 
@@ -333,6 +336,7 @@ class _CommandSupervisor:
         self._order("begin")
         end = self._accompany(command)
         self._notifications.finish()
+        self._await_answers()
         self._dismiss()
         end_by(end.signal)
         return end.code
@@ -349,11 +353,11 @@ class _CommandSupervisor:
                     self._dismiss()
                     kinds = {1: NegativeAnswer, 3: NoPeer}
                     raise kinds.get(code, UserError)(said)
-                case _Ended(pid) if pid == self._companion:
+                case _Ended(pid, code) if pid == self._companion:
                     self._companion = None
                     raise NegativeAnswer(
-                        f"The peer of {self._spec.service} stopped before it was ready, so"
-                        f" {self._spec.command[0]} was not started; see the lines above."
+                        f"The peer of {self._spec.service} stopped before it was ready (exit code"
+                        f" {code}), so {self._spec.command[0]} was not started."
                     )
 
     def _accompany(self, command: int) -> _Ended:
@@ -368,6 +372,8 @@ class _CommandSupervisor:
                     return end
                 case _Ended(pid, code) if pid == self._companion:
                     self._companion = None
+                    if self._spec.proxy is not None and not is_draining:
+                        self._give_up(command, code)
                     note(
                         f"The peer of {self._spec.service} has stopped (exit code {code});"
                         f" {self._spec.command[0]} continues, but is not registered any more."
@@ -395,6 +401,42 @@ class _CommandSupervisor:
             if held is not None:
                 os.kill(command, held)
             held = ends_at = None
+
+    def _give_up(self, command: int, code: int) -> NoReturn:
+        """Stop a command that nobody can reach any more, and fail, whatever its exit code is."""
+        name = self._spec.command[0]
+        note(
+            f"The peer of {self._spec.service} has stopped (exit code {code}), and its Envoy with"
+            f" it; {name} gets SIGTERM."
+        )
+        # It may have been reaped together with the companion, and its id be another's by now.
+        if not any(isinstance(each, _Ended) and each.pid == command for each in self._waiting):
+            os.kill(command, signal.SIGTERM)
+        ends_at: float | None = time.monotonic() + _STOP_MOST
+        while True:
+            match self._next(ends_at):
+                case _Ended(pid) if pid == command:
+                    raise NegativeAnswer(f"{name} was stopped without its peer; start it again.")
+                case ProcessSignal(number, False):
+                    os.kill(command, number)
+                case _Late():
+                    os.kill(command, signal.SIGKILL)
+                    ends_at = None
+
+    def _await_answers(self) -> None:
+        """Wait while Envoy sends what the command has written; a signal ends the wait."""
+        if self._spec.proxy is None:
+            return
+        self._order("finish")
+        ends_at = time.monotonic() + self._spec.grace + self._spec.proxy.drain_timeout + _SLACK
+        while self._companion is not None:
+            match self._next(ends_at):
+                case _Ended(pid) if pid == self._companion:
+                    self._companion = None
+                case ProcessSignal(number) if number in _ENDING:
+                    return
+                case {"finished": _} | _Late():
+                    return
 
     def _dismiss(self) -> None:
         """Make the companion deregister the command, and wait for its end."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from types import MappingProxyType
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -14,6 +14,9 @@ from gossamer.peers import Instance, Lookup, Peer, PeerConfig, Unavailable, open
 from gossamer.peers.model import full_name
 
 from ._companion import CommandSpec
+
+if TYPE_CHECKING:
+    from ._envoy_process import RunningProxy
 
 # Seconds that a new peer may take to fetch the registry, before a service counts as missing.
 _PATIENCE = 10.0
@@ -30,8 +33,8 @@ async def open_own_peer(spec: CommandSpec, settings: PeerConfig) -> AsyncIterato
         else:
             from ._envoy_process import open_proxy, through
 
-            async with open_proxy(peer, spec.proxy, spec.fields.get("namespace", "")) as inbound:
-                yield OwnPeer(peer, through(spec, inbound), spec.proxy.variables)
+            async with open_proxy(peer, spec.proxy, spec.fields.get("namespace", "")) as proxy:
+                yield OwnPeer(peer, through(spec, proxy), proxy)
         nursery.cancel_scope.cancel()
 
 
@@ -44,10 +47,9 @@ async def _keep_name(peer: Peer) -> None:
 class OwnPeer:
     """Keeps the command registered with a peer in this process; see `CommandHome`."""
 
-    def __init__(
-        self, peer: Peer, spec: CommandSpec, variables: Mapping[str, str] = MappingProxyType({})
-    ) -> None:
-        self.variables = variables
+    def __init__(self, peer: Peer, spec: CommandSpec, proxy: RunningProxy | None = None) -> None:
+        self.variables: Mapping[str, str] = {} if proxy is None else proxy.spec.variables
+        self._proxy = proxy
         self._peer = peer
         self._spec = spec
         self._instance: Instance | None = None
@@ -89,3 +91,9 @@ class OwnPeer:
     async def drain(self) -> None:
         """Take the instance out of service; wait until all peers know it, or `grace` is over."""
         await self._peer.drain(grace=self._spec.grace)
+
+    async def finish(self) -> None:
+        """Deregister the instance, and let its Envoy finish the answers under way."""
+        await self._peer.drain(grace=0)
+        if self._proxy is not None:
+            await self._proxy.finish_calls()

@@ -112,6 +112,9 @@ class RunningPeer:
         turns, rng = trio.CapacityLimiter(1), random.Random()
         self.nursery.start_soon(partial(follow, self, check, turns=turns, rng=rng))
 
+    async def finish(self) -> None:
+        """Do nothing: without an Envoy, no answer outlives the command."""
+
     async def drain(self) -> None:
         """Take the instance out of service; wait until all peers know it, or `grace` is over."""
         self._is_leaving = True

@@ -1,3 +1,3 @@
 """Metrics of a peer for Prometheus, and the instances to scrape."""
 
-from ._mount import PrometheusMount as PrometheusMount
+from ._mount import PrometheusMount as PrometheusMount, expose_metrics as expose_metrics

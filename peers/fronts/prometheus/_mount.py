@@ -232,16 +232,17 @@ def _scope(request: Request) -> tuple[str, str]:
 def _metrics(catalog: Catalog, turn: trio.Lock, request: Request) -> Pending:
     """Return all metrics of the peer, in the requested format."""
     accepted = (request.header(b"accept") or b"").decode("latin-1")
+    return Pending(partial(expose_metrics, catalog, turn, accepted), abandoned=False)
 
-    async def expose() -> Response:
-        # Only peers that are scraped import prometheus-client. The import takes 0.1 s, and runs in
-        # a thread so that other tasks can run meanwhile.
-        write = await trio.to_thread.run_sync(_load)
-        # One answer at a time: otherwise a hundred could each write a slice in the same pass.
-        async with turn:
-            return await write(catalog.metrics(), accepted)
 
-    return Pending(expose, abandoned=False)
+async def expose_metrics(catalog: Catalog, turn: trio.Lock, accepted: str) -> Response:
+    """Return all metrics of a peer, in the format that an `Accept` header asks for."""
+    # Only peers that are scraped import prometheus-client. The import takes 0.1 s, and runs in
+    # a thread so that other tasks can run meanwhile.
+    write = await trio.to_thread.run_sync(_load)
+    # One answer at a time: otherwise a hundred could each write a slice in the same pass.
+    async with turn:
+        return await write(catalog.metrics(), accepted)
 
 
 def _load() -> Expose:

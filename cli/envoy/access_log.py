@@ -1,0 +1,72 @@
+"""The access log: one line of JSON for each request of HTTP, and for each connection of TCP.
+
+Envoy escapes the values, so no text of a caller can end a line or add a field.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from gossamer.cli.envoy.parts import EXTENSIONS
+
+TERMINAL = "-"
+
+_OF_ALL = {
+    "time": "%START_TIME%",
+    "caller": "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS%",
+    "caller_names": "%DOWNSTREAM_PEER_DNS_SAN%",
+    "listener": "%DOWNSTREAM_LOCAL_ADDRESS%",
+    "service": "%UPSTREAM_CLUSTER%",
+    "instance": "%UPSTREAM_HOST%",
+    "attempts": "%UPSTREAM_REQUEST_ATTEMPT_COUNT%",
+    "received_bytes": "%BYTES_RECEIVED%",
+    "sent_bytes": "%BYTES_SENT%",
+    "duration_ms": "%DURATION%",
+    "flags": "%RESPONSE_FLAGS%",
+    "ended": "%CONNECTION_TERMINATION_DETAILS%",
+    "caller_tls_error": "%DOWNSTREAM_TRANSPORT_FAILURE_REASON%",
+    "instance_error": "%UPSTREAM_TRANSPORT_FAILURE_REASON%",
+}
+_FIELDS = {
+    "HttpConnectionManager": {
+        **_OF_ALL,
+        "protocol": "%PROTOCOL%",
+        "method": "%REQ(:METHOD)%",
+        "host": "%REQ(:AUTHORITY):256%",
+        "path": "%REQ(:PATH):2048%",
+        "status": "%RESPONSE_CODE%",
+        "grpc_status": "%GRPC_STATUS_NUMBER%",
+        "details": "%RESPONSE_CODE_DETAILS%",
+        "request_id": "%REQ(X-REQUEST-ID):128%",
+    },
+    "TcpProxy": {**_OF_ALL, "protocol": "TCP"},
+}
+
+
+def with_access_log(listener: Mapping[str, Any], direction: str, file: str) -> Mapping[str, Any]:
+    """Return the listener with a log of its calls, in a file or at the `TERMINAL`."""
+
+    def logging(each: Mapping[str, Any]) -> Mapping[str, Any]:
+        config = each["typed_config"]
+        fields = _FIELDS.get(config["@type"].rpartition(".")[2])
+        if fields is None:
+            return each
+        log = _log({**fields, "direction": direction}, file)
+        return {**each, "typed_config": {**config, "access_log": [log]}}
+
+    chains = [
+        {**chain, "filters": [logging(each) for each in chain["filters"]]}
+        for chain in listener["filter_chains"]
+    ]
+    return {**listener, "filter_chains": chains}
+
+
+def _log(fields: Mapping[str, str], file: str) -> Mapping[str, Any]:
+    # Envoy cannot open /dev/stderr if that is a socket, as under systemd.
+    sink = (
+        {"@type": f"{EXTENSIONS}.access_loggers.stream.v3.StderrAccessLog"}
+        if file == TERMINAL
+        else {"@type": f"{EXTENSIONS}.access_loggers.file.v3.FileAccessLog", "path": file}
+    )
+    return {"name": "calls", "typed_config": {**sink, "log_format": {"json_format": fields}}}

@@ -1,0 +1,158 @@
+"""The health check of a command behind an Envoy: each part of a caller's way must work.
+
+1. The user's check passes. Unless it names another place, it goes straight to the program.
+2. The program accepts connections where Envoy sends the calls, and speaks HTTP if Envoy does.
+3. Envoy answers at the published address; `cli/envoy/probe.py` has its side.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Collection
+from contextlib import suppress
+from math import inf
+
+import trio
+
+from gossamer.cli.envoy.parts import Address
+from gossamer.peers.model import Check, CheckTarget, format_address, is_wildcard
+from gossamer.peers.runtime.health import CheckFailed, CheckWarning, GrpcCheck, HttpCheck, TcpCheck
+
+_HOME = "127.0.0.1"
+_GREETING = b"gossamer checks its Envoy\r\n"
+# In seconds. A forwarded connection looks like a call, so it is a line in the access log.
+_FORWARDED_EVERY = 60.0
+# The types of the frames with which a server of HTTP/2 begins or refuses: SETTINGS and GOAWAY.
+_FIRST_FRAMES = (b"\x04", b"\x07")
+
+
+def bind_source(host: str, port: int) -> socket.socket:
+    """Return a socket at the port from which checks come; 0 chooses one."""
+    found = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    try:
+        found.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        # End with a reset: in TIME_WAIT, the next check could not use the same two ports.
+        found.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        if host == "::":
+            found.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        found.bind((host, port))
+    except OSError:
+        found.close()
+        raise
+    return found
+
+
+class ThroughEnvoy:
+    """Passes if the program is well, and callers reach it."""
+
+    def __init__(
+        self,
+        check: Check,
+        *,
+        ports: Collection[int],
+        port: int,
+        inbound: Address,
+        source_port: int,
+        needs_http: bool,
+    ) -> None:
+        """`port` is the program's main port, and `ports` are its named ones."""
+        self._check = check
+        self._port = port
+        self._ports = {None, port, *ports}
+        self._inbound = inbound
+        self._source_port = source_port
+        self._forwarded_at = -inf
+        self._is_at_port = (
+            isinstance(check, HttpCheck | GrpcCheck | TcpCheck)
+            and check.address is None
+            and check.port in (None, port)
+        )
+        self._doubts_http = needs_http and (isinstance(check, TcpCheck) or not self._is_at_port)
+
+    async def run(self, target: CheckTarget) -> str:
+        """Return the output of the user's check."""
+        program = target._replace(address=_HOME, port=self._port, ip=None)
+        is_at_home = getattr(self._check, "port", None) in self._ports
+        try:
+            output = await self._check.run(program if is_at_home else target)
+        except CheckWarning:
+            await self._check_way(program, target)
+            raise
+        await self._check_way(program, target)
+        return output
+
+    async def _check_way(self, program: CheckTarget, published: CheckTarget) -> None:
+        if not self._is_at_port:
+            await TcpCheck().run(program)
+        if self._doubts_http:
+            await _refuse_other_protocols(self._port)
+            self._doubts_http = False
+        where = format_address((published.address, published.port))
+        # Before the check's own time-out, which could not say who is silent.
+        with trio.move_on_after(_time_left() * 0.9):
+            try:
+                await self._reach(published)
+            except (OSError, trio.BrokenResourceError) as error:
+                cause = error.__cause__ or error
+                raise CheckFailed(
+                    f"Envoy, which listens at {format_address(self._inbound)}, does not answer at"
+                    f" {where}: {cause}"
+                ) from None
+            return
+        raise CheckFailed(f"Envoy does not answer at {where} in time")
+
+    async def _reach(self, published: CheckTarget) -> None:
+        found = await trio.socket.getaddrinfo(
+            published.ip or published.address, None, type=socket.SOCK_STREAM
+        )
+        # Callers get the IPv4 address of a name that has both.
+        host = str(min(found, key=lambda each: each[0] != socket.AF_INET)[4][0])
+        if _is_own(host):
+            await self._greet(host, published.port)
+            return
+        # Something forwards the published address, as for a container, and changes the source.
+        listening, port = self._inbound
+        await self._greet(_HOME if is_wildcard(listening) else listening, port)
+        if trio.current_time() - self._forwarded_at >= _FORWARDED_EVERY:
+            await TcpCheck().run(published)
+            self._forwarded_at = trio.current_time()
+
+    async def _greet(self, host: str, port: int) -> None:
+        with trio.socket.from_stdlib_socket(bind_source(host, self._source_port)) as plain:
+            await plain.connect((host, port))
+            stream: trio.abc.Stream = trio.SocketStream(plain)
+            await stream.send_all(_GREETING)
+            answer = await stream.receive_some(len(_GREETING))
+            if not answer or not _GREETING.startswith(answer):
+                raise trio.BrokenResourceError("it closed the connection, or is another program")
+
+
+def _is_own(host: str) -> bool:
+    try:
+        bind_source(host, 0).close()
+    except OSError:
+        return False
+    return True
+
+
+def _time_left() -> float:
+    return max(0.0, trio.current_effective_deadline() - trio.current_time())
+
+
+async def _refuse_other_protocols(port: int) -> None:
+    """Raise `CheckFailed` if the program answers HTTP with something else; silence is no proof."""
+    answer = b""
+    with trio.move_on_after(_time_left() / 4), suppress(OSError, trio.BrokenResourceError):
+        async with await trio.open_tcp_stream(_HOME, port) as stream:
+            # This asks for no resource. It has no `Host`, which Redis would log as an attack.
+            await stream.send_all(b"OPTIONS * HTTP/1.0\r\n\r\n")
+            answer = bytes(await stream.receive_some())
+            # Read it all: some servers log an error if the connection is reset.
+            while answer.startswith(b"HTTP/") and await stream.receive_some():
+                pass
+    is_http2 = answer.startswith(b"\0") and answer[3:4] in _FIRST_FRAMES
+    if not is_http2 and not b"HTTP/".startswith(answer[:5]):
+        raise CheckFailed(
+            f"the program at port {port} does not speak plain HTTP: give --scheme tcp or https"
+        )

@@ -1,0 +1,76 @@
+"""`sidecar --metrics`: the peer's metrics and Envoy's in one answer, and no other route."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import trio
+
+from gossamer.cli.common.failures import UserError
+from gossamer.cli.envoy.parts import Address
+from gossamer.peers import Peer
+from gossamer.peers.fronts.prometheus import expose_metrics
+from gossamer.peers.model import format_address
+from gossamer.peers.model.api import Catalog
+from gossamer.peers.system.http import (
+    HttpError,
+    HttpFront,
+    Pending,
+    Remedies,
+    Request,
+    Response,
+    Route,
+    json_response,
+)
+
+from ._envoy_admin import EnvoyAdmin
+
+_UP = b"""# HELP gossamer_envoy_up Whether the sidecar's Envoy has given its metrics.
+# TYPE gossamer_envoy_up gauge
+gossamer_envoy_up %d
+"""
+
+
+class _MetricsMount:
+    name = "metrics"
+    prefixes = ("/",)
+    skips_empty = False
+    remedies = Remedies(unknown_path="Prometheus reads /metrics")
+
+    def __init__(self, admin: EnvoyAdmin) -> None:
+        self._admin = admin
+        self._turn = trio.Lock()
+
+    def routes(self, catalog: Catalog) -> list[Route]:
+        def answer(_request: Request) -> Pending:
+            return Pending(partial(self._expose, catalog), abandoned=False)
+
+        return [Route("GET", "/metrics", answer)]
+
+    async def _expose(self, catalog: Catalog) -> Response:
+        # Without `usedonly`, each service that nobody calls has 200 lines.
+        of_envoy = await self._admin.ask("GET", "/stats/prometheus?usedonly")
+        # Always the classic text format: Envoy writes no OpenMetrics.
+        found = await expose_metrics(catalog, self._turn, "text/plain")
+        found.body += _UP % (of_envoy is not None) + (of_envoy or b"")
+        return found
+
+    def refuse(self, error: HttpError) -> Response:
+        return json_response({"error": str(error)}, error.status)
+
+
+async def serve_metrics(
+    peer: Peer,
+    admin: EnvoyAdmin,
+    at: Address,
+    *,
+    task_status: trio.TaskStatus[Address] = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """Serve until cancelled; raises `UserError` if the address cannot be used."""
+    try:
+        await HttpFront([_MetricsMount(admin)]).serve(peer, at, task_status=task_status)
+    except OSError as error:
+        raise UserError(
+            f"The metrics cannot be served at {format_address(at)} ({error.strerror}); choose"
+            " another address with --metrics."
+        ) from None

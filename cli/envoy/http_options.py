@@ -43,6 +43,12 @@ def manager_options(default_host: str = "") -> dict[str, Any]:
     }
 
 
+def probes_of_servers() -> Mapping[str, Any]:
+    """Return the field of a cluster that ends the silent streams of dead outside hosts."""
+    probes = {"keepalive_time": 30, "keepalive_interval": 10, "keepalive_probes": 3}
+    return {"upstream_connection_options": {"tcp_keepalive": probes}}
+
+
 def probes_of_callers() -> list[Mapping[str, Any]]:
     """Return the options of a listener's socket that end the silent streams of dead callers."""
     seconds = {"TCP_KEEPIDLE": 30, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 3}
@@ -55,12 +61,15 @@ def probes_of_callers() -> list[Mapping[str, Any]]:
     return [{"level": level, "name": name, "int_value": value} for level, name, value in options]
 
 
-def cluster_options(*, http2: bool = False) -> dict[str, Any]:
-    """Return the fields of a cluster whose servers speak HTTP/1.1, or else HTTP/2."""
-    version = {"http2_protocol_options": _HTTP2} if http2 else {"http_protocol_options": _HTTP1}
+def cluster_options(*, http2: bool | None = False) -> dict[str, Any]:
+    """Return the fields of a cluster with HTTP/1.1 or HTTP/2; None keeps that of each request."""
+    one, two = {"http_protocol_options": _HTTP1}, {"http2_protocol_options": _HTTP2}
+    version: Mapping[str, Any] = {"explicit_http_config": two if http2 else one}
+    if http2 is None:
+        version = {"use_downstream_protocol_config": one | two}
     options = {
         "@type": f"type.googleapis.com/{_OPTIONS}",
-        "explicit_http_config": version,
+        **version,
         "common_http_protocol_options": {
             # Envoy closes an idle connection before the server does: a request that meets the
             # server's close is lost, and a POST may not be repeated.

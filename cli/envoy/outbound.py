@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from gossamer.cli.envoy.http2_callers import accept_http2
-from gossamer.cli.envoy.http_options import cluster_options
+from gossamer.cli.envoy.http_options import cluster_options, probes_of_servers
 from gossamer.cli.envoy.outside import outside_section
 from gossamer.cli.envoy.parts import (
     EXTENSIONS,
@@ -28,7 +28,8 @@ def outbound_section(at: Address, outside: Outside) -> Section:
         "name": OTHERS,
         "lb_policy": "CLUSTER_PROVIDED",
         "cluster_type": {"name": "others", "typed_config": plain},
-        **cluster_options(),
+        **cluster_options(http2=None),
+        **probes_of_servers(),
     }
     rds = {"route_config_name": "gossamer", "config_source": FROM_PEERS}
     routes = {"rds": rds, "local_reply_config": {"mappers": [_service_down()]}}

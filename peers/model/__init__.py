@@ -206,6 +206,7 @@ from ._registration import (
     Registration as Registration,
     RegistrationFields as RegistrationFields,
 )
+from ._restart_grace import may_lack as may_lack
 from ._toml import (
     TomlPath as TomlPath,
     find_lines as find_lines,

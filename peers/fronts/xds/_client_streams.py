@@ -6,6 +6,9 @@ one, a response has the changes alone.
 A client acknowledges each response with the response's nonce, or refuses it with a reason, and then
 keeps what it had.
 
+Nothing leads to what a client cannot use: it gets new clusters, then their endpoints, then the
+route, and loses a cluster only after that.
+
 Each client has one task, which reads its requests and sends its responses; others only tell it
 which names to look at. Its rights are checked before each response, and every few seconds.
 """
@@ -32,6 +35,7 @@ from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE, Resource
 from ._requests import (
     CANARY,
     LOOK_AGAIN,
+    can_exist,
     check_answer,
     check_names,
     check_namespaces,
@@ -41,11 +45,13 @@ from ._requests import (
     service_of,
 )
 from ._resources import ClientLocality, Listing, Resources
-from ._restart_grace import RestartGrace
+from ._restart_grace import RestartGrace, digest
 from ._routes import ALL_SERVICES
+from ._sources import PEERS, source_of_endpoints, with_source
 
 # Clients create a cluster before they ask for its endpoints.
 KINDS: Final = (CLUSTER, ENDPOINTS, LISTENER, ROUTE)
+_BEFORE_ROUTES: Final = KINDS[: KINDS.index(ROUTE)]
 # In a response of the older form, a missing one of these counts as removed.
 _WHOLE: Final = {CLUSTER, LISTENER}
 _EVERYTHING: Final = "*"
@@ -55,6 +61,8 @@ _LISTED: Final = ((CLUSTER, _EVERYTHING), (ROUTE, ALL_SERVICES))
 _FIRST_WITHIN: Final = 5.0
 # In seconds: a client with news to send still reads the requests that wait.
 _MOMENT: Final = 1e-3
+# In seconds: for a client to ask for the endpoints of new clusters; then it gets the route anyway.
+_WARMING: Final = 5.0
 # This peer's versions are shorter, so a longer one differs also when it is cut.
 _VERSION_LENGTH: Final = 32
 
@@ -67,13 +75,29 @@ class Subscription:
         """Each with the full name of its service, or with `NAMESPACE/` if it is about all."""
         self.sent: dict[str, str] = {}
         """The versions that the client has received."""
+        self.version = 0
+        """Stands for all of these, whichever responses brought them."""
         self.stale: set[str] = set()
         """The names whose resources may differ from these."""
         self.former: set[str] = set()
         """The resources that it keeps from an earlier stream, since this peer is in doubt."""
         self.is_new = True
         """Whether the client waits for a first response, also if that has nothing."""
+        self.has_asked = False
+        self.has_named = False
+        """Whether it ever gave a name; until then, a request without names means all."""
         self.nonce = ""
+
+    def note(self, name: str, version: str) -> None:
+        """Note that the client has a version of a resource."""
+        self.forget(name)
+        self.sent[name] = version
+        self.version ^= digest(version)
+
+    def forget(self, name: str) -> None:
+        """Note that it does not have the resource, or wants it again."""
+        if (version := self.sent.pop(name, None)) is not None:
+            self.version ^= digest(version)
 
 
 class Followers:
@@ -105,6 +129,7 @@ class XdsClient:
     """A client with a stream, in the older form of the protocol."""
 
     _nonces = count(1)
+    _API_TYPE = "GRPC"
 
     def __init__(
         self,
@@ -113,9 +138,11 @@ class XdsClient:
         followers: Followers,
         grace: RestartGrace,
         refused: Callable[["XdsClient", str, str], None],
+        only: str = "",
     ) -> None:
         """`refused` is called with the type and the reason when the client refuses resources.
 
+        `only` is the type of a stream that is not the aggregated one.
         Raises `HttpError` for an unknown token.
         """
         self.address = stream.call.client.address
@@ -129,6 +156,17 @@ class XdsClient:
         self._namespaces = Counter[str]()
         self._needs_listing = False
         self._listing: Listing | None = None
+        self._only = only
+        self._peers = PEERS
+        self._mark = ""
+        # The clusters that it keeps from an earlier stream; and the versions of its tables, as
+        # long as this peer does not know what is in them.
+        self._former: set[str] = set()
+        self._earlier: set[str] = set()
+        # The clusters whose endpoints it needs before a route, and until when the route waits.
+        self._warming: set[str] = set()
+        self._warm_at = -inf
+        self._has_leftovers = False
         self._waiting = trio.CancelScope()
         self._is_woken = False
         self._stream = stream
@@ -156,8 +194,8 @@ class XdsClient:
                     self._require_caller()
                 self._check_rights()
                 await self._update()
-                is_in_doubt = any(each.former for each in self.kinds.values())
-                pause = LOOK_AGAIN if is_in_doubt or self._caller.scopes is not EVERYTHING else inf
+                is_waiting = self._is_in_doubt() or self._warming
+                pause = LOOK_AGAIN if is_waiting or self._caller.scopes is not EVERYTHING else inf
         finally:
             with trio.CancelScope(shield=True):
                 for kind, known in self.kinds.items():
@@ -197,19 +235,33 @@ class XdsClient:
 
     async def _hear(self, message: bytes) -> None:
         request: Any = DiscoveryRequest.FromString(message)
-        kind, known = request.type_url, self._read_subscription(request)
-        if known is None or (request.response_nonce and request.response_nonce != known.nonce):
+        known = self._read_subscription(request)
+        if known is None or (known.nonce and request.response_nonce not in {"", known.nonce}):
             return  # another type, or the answer to an older response
-        names = set(request.resource_names)
-        is_first = not request.response_nonce
-        if not names and (is_first or _EVERYTHING in known.names):
-            names = {_EVERYTHING}
-        await self._follow(kind, known, names)
+        kind, names = request.type_url, set(request.resource_names)
+        is_first, known.has_asked = not known.has_asked, True
+        known.has_named |= bool(names)
+        await self._follow(kind, known, names if known.has_named else {_EVERYTHING})
         # A client that has connected again has everything already, perhaps from another peer; it
         # waits for an answer nevertheless.
-        known.is_new = is_first
-        if is_first and request.version_info and kind == ENDPOINTS:
-            known.former = set(known.names)
+        if is_first and request.version_info:
+            await self._note_return(kind, known, known.names, request.version_info)
+
+    async def _note_return(
+        self, kind: str, known: Subscription, names: Iterable[str], version: str
+    ) -> None:
+        """Note that the client has some resources, or a table in a version, from earlier."""
+        if kind == ENDPOINTS:
+            known.former = known.names.keys() & names
+            for name in known.former if self._only else ():
+                await self._pace.step()
+                self._grace.note_asked(self._identity(), self._place.namespace, name)
+        elif version and _has_table(kind, known):
+            self._earlier.add(version[:_VERSION_LENGTH])
+
+    def _identity(self) -> tuple[str, str, str]:
+        """Return what the streams of one client have in common."""
+        return self.address, self.node, self._place.namespace
 
     def _read_subscription(self, request: Any) -> Subscription | None:
         """Read what all requests have; return the subscription, or None for an unknown type."""
@@ -218,6 +270,10 @@ class XdsClient:
         self._has_begun = True
         if not self._caller.scopes:
             self._require_caller()
+        if self._only:
+            if request.type_url not in {"", self._only}:
+                raise HttpError(400, f"This stream has only resources of the type {self._only}.")
+            request.type_url = self._only
         if request.type_url not in KINDS:
             return None
         if request.HasField("error_detail"):
@@ -233,6 +289,7 @@ class XdsClient:
             self._place = ClientLocality(shorten(node.locality.zone), namespace)
             # gRPC's own clients can send no header with a token.
             self._token = _text_in(node, "token")
+            self._peers = shorten(_text_in(node, "peers_cluster")) or PEERS
         elif namespace and namespace != self._place.namespace:
             raise HttpError(400, "A stream has the namespace of its first request; begin another.")
 
@@ -244,6 +301,10 @@ class XdsClient:
             return
         check_names(names)
         await self._drop(kind, known, known.names.keys() - names)
+        if _EVERYTHING not in names and kind in _WHOLE:
+            for name in known.sent.keys() - names:
+                await self._pace.step()
+                known.forget(name)
         for name in names - known.names.keys():
             await self._pace.step()
             is_listed = name == _EVERYTHING or (kind, name) in _LISTED
@@ -251,6 +312,10 @@ class XdsClient:
             service = f"{namespace}/" if is_listed else service_of(name, namespace)
             known.names[name] = service
             known.stale.add(name)
+            if known.nonce:
+                # It may have come with all others, but the client waits for an answer.
+                known.forget(name)
+                known.is_new |= name == _EVERYTHING
             self._followers.add(kind, service, self, name)
             self._namespaces[split_name(service)[0]] += 1
             check_namespaces(self._namespaces)
@@ -266,27 +331,62 @@ class XdsClient:
             if not self._namespaces[namespace]:
                 del self._namespaces[namespace]
             if _EVERYTHING not in known.names:
-                known.sent.pop(name, None)
+                known.forget(name)
                 known.former.discard(name)
 
     # Responses
 
     async def _update(self) -> None:
         """Send the resources that have changed."""
-        if any(each.former for each in self.kinds.values()) and self._grace.is_sure():
+        if self._is_in_doubt() and self._grace.is_sure():
             for each in self.kinds.values():
                 each.stale |= each.former
                 each.former = set()
+            self._former, self._earlier = set(), set()
             self._needs_listing = True
-        if self._needs_listing:
+        if self._earlier:
+            await self._learn_former()
+        # One listing is sent whole before the next, else a stream of new services would hold back
+        # the route.
+        is_midway = self._is_warming()
+        if self._needs_listing and not is_midway:
             self._needs_listing = False
             await self._renew_listing()
         for kind in KINDS:
             known = self.kinds.get(kind)
             if known is None or not (known.stale or known.is_new):
                 continue
-            if kind != ROUTE or known.is_new or not self._lacks_canary():
+            if _has_table(kind, known) and (self._earlier or self._listing is None):
+                continue
+            if kind in _BEFORE_ROUTES or not self._must_wait(known):
                 await self._update_kind(kind, known)
+        if self._has_leftovers and not self._owes_route():
+            await self._update_kind(CLUSTER, self.kinds[CLUSTER])
+        if is_midway and self._needs_listing and not self._is_warming():
+            self.wake()
+
+    def _is_in_doubt(self) -> bool:
+        return bool(self._former or self._earlier) or any(e.former for e in self.kinds.values())
+
+    async def _learn_former(self) -> None:
+        """Find out which clusters are in the tables that the client has from earlier."""
+        if (endpoints := self.kinds.get(ENDPOINTS)) is not None:
+            await self._keep_clusters(list(endpoints.former))
+            return
+        listing = await self._resources.listing(self._place.namespace)
+        self._grace.note_own(await self._grace.mark(listing, self._pace))
+        if (former := self._grace.former(self._identity(), self._earlier)) is not None:
+            await self._keep_clusters(former)
+
+    async def _keep_clusters(self, names: Iterable[str]) -> None:
+        """Keep those of the client's clusters whose services this peer may lack."""
+        for name in names:
+            await self._pace.step()
+            service = service_of(name)
+            if split_name(service)[0] == self._place.namespace and self._grace.covers(service):
+                self._former.add(name)
+        self._earlier = set()
+        self._needs_listing = True
 
     async def _renew_listing(self) -> None:
         """Get the services of the namespace; clusters and route are made from the same ones."""
@@ -298,12 +398,19 @@ class XdsClient:
         if not wanted:
             return
         found = await self._resources.listing(self._place.namespace)
-        if CLUSTER in self.kinds:
-            found = await self._resources.widen(found, self.kinds[CLUSTER].former)
+        if self._needs_mark():
+            self._grace.note_own(await self._grace.mark(found, self._pace))
+        found = await self._resources.widen(found, self._former)
+        if self._needs_mark():
+            self._mark = await self._grace.mark(found, self._pace)
         if self._listing is None or not (found is self._listing or found.equals(self._listing)):
             self._listing = found
             for known, name in wanted:
                 known.stale.add(name)
+
+    def _needs_mark(self) -> bool:
+        """Whether the versions of its tables must show which services are in them."""
+        return True
 
     async def _update_kind(self, kind: str, known: Subscription) -> None:
         stale, known.stale = known.stale, set()
@@ -315,8 +422,16 @@ class XdsClient:
             # The content of a cluster never changes.
             stale |= names.keys() if is_new else names.keys() - known.sent.keys()
         changed, size = {}, 0
+        gone = known.sent.keys() - names.keys() if is_new or kind in _WHOLE else set()
+        if kind == CLUSTER:
+            self._has_leftovers = bool(gone) and self._owes_route()
+            if self._has_leftovers:
+                names, gone = {**names, **dict.fromkeys(sorted(gone))}, set()
         for name in sorted(stale & names.keys()):
             await self._pace.step()
+            if name in known.names and not can_exist(name, self._place.namespace):
+                gone.add(name)
+                continue
             if kind == ENDPOINTS and name in known.former:
                 if self._grace.covers(known.names[name]):
                     continue
@@ -325,105 +440,160 @@ class XdsClient:
             if known.sent.get(name) != found.version:
                 changed[name] = found
                 check_answer(size := size + found.size)
-        gone = known.sent.keys() - names.keys() if is_new or kind == CLUSTER else set()
         if changed or gone or (is_new and not (kind == ENDPOINTS and known.former)):
+            for name, found in changed.items():
+                await self._pace.step()
+                known.note(name, found.version)
+                if kind == CLUSTER:
+                    self._await_endpoints(name)
+            for name in gone:
+                await self._pace.step()
+                known.forget(name)
+                self._warming.discard(name)
             known.nonce = str(next(self._nonces))
-            response = await self._respond(kind, known.nonce, names, changed, gone)
+            response = await self._respond(kind, known, names, changed, gone)
             await self._pace.step()
             self._stream.send(response.SerializeToString())
-            known.sent.update({name: each.version for name, each in changed.items()})
-            for name in gone:
-                del known.sent[name]
+        if kind == ENDPOINTS and self._warming:
+            self._warming = {
+                each
+                for each in self._warming
+                if each not in known.sent and each not in known.former
+            }
 
     async def _get(self, kind: str, name: str) -> Resource:
         if (kind, name) != (ROUTE, ALL_SERVICES):
-            return self._resources.get(kind, name, self._place)
+            source = source_of_endpoints(self._API_TYPE, self._peers) if self._only else b""
+            return with_source(self._resources.get(kind, name, self._place), source)
         assert self._listing is not None, "it is renewed first"
         found = await self._resources.route(self._listing)
         await self._pace.step()  # all clients have waited for it
-        return found
+        return found._replace(version=found.version + self._mark) if self._only else found
 
-    def _lacks_canary(self) -> bool:
-        """Whether requests would fail that a new route leads to a canary.
+    # The order of responses
 
-        Envoy uses a new cluster only when it has the cluster's endpoints.
-        """
-        clusters, endpoints = self.kinds.get(CLUSTER), self.kinds.get(ENDPOINTS)
-        if clusters is None or _EVERYTHING not in clusters.names:
-            return False  # gRPC keeps the calls until then
-        known = () if endpoints is None else endpoints.sent
-        return any(each.endswith(CANARY) and each not in known for each in clusters.sent)
+    def _await_endpoints(self, cluster: str) -> None:
+        """Note a new or changed cluster, which Envoy uses only when it has got endpoints for it."""
+        if self._only or _EVERYTHING not in self.kinds[CLUSTER].names:
+            return  # gRPC keeps its calls until then
+        self._warming.add(cluster)
+        self._warm_at = trio.current_time() + _WARMING
+        endpoints = self.kinds.get(ENDPOINTS)
+        if endpoints is not None and cluster in endpoints.names:
+            endpoints.forget(cluster)
+            endpoints.stale.add(cluster)
+
+    def _owes_route(self) -> bool:
+        """Whether the client's routes may lead to other clusters than those of the listing."""
+        return any(known.stale for kind, known in self.kinds.items() if kind not in _BEFORE_ROUTES)
+
+    def _is_warming(self) -> bool:
+        """Whether a route waits for the client to ask for endpoints, and there is still time."""
+        if self._warming and trio.current_time() >= self._warm_at:
+            # Without its endpoints, a canary would fail requests that succeed now.
+            clusters = self.kinds[CLUSTER].sent
+            self._warming = {e for e in self._warming if e.endswith(CANARY) and e in clusters}
+            return False
+        return bool(self._warming) and self._owes_route()
+
+    def _must_wait(self, routes: Subscription) -> bool:
+        """Whether routes might lead to a cluster that the client cannot use yet."""
+        if routes.is_new and not routes.sent:
+            # It has no route at all, which is worse.
+            return self._is_warming() and ENDPOINTS in self.kinds
+        return bool(self._warming)
 
     async def _respond(
         self,
         kind: str,
-        nonce: str,
+        known: Subscription,
         names: Iterable[str],
         changed: Mapping[str, Resource],
         _: Iterable[str],
         /,
     ) -> Any:
-        response = DiscoveryResponse(version_info=nonce, type_url=kind, nonce=nonce)
+        version = f"{known.version:012x}{self._mark if _has_table(kind, known) else ''}"
+        response = DiscoveryResponse(version_info=version, type_url=kind, nonce=known.nonce)
         for name in names if kind in _WHOLE else changed:
             await self._pace.step()
-            response.resources.append((changed.get(name) or await self._get(kind, name)).packed)
+            if name in known.sent:
+                response.resources.append((changed.get(name) or await self._get(kind, name)).packed)
         return response
 
 
 class DeltaXdsClient(XdsClient):
     """A client with a stream, in the newer form of the protocol."""
 
+    _API_TYPE = "DELTA_GRPC"
+
     async def _hear(self, message: bytes) -> None:
         request: Any = DeltaDiscoveryRequest.FromString(message)
-        kind, known = request.type_url, self._read_subscription(request)
+        known = self._read_subscription(request)
         if known is None:
             return
-        wanted = set(request.resource_names_subscribe)
+        kind, wanted = request.type_url, set(request.resource_names_subscribe)
         unwanted = set(request.resource_names_unsubscribe)
-        if known.is_new:
-            wanted = wanted or {_EVERYTHING}
-        elif not wanted and not unwanted:
-            return
+        is_first, known.has_asked = not known.has_asked, True
+        if not wanted and not unwanted:
+            if not is_first:
+                return
+            wanted = {_EVERYTHING}
         await self._follow(kind, known, (known.names.keys() | wanted) - unwanted)
-        if known.is_new:
+        if is_first:
             await self._believe(kind, known, request.initial_resource_versions)
             return
-        for name in wanted | unwanted:
-            # The client has dropped it, or wants it again.
-            known.sent.pop(name, None)
+        for name in wanted & known.names.keys():
+            # The client may have dropped it.
+            await self._pace.step()
+            known.forget(name)
             known.former.discard(name)
-        known.stale |= wanted & known.names.keys()
+            known.stale.add(name)
+        if _EVERYTHING in known.names:
+            # The client cannot know whether these are among all, so it gets each or its removal.
+            check_names(unwanted)
+            for name in unwanted:
+                await self._pace.step()
+                known.note(name, "")
+                known.stale.add(name)
 
     async def _believe(self, kind: str, known: Subscription, versions: Mapping[str, str]) -> None:
         """Note what the client has from an earlier stream."""
         check_names(versions)
-        keeps_clusters = kind == CLUSTER and _EVERYTHING in known.names
         for name in versions:
             await self._pace.step()
-            known.sent[name] = versions[name][:_VERSION_LENGTH]
-            service = service_of(name)
-            is_own = keeps_clusters and split_name(service)[0] == self._place.namespace
-            if (is_own and self._grace.covers(service)) or (
-                kind == ENDPOINTS and name in known.names
-            ):
-                known.former.add(name)
+            if kind != ENDPOINTS or name not in self._warming:
+                known.note(name, versions[name][:_VERSION_LENGTH])
+        if kind == CLUSTER and _EVERYTHING in known.names:
+            await self._keep_clusters(versions)
+        elif kind == ENDPOINTS or not _has_table(
+            CLUSTER, self.kinds.get(CLUSTER) or Subscription()
+        ):
+            await self._note_return(kind, known, versions, versions.get(ALL_SERVICES, ""))
+
+    def _needs_mark(self) -> bool:
+        return bool(self._only)
 
     async def _respond(
         self,
         kind: str,
-        nonce: str,
+        known: Subscription,
         _: Iterable[str],
         changed: Mapping[str, Resource],
         gone: Iterable[str],
         /,
     ) -> Any:
         response = DeltaDiscoveryResponse(
-            type_url=kind, nonce=nonce, removed_resources=sorted(gone)
+            type_url=kind, nonce=known.nonce, removed_resources=sorted(gone)
         )
         for name, found in changed.items():
             await self._pace.step()
             response.resources.add(name=name, version=found.version, resource=found.packed)
         return response
+
+
+def _has_table(kind: str, known: Subscription) -> bool:
+    """Whether a subscription has something that is made from all services."""
+    return any(kind == listed and name in known.names for listed, name in _LISTED)
 
 
 def _text_in(node: Any, key: str) -> str:

@@ -26,7 +26,14 @@ if TYPE_CHECKING:
 
     from ._push import Discovery
 
-_SERVICE = "/envoy.service.discovery.v3.AggregatedDiscoveryService"
+# Each service with the end of the names of its methods, and the type of its resources.
+_SERVICES = (
+    ("discovery.v3.Aggregated", "AggregatedResources", ""),
+    ("cluster.v3.Cluster", "Clusters", "cluster.v3.Cluster"),
+    ("endpoint.v3.Endpoint", "Endpoints", "endpoint.v3.ClusterLoadAssignment"),
+    ("listener.v3.Listener", "Listeners", "listener.v3.Listener"),
+    ("route.v3.Route", "Routes", "route.v3.RouteConfiguration"),
+)
 _STATISTICS = (
     gauge("xds_clients", "clients", "Proxies and programs that follow services through this peer."),
     counter(
@@ -36,7 +43,7 @@ _STATISTICS = (
 
 
 class XdsFront:
-    """Serves the aggregated discovery service."""
+    """Serves the aggregated discovery service, and those for one type of resources."""
 
     name = "xds"
 
@@ -46,8 +53,11 @@ class XdsFront:
 
         self._keys = keys
         streams = {
-            f"{_SERVICE}/StreamAggregatedResources": partial(self._converse, False),
-            f"{_SERVICE}/DeltaAggregatedResources": partial(self._converse, True),
+            f"/envoy.service.{service}DiscoveryService/{form}{method}": partial(
+                self._converse, form == "Delta", kind and f"type.googleapis.com/envoy.config.{kind}"
+            )
+            for service, method, kind in _SERVICES
+            for form in ("Stream", "Delta")
         }
         self._grpc = GrpcHost({}, streams, name=self.name, extra="xds", access=access)
         self._discovery: Discovery | None = None
@@ -67,9 +77,9 @@ class XdsFront:
             async with self._following:
                 await self._discovery.follow()
 
-    async def _converse(self, has_changes: bool, stream: "GrpcStream") -> None:
+    async def _converse(self, has_changes: bool, only: str, stream: "GrpcStream") -> None:
         assert self._discovery is not None, "the front has not started"
-        await self._discovery.converse(stream, has_changes=has_changes)
+        await self._discovery.converse(stream, has_changes=has_changes, only=only)
 
     def reload(self) -> None:
         """Read the files of tokens and certificates again."""

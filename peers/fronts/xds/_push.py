@@ -36,10 +36,12 @@ class Discovery:
         self._clients: dict[XdsClient, None] = {}
         self._followers = Followers()
 
-    async def converse(self, stream: GrpcStream, *, has_changes: bool) -> None:
-        """Serve a client until its stream ends."""
+    async def converse(self, stream: GrpcStream, *, has_changes: bool, only: str = "") -> None:
+        """Serve a client until its stream ends; `only` is the type of a stream that has one."""
         make = DeltaXdsClient if has_changes else XdsClient
-        client = make(stream, self._resources, self._followers, self._grace, self._note_refusal)
+        client = make(
+            stream, self._resources, self._followers, self._grace, self._note_refusal, only
+        )
         if not self._catalog.condition().answers:
             raise HttpError(503, "This peer has not joined its mesh yet; use another one.")
         self._clients[client] = None

@@ -8,7 +8,7 @@ A request beyond a limit is refused as a whole. docs/reference/limits.md lists t
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from gossamer.peers.model import NAMESPACE_LENGTH, SERVICE_LENGTH, one_name
+from gossamer.peers.model import NAMESPACE_LENGTH, SERVICE_LENGTH, BadInput, check_subject, one_name
 from gossamer.peers.system.http import Caller, HttpError
 
 from ._pacing import TimeBudget
@@ -50,6 +50,15 @@ def service_of(name: str, namespace: str = "") -> str:
     service = name.removesuffix(CANARY)
     service = one_name(service if service.isprintable() else service.translate(_UNESCAPED))
     return f"{namespace}/{service}" if namespace and "/" not in service else service
+
+
+def can_exist(name: str, namespace: str) -> bool:
+    """Whether a service could ever be registered for the name of a resource."""
+    try:
+        check_subject(service_of(name, namespace), "any")
+    except BadInput:
+        return False
+    return not name.startswith("xdstp:")
 
 
 def check_names(names: Collection[str]) -> None:

@@ -1,7 +1,8 @@
 """Discovery over HTTP, for an Envoy that is configured to ask for JSON.
 
 Envoy asks again and again, each time with the version that it has. A request is held until there is
-another one, or until Envoy would soon give up.
+another one, or until Envoy would soon give up. A peer that may lack what the version has gives no
+other one: see `_restart_grace.py`.
 """
 
 import json
@@ -28,17 +29,20 @@ from gossamer.peers.system.http import (
     current_caller_anew,
     json_response,
     reading_any,
+    shorten,
 )
 
 from ._conflicts import left_out_metric
 from ._requests import (
     LOOK_AGAIN,
+    can_exist,
     check_answer,
     check_names,
     check_namespaces,
     require_reading,
     service_of,
 )
+from ._restart_grace import RestartGrace
 
 if TYPE_CHECKING:
     from ._resources import ClientLocality, Resources
@@ -67,10 +71,12 @@ class XdsMount:
         """`keys` have the traffic rules."""
         self._keys = keys
         self._resources: Resources | None = None
+        self._grace: RestartGrace | None = None
         self._counts = Counter[str]()
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
+        self._grace = self._grace or RestartGrace(catalog)
         names = NamespaceNames(query=("namespace",), body=_read)
         return [
             Route(
@@ -93,7 +99,7 @@ class XdsMount:
     def _discover(self, catalog: Catalog, kind: int, request: Request) -> Answer:
         if not request.fields:
             raise HttpError(400, "The body is no request of xDS.")
-        names, known = request.fields["names"], request.fields["version"]
+        names = request.fields["names"]
         own = request.namespace
         namespaces = {split_name(service_of(each, own))[0] for each in names} or {own}
         check_namespaces(namespaces)
@@ -118,9 +124,14 @@ class XdsMount:
             place = ClientLocality(request.fields["zone"], request.namespace)
             until = trio.current_time() + min(held, _HELD_MOST)
             while True:
+                changes: list[Callable[[], Awaitable[object]]]
                 changes = [partial(catalog.changed, each, catalog.index(each)) for each in followed]
                 changes.append(partial(self._keys.changed, TRAFFIC_KEYS, self._keys.index))
-                body = await self._show(kind, names, place, known)
+                if self._grace is not None and not self._grace.is_sure():
+                    changes.append(
+                        partial(_await_sure, self._grace, is_table=_KINDS[kind] != "endpoints")
+                    )
+                body = await self._show(kind, request, place)
                 if body is not None:
                     return Response(200, body)
                 with trio.move_on_at(until) as holding:
@@ -131,36 +142,66 @@ class XdsMount:
 
         return Pending(answer, abandoned=True)
 
-    async def _show(
-        self, kind: int, names: Sequence[str], place: "ClientLocality", known: str
-    ) -> bytes | None:
-        """Return the answer; None if the client has its version."""
+    async def _show(self, kind: int, request: Request, place: "ClientLocality") -> bytes | None:
+        """Return the answer; None if the client has its version, or keeps what it has."""
         from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE
         from ._routes import ALL_SERVICES
+        from ._sources import source_of_endpoints, with_source
 
-        resources = self._resources
+        resources, grace = self._resources, self._grace
         assert resources is not None, "they are loaded first"
+        assert grace is not None, "it comes with the routes"
         type_url = (CLUSTER, ENDPOINTS, LISTENER, ROUTE)[kind]
-        if type_url == CLUSTER and not names:
-            names = list((await resources.listing(place.namespace)).clusters)
+        names, known = request.fields["names"], request.fields["version"]
+        client = request.fields["node"], place.namespace
+        has_all = type_url == CLUSTER and (not names or "*" in names)
+        mark = ""
+        if has_all or (type_url == ROUTE and ALL_SERVICES in names):
+            listing = await resources.listing(place.namespace)
+            grace.note_own(await grace.mark(listing, resources.pace))
+            if (former := grace.former(client, [known])) is None:
+                return None
+            listing = await resources.widen(listing, former)
+            mark = await grace.mark(listing, resources.pace)
+            grace.note_kept(mark, former)
+            names = list(dict.fromkeys((*listing.clusters, *names))) if has_all else names
+        # Envoy sends the name of its cluster of peers as `Host`.
+        peers = request.fields["peers"] or (request.header(b"host") or b"").decode("latin-1")
+        source = source_of_endpoints("REST", shorten(peers)) if type_url == CLUSTER else b""
         found: list[Callable[[], Awaitable[str]]] = []
-        version, size = blake2b(digest_size=8), 0
+        content, size, is_whole = blake2b(digest_size=8), 0, True
         for name in names:
             await resources.pace.step()
+            if name == "*" or not can_exist(name, place.namespace):
+                continue
+            if type_url == ENDPOINTS and known:
+                grace.note_asked(client, place.namespace, name)
+                if not grace.is_own(known) and grace.covers(service_of(name, place.namespace)):
+                    is_whole = False
+                    continue
             if (type_url, name) == (ROUTE, ALL_SERVICES):
-                listing = await resources.listing(place.namespace)
                 resource = await resources.route(listing)
                 found.append(partial(resources.route_as_json, listing))
             else:
-                resource = resources.get(type_url, name, place)
+                resource = with_source(resources.get(type_url, name, place), source)
                 found.append(partial(resources.as_json, resource))
             check_answer(size := size + resource.size)
-            version.update(resource.version.encode())
-        if version.hexdigest() == known:
+            content.update(resource.version.encode())
+        version = content.hexdigest() + (mark if is_whole else "-part")
+        if type_url == ENDPOINTS and is_whole:
+            grace.note_own(version)
+        if version == known or not (found or is_whole):
             return None
         shown = ",".join([await each() for each in found])
-        head = f'"version_info":"{version.hexdigest()}","type_url":"{type_url}"'
+        head = f'"version_info":"{version}","type_url":"{type_url}"'
         return f'{{{head},"resources":[{shown}]}}'.encode()
+
+
+async def _await_sure(grace: RestartGrace, *, is_table: bool) -> None:
+    """Return when the peer is sure; sooner for a table, since other requests show what it has."""
+    await trio.sleep(LOOK_AGAIN)
+    while not (is_table or grace.is_sure()):  # noqa: ASYNC110 (no event tells it)
+        await trio.sleep(LOOK_AGAIN)
 
 
 def _followed(namespace: str) -> str | None:
@@ -172,7 +213,7 @@ def _followed(namespace: str) -> str | None:
 
 
 async def _wait(
-    changes: Sequence[Callable[[], Awaitable[int]]], check_rights: Callable[[], None]
+    changes: Sequence[Callable[[], Awaitable[object]]], check_rights: Callable[[], None]
 ) -> None:
     """Wait for one of some changes; raise if the peer stops, or the caller loses its rights."""
     errors: list[HttpError] = []  # the nursery would put them into a group
@@ -199,7 +240,7 @@ async def _wait(
 
 
 def _read(request: Request) -> Sequence[object]:
-    """Set the fields of a request: its version, names and zone; return its node's namespace."""
+    """Set the fields of a request: its version, names and node; return its node's namespace."""
     if (caller := current_caller()).scopes:  # else the server has no tokens
         caller.require(*reading_any(request))
     try:
@@ -208,14 +249,17 @@ def _read(request: Request) -> Sequence[object]:
         node = found.get("node") or {}
         zone = str(node.get("locality", {}).get("zone", ""))
         namespace = node.get("metadata", {}).get("namespace")
+        peers = str(node.get("metadata", {}).get("peers_cluster") or "")
+        client = shorten(str(node.get("id", "")))
         version = str(found.get("version_info", ""))
         if not isinstance(names, list | tuple) or not set(map(type, names)) <= {str}:
             raise HttpError(400, "resource_names must be texts.", "resource_names")
         check_names(names)
-        "".join(names).encode()  # JSON may have halves of characters
+        "".join((*names, peers)).encode()  # JSON may have halves of characters
     except (ValueError, AttributeError, RecursionError):
         raise HttpError(400, "The body is no request of xDS.") from None
     request.fields = {"version": version, "names": list(dict.fromkeys(names)), "zone": zone}
+    request.fields |= {"node": client, "peers": peers}
     return (namespace,)
 
 

@@ -2,33 +2,144 @@
 
 A peer that restarts without others lists no service until its instances register again, and one
 that starts in a partition hears nothing of the services on the other side. If it sent that to its
-clients, all their calls would fail. So a client that returns keeps the services that it has, each
-until the peer has an instance of it, or is sure that there is none.
+clients, all their calls would fail. So a client that returns keeps each service that it has, as
+long as `may_lack` says so.
 
-What a client says that it has is stored with this client, and changes nothing for the others.
+A table has all services: the list of clusters, or the route `gossamer`. A client gets a new one
+only when this peer knows which services are in its old one. One stream for all types shows them,
+since the client asks for their endpoints. Other clients ask in many streams or requests; there the
+version of a table ends with a mark of its services, which shows when the client has named them all.
+
+What a client says that it has changes no table but one with exactly these services.
 """
+
+from collections.abc import Hashable, Iterable, Set as AbstractSet
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Final
+from weakref import WeakKeyDictionary
 
 import trio
 
-from gossamer.peers.model import RESTART_GRACE
-from gossamer.peers.model.api import Catalog
+from gossamer.peers.model import RESTART_GRACE, may_lack, split_name
+from gossamer.peers.model.api import BoundedMap, Catalog
+
+from ._pacing import TimeBudget
+from ._requests import service_of
+
+if TYPE_CHECKING:
+    from ._resources import Listing
+
+# Beyond these limits, a client keeps all that it has until this peer is sure.
+_VERSIONS: Final = 65_536
+_NAMES: Final = 100_000
+_TABLES: Final = 256
+_NOTHING: Final = frozenset[str]()
+
+
+def digest(text: str) -> int:
+    """Return a number for a text. Joined with `^`, such numbers stand for a set of texts."""
+    return int.from_bytes(blake2b(text.encode(), digest_size=6).digest())
+
+
+class _Returned:
+    """The services for whose endpoints a client has asked, with a version that it had."""
+
+    def __init__(self) -> None:
+        self.services: set[str] = set()
+        self.lacking: set[str] = set()
+        """The clusters among them that this peer may lack."""
+        self.mark = 0
 
 
 class RestartGrace:
-    """Says whether this peer may lack instances."""
+    """Says whether this peer may lack instances, and which services a client keeps."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
         self._early_until = trio.current_time() + RESTART_GRACE
+        self._own = BoundedMap[str, bool](_VERSIONS)
+        self._marks = WeakKeyDictionary["Listing", str]()
+        self._returned: dict[Hashable, _Returned] = {}
+        self._names = 0
+        self._tables = BoundedMap[str, AbstractSet[str]](_TABLES)
 
     def covers(self, service: str) -> bool:
         """Whether there may be instances of a service although this peer has none."""
         if self.is_sure():
             return False
         catalog = self._catalog
-        return not (catalog.knows(service) and any(each.ip for each in catalog.lookup(service)))
+        found = catalog.lookup(service, all=True) if catalog.knows(service) else ()
+        return may_lack(
+            [each for each in found if each.ip],
+            is_early=trio.current_time() < self._early_until,
+            is_degraded=catalog.condition().degraded,
+        )
 
     def is_sure(self) -> bool:
         """Whether a service without instances here has none."""
-        is_early = trio.current_time() < self._early_until
-        return not is_early and not self._catalog.condition().degraded
+        if trio.current_time() < self._early_until or self._catalog.condition().degraded:
+            return False
+        self._returned.clear()
+        self._tables.clear()
+        self._names = 0
+        return True
+
+    def note_own(self, version: str) -> None:
+        """Note a version or a mark of something that this peer has had itself."""
+        self._own.keep(version, True)
+
+    def is_own(self, version: str) -> bool:
+        """Whether a client with this version has nothing that this peer never had."""
+        return not version or version in self._own
+
+    async def mark(self, listing: "Listing", pace: TimeBudget) -> str:
+        """Return the end of the versions of the tables that are made from a listing."""
+        if listing not in self._marks:
+            services, mark = set(), 0
+            for name in listing.clusters:
+                await pace.step()
+                if (service := service_of(name)) not in services:
+                    services.add(service)
+                    mark ^= digest(service)
+            self._marks[listing] = _show(mark)
+        return self._marks[listing]
+
+    def note_asked(self, client: Hashable, namespace: str, name: str) -> None:
+        """Note that a client has the endpoints of a cluster from earlier."""
+        service = service_of(name)
+        if self.is_sure() or self._names >= _NAMES or split_name(service)[0] != namespace:
+            return
+        known = self._returned.setdefault(client, _Returned())
+        if service not in known.services:
+            self._names += 1
+            known.services.add(service)
+            known.mark ^= digest(service)
+        if name not in known.lacking and self.covers(service):
+            self._names += 1
+            known.lacking.add(name)
+
+    def former(self, client: Hashable, versions: Iterable[str]) -> AbstractSet[str] | None:
+        """Return the clusters that a client with such tables keeps; None if they are unknown."""
+        found = _NOTHING
+        for version in () if self.is_sure() else versions:
+            mark = version[-len(_show(0)) :]
+            if mark == _show(0) or self.is_own(mark):
+                continue
+            if mark not in self._tables:
+                known = self._returned.get(client)
+                if known is None or _show(known.mark) != mark:
+                    return None
+                self.note_kept(mark, frozenset(known.lacking))
+            found |= self._tables[mark]
+        return found
+
+    def note_kept(self, mark: str, former: AbstractSet[str]) -> None:
+        """Note which clusters are in a table only because a client had them."""
+        if former:
+            self._tables.keep(mark, former)
+        else:
+            self.note_own(mark)
+
+
+def _show(mark: int) -> str:
+    return f"-{mark:012x}"

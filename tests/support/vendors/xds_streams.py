@@ -41,7 +41,13 @@ class XdsStream:
     """A stream of a client."""
 
     def __init__(
-        self, discovery: Discovery, nursery: trio.Nursery, *, delta: bool = False, token: str = ""
+        self,
+        discovery: Discovery,
+        nursery: trio.Nursery,
+        *,
+        delta: bool = False,
+        token: str = "",
+        only: str = "",
     ) -> None:
         self._request = DeltaDiscoveryRequest if delta else DiscoveryRequest
         self.nonces: dict[str, str] = {}
@@ -58,7 +64,7 @@ class XdsStream:
 
         async def serve() -> None:
             try:
-                await discovery.converse(self._stream, has_changes=delta)
+                await discovery.converse(self._stream, has_changes=delta, only=only)
             except HttpError as error:
                 self._refusal = error
             self._stream.finish()

@@ -132,7 +132,8 @@ def entries(peer: GuardedPeer) -> Iterator[Entry]:
     for port, host in peer.grpc.items():
         for method, handler in {**host.calls, **host.streams}.items():
             if port == "xds":
-                for kind in KINDS:
+                only = handler.args[1]
+                for kind in (only,) if only else KINDS:
                     name = f"xds {method.rpartition('/')[2]} {kind.rpartition('.')[2]}"
                     yield Entry(name, partial(_xds_stream, method, kind), _XDS_PLACES)
             elif method == nacos_wire.REQUEST:

@@ -115,7 +115,8 @@ async def test_envoy_gets_all_services(autojump_clock: MockClock, peer: Peer) ->
         domains = [each["domains"] for each in found["virtualHosts"]]
         assert domains == [["orders", "orders:*"], ["*"]]
         peer.register("bills", port=2)
-        clusters, route = await stream.hear(), await stream.hear()
+        clusters = await stream.hear()
+        route = await stream.hear(within=7)  # this client never asks for endpoints
         assert [read(each)["name"] for each in clusters.resources] == ["bills", "orders"]
         assert len(read(route.resources[0])["virtualHosts"]) == 3
 
@@ -191,9 +192,9 @@ async def test_a_restarted_peer_keeps_the_routes_of_envoy(
         await stream.say(ROUTE, resource_names_subscribe=["gossamer"])
         (route,) = (await stream.hear()).resources
         assert hosts(route.resource) == ["bills", "orders", "gossamer/others"]
-        assert list((await stream.hear(within=70)).removed_resources) == ["bills"]
-        (route,) = (await stream.hear()).resources
+        (route,) = (await stream.hear(within=70)).resources
         assert hosts(route.resource) == ["orders", "gossamer/others"]
+        assert list((await stream.hear()).removed_resources) == ["bills"]
 
 
 def hosts(route: Any) -> list[str]:

@@ -119,3 +119,39 @@ async def test_a_wrong_request_is_refused(
 ) -> None:
     reply = await wire.ask("POST", PATH, body)
     assert reply.status == 400
+
+
+async def poll(wire: Wire, kind: str, version: str = "", *names: str) -> Reply:
+    body = {"node": {"id": "x"}, "resource_names": names, "version_info": version}
+    return await wire.ask("POST", f"/v3/discovery:{kind}", body)
+
+
+async def test_clusters_get_their_endpoints_over_http(
+    autojump_clock: MockClock, wire: Wire
+) -> None:
+    (cluster,) = (await poll(wire, "clusters", "", "*")).json["resources"]
+    assert cluster["edsClusterConfig"]["edsConfig"]["apiConfigSource"]["apiType"] == "REST"
+
+
+async def test_a_restarted_peer_takes_nothing_away(
+    autojump_clock: MockClock, peer: Peer, wire: Wire
+) -> None:
+    """New services come as soon as Envoy has asked for the endpoints of all that it has."""
+    peer.register("bills", id="b", address="10.0.0.2", port=2)
+    table = (await poll(wire, "clusters")).json["version_info"]
+    bills = (await poll(wire, "endpoints", "", "bills")).json["version_info"]
+    peer.deregister("bills", "b")
+    assert (await poll(wire, "endpoints", bills, "bills")).status == 200
+    peer.register("stock", port=3)
+    async with serve_lab(HttpFront([XdsMount(peer.kv)]).server(peer)) as restarted:
+        wire = restarted.connect()
+        assert (await poll(wire, "endpoints", bills, "bills")).status == 304
+        assert (await poll(wire, "clusters", table)).status == 304
+        await poll(wire, "endpoints", "earlier", "orders")
+        found = (await poll(wire, "clusters", table)).json
+        assert [each["name"] for each in found["resources"]] == ["bills", "orders", "stock"]
+        assert (await poll(wire, "clusters", found["version_info"])).status == 304
+        await trio.sleep(60)
+        wire = restarted.connect()
+        assert (await poll(wire, "endpoints", bills, "bills")).status == 200
+        assert len((await poll(wire, "clusters", found["version_info"])).json["resources"]) == 2

@@ -31,6 +31,7 @@ from gossamer.peers.model import ALL_NAMESPACES, one_namespace, split_name
 from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import EVERYTHING, HttpError, shorten
 
+from ._clusters import read_features
 from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE, Resource
 from ._requests import (
     CANARY,
@@ -286,7 +287,8 @@ class XdsClient:
         if not self._has_begun:
             self.node = shorten(node.id)
             # An instance's zone is shorter, so a longer one differs also when it is cut.
-            self._place = ClientLocality(shorten(node.locality.zone), namespace)
+            zone = shorten(node.locality.zone)
+            self._place = ClientLocality(zone, namespace, read_features(node))
             # gRPC's own clients can send no header with a token.
             self._token = _text_in(node, "token")
             self._peers = shorten(_text_in(node, "peers_cluster")) or PEERS

@@ -33,6 +33,7 @@ from gossamer.peers.system.http import EVERYTHING, HttpError, shorten
 
 from ._clusters import read_features
 from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE, Resource
+from ._mutual_tls import TLS_KEYS, read_mutual_tls
 from ._requests import (
     CANARY,
     LOOK_AGAIN,
@@ -288,7 +289,8 @@ class XdsClient:
             self.node = shorten(node.id)
             # An instance's zone is shorter, so a longer one differs also when it is cut.
             zone = shorten(node.locality.zone)
-            self._place = ClientLocality(zone, namespace, read_features(node))
+            tls = read_mutual_tls(*(_text_in(node, key) for key in TLS_KEYS))
+            self._place = ClientLocality(zone, namespace, read_features(node), tls)
             # gRPC's own clients can send no header with a token.
             self._token = _text_in(node, "token")
             self._peers = shorten(_text_in(node, "peers_cluster")) or PEERS

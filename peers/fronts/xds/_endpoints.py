@@ -5,7 +5,7 @@ from typing import Any
 
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 
-from gossamer.peers.model import Canary, Instance
+from gossamer.peers.model import TLS_MARK, Canary, Instance
 
 from ._clusters import TRANSPORT
 from ._requests import CANARY
@@ -49,6 +49,8 @@ def _add_locality(assignment: Any, priority: int, zone: str, instances: Sequence
 
 def _choose_transport(endpoint: Any, instance: Instance) -> None:
     """Add the metadata that the transports of the cluster match."""
+    if TLS_MARK in instance.metadata:
+        endpoint.metadata.filter_metadata[TRANSPORT][TLS_MARK] = True
     if instance.scheme in _WITH_TLS:
         endpoint.metadata.filter_metadata[TRANSPORT]["https"] = True
         if instance.address != instance.ip:

@@ -37,6 +37,7 @@ from ._encoding import (
 )
 from ._endpoints import assign
 from ._listings import Listing, Listings
+from ._mutual_tls import MutualTls, secure
 from ._pacing import TimeBudget
 from ._requests import CANARY, cluster_for_grpc, service_of
 from ._routes import (
@@ -62,6 +63,7 @@ class ClientLocality(NamedTuple):
     """That of its plain names; Envoy finds the services of this namespace alone."""
     features: frozenset[str] = frozenset()
     """What its bootstrap can do: see `read_features`."""
+    tls: MutualTls | None = None
 
 
 class _Endpoints(NamedTuple):
@@ -145,9 +147,10 @@ class Resources:
     def get(self, kind: str, name: str, place: ClientLocality) -> Resource:
         """Return a resource of one service, for a client at a place."""
         if kind == CLUSTER:
-            return wrap(
-                kind, Cluster(name=name).SerializeToString() + cluster_fields(place.features)
-            )
+            fields = Cluster(name=name).SerializeToString() + cluster_fields(place.features)
+            if place.tls is not None:
+                fields = secure(fields, service_of(name, place.namespace), place.tls)
+            return wrap(kind, fields)
         service = service_of(name, place.namespace)
         if kind == ENDPOINTS:
             return self._get_endpoints(name, service, place.zone)

@@ -1,0 +1,52 @@
+"""What a cluster has for each kind of client, and how endpoints choose their transport."""
+
+import pytest
+
+pytest.importorskip("envoy")
+
+from trio.testing import MockClock
+from vendors.xds_streams import CLUSTER, ENDPOINTS, discovering
+from virtual.whole_peers import open_town
+
+pytestmark = pytest.mark.extras
+
+OPTIONS = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions"
+ENVOY = {"id": "a", "user_agent_name": "envoy"}
+
+
+async def ask(kind, node, **fields):
+    """Return a resource of `orders`, which has one instance with these fields."""
+    async with open_town() as town:
+        peer = await town.start(1)
+        peer.register("orders", id="a", address="10.0.0.1", port=1, **fields)
+        async with discovering(peer) as connect:
+            (found,) = await connect().ask(kind, "orders", node=node)
+            return found
+
+
+async def test_grpc_gets_no_transports(autojump_clock: MockClock) -> None:
+    """It would refuse the cluster."""
+    assert "transportSocketMatches" not in await ask(CLUSTER, {"id": "a"}, scheme="https")
+
+
+@pytest.mark.parametrize(
+    ("metadata", "choice"),
+    [
+        ({}, "explicitHttpConfig"),
+        ({"features": 7}, "explicitHttpConfig"),
+        ({"features": ["later", 7, "http2"]}, "useDownstreamProtocolConfig"),
+    ],
+)
+async def test_only_new_bootstraps_keep_the_version_of_a_request(
+    autojump_clock: MockClock, metadata, choice
+) -> None:
+    """An old one would send HTTP/2 to programs that speak only HTTP/1.1."""
+    found = await ask(CLUSTER, {**ENVOY, "metadata": metadata})
+    assert choice in found["typedExtensionProtocolOptions"][OPTIONS]
+
+
+@pytest.mark.parametrize(("scheme", "tls"), [("https", True), ("grpcs", True), ("http", False)])
+async def test_the_scheme_chooses_the_transport(autojump_clock: MockClock, scheme, tls) -> None:
+    found = await ask(ENDPOINTS, ENVOY, scheme=scheme)
+    metadata = found["endpoints"][0]["lbEndpoints"][0].get("metadata", {}).get("filterMetadata", {})
+    assert metadata.get("envoy.transport_socket_match", {}).get("https", False) is tls

@@ -27,16 +27,18 @@ from gossamer.cli.envoy.access_log import TERMINAL
 from gossamer.cli.envoy.bootstrap import configure_envoy, describe_node
 from gossamer.cli.envoy.control_plane import ClientTls
 from gossamer.cli.envoy.inbound import WITHOUT_TLS
+from gossamer.cli.envoy.mutual_tls import with_mutual_tls
 from gossamer.cli.envoy.parts import Address
 from gossamer.cli.envoy.supervised import listening_ports, supervised
 from gossamer.peers import Peer
-from gossamer.peers.model import format_address, is_wildcard, numeric
+from gossamer.peers.model import TLS_MARK, format_address, is_wildcard, numeric
 from gossamer.peers.runtime.health import as_check
 from gossamer.peers.system.inputs import Credentials
 
 from ._companion import CommandSpec
 from ._envoy_admin import EnvoyAdmin
 from ._envoy_check import ThroughEnvoy, bind_source
+from ._tls_options import TlsSpec
 
 # In seconds.
 _START_MOST, _JOIN_MOST = 30.0, 5.0
@@ -68,6 +70,8 @@ class ProxySpec:
     """What the command speaks at this port."""
     access: Credentials = field(default=Credentials(), repr=False)
     """What Envoy shows to the peer, if that has tokens or TLS."""
+    tls: TlsSpec | None = None
+    """Mutual TLS with other sidecars."""
     metrics: Address | None = None
     access_log: str | None = None
     """An absolute path, or `TERMINAL`."""
@@ -149,7 +153,12 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
         token=spec.access.token,
         tls=_tls(peer, spec.access),
     )
-    _warn_of_open_port(inbound)
+    certificates = None
+    if spec.tls is not None:
+        mutual, certificates = spec.tls.prepare(peer.config.dns_config().domain, spec.folder)
+        document = with_mutual_tls(document, mutual)
+    if spec.tls is None or spec.tls.mode == "optional":
+        _warn_of_open_port(inbound, "without TLS" if spec.tls is None else "with --tls optional")
     admin, file = EnvoyAdmin(spec.folder / "admin"), spec.folder / "envoy.json"
     try:
         with bind_source(_listening_host("::"), 0) as kept:
@@ -163,6 +172,8 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
                     from ._sidecar_metrics import serve_metrics
 
                     await nursery.start(serve_metrics, peer, admin, spec.metrics)
+                if certificates is not None:
+                    nursery.start_soon(certificates.follow)
                 has_started = trio.Event()
                 nursery.start_soon(_keep_running, spec.program, file, has_started)
                 await _wait_for(spec.outbound, peer)
@@ -185,11 +196,11 @@ def _listening_host(host: str) -> str:
         raise UserError(f"Envoy cannot listen at {host} ({error.strerror}).") from None
 
 
-def _warn_of_open_port(inbound: Address) -> None:
+def _warn_of_open_port(inbound: Address, why: str) -> None:
     """A program that listens only on loopback may trust all its callers."""
     is_local = inbound[0] == "::1" or inbound[0].startswith("127.")
     note(
-        f"Warning: without TLS, the inbound port {format_address(inbound)} opens the program to"
+        f"Warning: {why}, the inbound port {format_address(inbound)} opens the program to"
         f" {'all users of this machine' if is_local else 'the network'}, in plain text. Its calls"
         " come from 127.0.0.1; the header X-Forwarded-For of HTTP has the true caller."
     )
@@ -290,6 +301,8 @@ def through(spec: CommandSpec, proxy: RunningProxy) -> CommandSpec:
     fields = {**spec.fields, "port": port}
     if spec.proxy.scheme in WITHOUT_TLS:
         fields["scheme"] = WITHOUT_TLS[spec.proxy.scheme]
+    if spec.proxy.tls is not None:
+        fields["metadata"] = {**fields.get("metadata", {}), TLS_MARK: spec.proxy.tls.mode}
     if not is_wildcard(host):
         fields.setdefault("address", host)
     check = ThroughEnvoy(

@@ -14,6 +14,7 @@ from gossamer.cli.common.completion import suggest_files
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import Seconds
 
+from ._tls_options import TLS_OPTIONS, take_tls_options
 from .command import exec_command
 
 _CHECKS = ("checks", "check_http", "check_tcp", "check_cmd")
@@ -99,6 +100,7 @@ def sidecar(
         port=given["port"],
         scheme=given["scheme"] and given["scheme"].lower(),
         access=read_credentials(given),
+        tls=take_tls_options(given),
     )
     code: int = ctx.invoke(exec_command, **given, http=None, proxy=proxy)
     return code
@@ -122,4 +124,5 @@ def _prepare_log(file: str | None) -> str | None:
 sidecar.params = [
     *(each for each in exec_command.params if each.name != "http"),
     *sidecar.params,
+    *TLS_OPTIONS,
 ]

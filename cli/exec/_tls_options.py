@@ -1,0 +1,103 @@
+"""The options of `gossamer sidecar` for mutual TLS, and what they mean."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import click
+
+from gossamer.cli.common.completion import suggest_files
+from gossamer.cli.common.failures import UserError
+
+if TYPE_CHECKING:
+    from gossamer.cli.envoy.certificates import Certificates
+    from gossamer.cli.envoy.mutual_tls import MutualTls
+
+_FILES = {
+    "--tls-cert": "Certificate for mutual TLS between sidecars, with the name"
+    " SERVICE.service.gossamer.  The three files are read again when they change.",
+    "--tls-key": "The private key of --tls-cert.",
+    "--tls-ca": "The authorities that issue the certificates of all sidecars.",
+}
+TLS_OPTIONS = [
+    *(
+        click.Option([flag], metavar="FILE", shell_complete=suggest_files, help=text)
+        for flag, text in _FILES.items()
+    ),
+    click.Option(
+        ["--tls"],
+        type=click.Choice(["required", "optional"]),
+        help="With optional, Envoy also accepts plain calls, and calls instances without TLS in"
+        " plain.  [default: required, with --tls-cert]",
+    ),
+    click.Option(
+        ["--allow"],
+        metavar="SERVICE,...",
+        multiple=True,
+        help="Only these services may call the command; repeatable.  Write NAMESPACE/SERVICE for"
+        " another namespace, and /SERVICE for the default one.  [default: all with a certificate]",
+    ),
+]
+
+
+class TlsSpec(NamedTuple):
+    """What the user has asked for; services have their full names."""
+
+    service: str
+    files: Sequence[Path]
+    mode: str
+    allowed: Sequence[str] | None
+
+    def prepare(self, domain: str, folder: Path) -> tuple[MutualTls, Certificates]:
+        """Check the files, and put them into Envoy's folder; raises `UserError`."""
+        from gossamer.cli.envoy.certificates import BadCertificate, Certificates, TlsFiles
+        from gossamer.cli.envoy.mutual_tls import MutualTls
+
+        name = _name(self.service, domain)
+        allowed = None if self.allowed is None else [_name(each, domain) for each in self.allowed]
+        try:
+            certificates = Certificates(TlsFiles(*self.files), name, folder)
+        except BadCertificate as error:
+            raise UserError(f"{error}.") from None
+        return MutualTls(self.mode, domain, name, allowed, folder), certificates
+
+
+def take_tls_options(given: dict[str, Any]) -> TlsSpec | None:
+    """Take these options out of all that are given; None without TLS. Raises `UsageError`."""
+    from gossamer.peers.model import BadInput, full_name, one_name
+
+    files = {flag: given.pop(flag[2:].replace("-", "_")) for flag in _FILES}
+    mode, lists = given.pop("tls"), given.pop("allow")
+    if mode is None and not lists and all(each is None for each in files.values()):
+        return None
+    if missing := [flag for flag, each in files.items() if not each]:
+        raise click.UsageError(f"Mutual TLS also needs {', '.join(missing)}.")
+    if lists and mode == "optional":
+        raise click.UsageError("--allow needs --tls required: a plain caller has no name.")
+    names = [one_name(name.strip()) for each in lists for name in each.split(",")]
+    if not all(names):
+        raise click.UsageError("--allow has an empty name; write it as in --allow web,billing.")
+    namespace = given["namespace"]
+    try:
+        service = full_name(one_name(given["service"]), namespace)
+        allowed = [
+            each.removeprefix("/") if "/" in each else full_name(each, namespace) for each in names
+        ]
+    except BadInput as error:
+        raise click.UsageError(f"{error}.") from None
+    paths = [Path(each).expanduser().absolute() for each in files.values()]
+    return TlsSpec(service, paths, mode or "required", allowed or None)
+
+
+def _name(service: str, domain: str) -> str:
+    from gossamer.peers.model import certificate_name
+
+    found = certificate_name(service, domain)
+    if found is None:
+        raise UserError(
+            f"No certificate can name the service {service!r}. For mutual TLS, use small letters,"
+            " digits, - and _ in the names of services and namespaces, and dots only in the first."
+        )
+    return found

@@ -29,6 +29,7 @@ from gossamer.cli.envoy.control_plane import ClientTls
 from gossamer.cli.envoy.inbound import WITHOUT_TLS
 from gossamer.cli.envoy.mutual_tls import with_mutual_tls
 from gossamer.cli.envoy.parts import Address
+from gossamer.cli.envoy.proxy_variables import read_outside, variables_for
 from gossamer.cli.envoy.supervised import listening_ports, supervised
 from gossamer.peers import Peer
 from gossamer.peers.model import TLS_MARK, format_address, is_wildcard, numeric
@@ -41,7 +42,7 @@ from ._envoy_check import ThroughEnvoy, bind_source
 from ._tls_options import TlsSpec
 
 # In seconds.
-_START_MOST, _JOIN_MOST = 30.0, 5.0
+_START_MOST, _SEED_MOST = 30.0, 0.5
 _LOOK = 0.05
 _PAUSE = 1.0
 _STOP_MOST = 2.0
@@ -80,8 +81,8 @@ class ProxySpec:
 
     @property
     def variables(self) -> Mapping[str, str]:
-        """The environment variable by which programs find the proxy."""
-        return {"http_proxy": f"http://{format_address(self.outbound)}"}
+        """The environment variables by which programs find the proxy."""
+        return variables_for(self.outbound, os.environ)
 
 
 def find_envoy(given: str | None) -> Path:
@@ -142,7 +143,10 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
     host = _listening_host(host)
     inbound = host, port or find_port(host, 0, "--inbound")
     node = describe_node(peer.name, peer.config.zone, namespace)
+    # Its peer gives it routes to outside hosts before the join.
+    node = {**node, "metadata": {**node.get("metadata", {}), "sidecar": True}}
     _check_access(peer, spec.access, namespace)
+    await _await_seed(peer)
     document = configure_envoy(
         node,
         peer.addresses["xds"],
@@ -150,6 +154,7 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
         None,
         inbound=(inbound, spec.port),
         scheme=spec.scheme,
+        outside=read_outside(spec.outbound, os.environ),
         token=spec.access.token,
         tls=_tls(peer, spec.access),
     )
@@ -176,7 +181,7 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
                     nursery.start_soon(certificates.follow)
                 has_started = trio.Event()
                 nursery.start_soon(_keep_running, spec.program, file, has_started)
-                await _wait_for(spec.outbound, peer)
+                await _wait_for(spec.outbound)
                 has_started.set()
                 if spec.access_log not in (None, TERMINAL):
                     nursery.start_soon(admin.follow_rotation, str(spec.access_log))
@@ -264,19 +269,28 @@ async def run_envoy(command: Sequence[str]) -> int:
         process.wait()
 
 
-async def _wait_for(address: Address, peer: Peer) -> None:
-    """Wait until Envoy listens, which it does only when the peer can tell it of services."""
-    with trio.move_on_after(_START_MOST if peer.condition().joined else _JOIN_MOST):
+async def _wait_for(address: Address) -> None:
+    """Wait until Envoy listens, which it does only when it has routes from the peer."""
+    with trio.move_on_after(_START_MOST):
         while True:
             with suppress(OSError):
                 await (await trio.open_tcp_stream(*address)).aclose()
                 return
             await trio.sleep(_LOOK)
-    if not peer.condition().joined:
-        note("No seed answers, so the command cannot call others yet.")
-        return
     where = format_address(address)
     raise UserError(f"Envoy runs, but does not listen at {where} after {_START_MOST:g} s.")
+
+
+async def _await_seed(peer: Peer) -> None:
+    """Wait for the join if a seed answers, so that the first calls of the command find services."""
+    began = trio.current_time()
+    while not peer.condition().answers:
+        # A peer that has met others may still read a large registry.
+        has_met = any(each.status == "alive" and each.name != peer.name for each in peer.members())
+        if trio.current_time() - began > (_START_MOST if has_met else _SEED_MOST):
+            note("No seed answers yet; until one does, calls to services get 503.")
+            return
+        await trio.sleep(_LOOK)
 
 
 def find_port(host: str, port: int, flag: str) -> int:

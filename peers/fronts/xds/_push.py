@@ -11,6 +11,7 @@ from gossamer.peers.model.api import Catalog, KeyValueAccess
 from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import HttpError, shorten
 
+from ._before_join import serve_before_join
 from ._client_streams import DeltaXdsClient, Followers, XdsClient
 from ._encoding import CLUSTER, ENDPOINTS, ROUTE
 from ._requests import no_request
@@ -42,12 +43,13 @@ class Discovery:
         client = make(
             stream, self._resources, self._followers, self._grace, self._note_refusal, only
         )
-        if not self._catalog.condition().answers:
-            raise HttpError(503, "This peer has not joined its mesh yet; use another one.")
         self._clients[client] = None
         self.counts["xds_clients"] += 1
         try:
-            await client.serve()
+            if self._catalog.condition().answers:
+                await client.serve()
+            else:
+                await serve_before_join(stream, self._catalog, has_changes=has_changes)
         except DecodeError:
             raise no_request() from None
         except BadInput as error:

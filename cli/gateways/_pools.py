@@ -2,8 +2,9 @@
 
 A gateway with an empty pool refuses every request, so a pool must not be empty by mistake. A
 peer with `degraded` answers may be cut off from the instances, or has just started. If such a
-peer shows no instance, the pool stays as it was, until the peer is sure or shows some. All other
-changes apply immediately: the gateway's own checks find instances that do not answer.
+peer shows no instance, the pool stays as it was, until the peer is sure or shows some: the rule is
+`may_lack`, as for Envoy. All other changes apply immediately: the gateway's own checks find
+instances that do not answer.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from gossamer.peers.model import (
     Lookup,
     Reason,
     full_name,
+    may_lack,
     one_name,
     split_name,
 )
@@ -98,7 +100,9 @@ class Pools:
         """
         service = found.service
         before = self._answers.get(service) or self._empty.get(service)
-        doubted = is_newcomer(found) or (is_early and not found)
+        # `lookup` applies the rule for degraded answers, since it knows the filters.
+        would_lose = not found or any(each.status == "UP" for each in before or ())
+        doubted = is_newcomer(found) or (would_lose and may_lack(found, is_early=is_early))
         if before and doubted and not self.is_trusting:
             self.open.add(service)
             return False
@@ -143,7 +147,7 @@ class Pools:
         question = service, wanted, all
         chosen = wanted.select(tuple([each for each in found if all or each.status == "UP"]))
         pool = Lookup(service, lend_weights(chosen), reasons=found.reasons, filter=wanted)
-        if not pool and pool.degraded and not self.is_trusting:
+        if not pool and may_lack(pool, is_degraded=pool.degraded) and not self.is_trusting:
             before = self.remembered.get(question)
             if before is None:
                 raise PoolUncertain(service, pool.reasons)

@@ -60,6 +60,8 @@ class ServiceWatch:
         self._failures = 0
         self._has_begun = False
         self._early_until = -math.inf
+        # The services that have had an instance that is `UP` in this time.
+        self._returned: set[str] = set()
         self._streams: set[str | None] = set()
         self._keys: set[str] = set()
         self._is_listed = True
@@ -146,6 +148,7 @@ class ServiceWatch:
         found = _read_lookup(client, document)
         if self._has_begun and self._failures:
             self._early_until = trio.current_time() + RESTART_GRACE
+            self._returned.clear()
         self._store_lookup(found)
         if is_newcomer(found) and len(self._clients) > 1:
             raise NoPeer(f"The peer at {client.authority} has not joined its mesh yet.")
@@ -155,7 +158,10 @@ class ServiceWatch:
         self._has_begun = True
 
     def _store_lookup(self, found: Lookup) -> None:
-        if self.pools.store_lookup(found, is_early=trio.current_time() < self._early_until):
+        is_early = trio.current_time() < self._early_until and found.service not in self._returned
+        if is_early and not is_newcomer(found) and any(each.status == "UP" for each in found):
+            self._returned.add(found.service)
+        if self.pools.store_lookup(found, is_early=is_early):
             self._note_change()
 
     def _note_change(self) -> None:

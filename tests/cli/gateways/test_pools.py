@@ -1,5 +1,6 @@
 """How gateways decide which of a peer's answers to trust."""
 
+from dataclasses import replace
 from unicodedata import normalize
 
 import pytest
@@ -104,6 +105,15 @@ def test_services_have_time_to_return_to_a_peer_that_has_restarted() -> None:
     assert pools.store_lookup(orders(TWO), is_early=True)
     assert pools.store_lookup(orders())
     assert not pools.lookup("orders")
+
+
+@pytest.mark.parametrize(("status", "left"), [("STARTING", 2), ("DOWN", 2), ("OUT_OF_SERVICE", 0)])
+def test_an_instance_that_returns_has_time_to_pass_its_checks(status: str, left: int) -> None:
+    """One that was taken out of service gets no more requests."""
+    pools = Pools()
+    pools.store_lookup(orders(ONE, TWO))
+    pools.store_lookup(orders(replace(ONE, status=status)), is_early=True)
+    assert len(pools.lookup("orders")) == left
 
 
 def test_all_services_are_known_when_each_was_heard_of() -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from gossamer.cli.envoy.http2_callers import FIRST_STEP
 from gossamer.cli.envoy.parts import EXTENSIONS
 
 TERMINAL = "-"
@@ -50,7 +51,7 @@ def with_access_log(listener: Mapping[str, Any], direction: str, file: str) -> M
     def logging(each: Mapping[str, Any]) -> Mapping[str, Any]:
         config = each["typed_config"]
         fields = _FIELDS.get(config["@type"].rpartition(".")[2])
-        if fields is None:
+        if fields is None or config["stat_prefix"] == FIRST_STEP:
             return each
         log = _log({**fields, "direction": direction}, file)
         return {**each, "typed_config": {**config, "access_log": [log]}}

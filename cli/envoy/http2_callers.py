@@ -15,6 +15,8 @@ from gossamer.cli.envoy.parts import EXTENSIONS, Section, http_listener, routes_
 
 FEATURE: Final = "http2"
 """Tells the peers that clusters may keep the version of a request."""
+FIRST_STEP: Final = "http2"
+"""The prefix of the step's statistics; each of its requests also passes the usual filters."""
 INTERNAL_LISTENERS: Final = {
     "name": "envoy.bootstrap.internal_listener",
     "typed_config": {"@type": f"{EXTENSIONS}.bootstrap.internal_listener.v3.InternalListener"},
@@ -29,7 +31,7 @@ def accept_http2(listener: Mapping[str, Any]) -> Section:
     """Return the complete outbound listener with this step, and what the step needs."""
     routes = routes_by_version(_AS_HTTP1, _AS_HTTP2)
     table = {"virtual_hosts": [{"name": "all", "domains": ["*"], "routes": routes}]}
-    (first,) = http_listener("http2", ("", 0), {"route_config": table})["filter_chains"]
+    (first,) = http_listener(FIRST_STEP, ("", 0), {"route_config": table})["filter_chains"]
     inspector = f"{EXTENSIONS}.filters.listener.http_inspector.v3.HttpInspector"
     outside = {
         **listener,

@@ -259,3 +259,11 @@ def test_no_post_meets_the_end_of_an_idle_connection(site: Site, service: str) -
     for step in range(12):
         time.sleep(0.99 + step / 1000)  # the program's own time-out is the subject
         assert site.call(service).status_code == 200
+
+
+def test_an_envoy_that_asks_by_rest_gets_the_transports(site: Site) -> None:
+    node = {"user_agent_name": "envoy", "metadata": {"features": [7, "http2"]}}
+    asked = {"node": node, "resource_names": [site.need("bare-https")]}
+    text = json.dumps(site.peer.ask("POST", "/v3/discovery:clusters", asked))
+    assert "transportSocketMatches" in text
+    assert "useDownstreamProtocolConfig" in text

@@ -53,6 +53,7 @@ _HELD, _HELD_MOST = 0.8, 60.0
 _TIMEOUT = b"x-envoy-expected-rq-timeout-ms"
 # It lists all its extensions in each request.
 _BODY_BYTES = 1024 * 1024
+_FEATURES_MOST = 32
 _KINDS = ("clusters", "endpoints", "listeners", "routes")
 
 
@@ -121,7 +122,7 @@ class XdsMount:
                 self._resources = make(catalog, self._keys, self._counts)
             from ._resources import ClientLocality
 
-            place = ClientLocality(request.fields["zone"], request.namespace)
+            place = ClientLocality(request.fields["zone"], request.namespace, _features(request))
             until = trio.current_time() + min(held, _HELD_MOST)
             while True:
                 changes: list[Callable[[], Awaitable[object]]]
@@ -250,6 +251,8 @@ def _read(request: Request) -> Sequence[object]:
         zone = str(node.get("locality", {}).get("zone", ""))
         namespace = node.get("metadata", {}).get("namespace")
         peers = str(node.get("metadata", {}).get("peers_cluster") or "")
+        is_envoy = node.get("user_agent_name") == "envoy"
+        features = node.get("metadata", {}).get("features")
         client = shorten(str(node.get("id", "")))
         version = str(found.get("version_info", ""))
         if not isinstance(names, list | tuple) or not set(map(type, names)) <= {str}:
@@ -259,8 +262,21 @@ def _read(request: Request) -> Sequence[object]:
     except (ValueError, AttributeError, RecursionError):
         raise HttpError(400, "The body is no request of xDS.") from None
     request.fields = {"version": version, "names": list(dict.fromkeys(names)), "zone": zone}
-    request.fields |= {"node": client, "peers": peers}
+    request.fields |= {"node": client, "peers": peers, "is_envoy": is_envoy}
+    request.fields["features"] = features[:_FEATURES_MOST] if isinstance(features, list) else []
     return (namespace,)
+
+
+def _features(request: Request) -> frozenset[str]:
+    """Return the features of a client, as if its node had come in a stream."""
+    from envoy.config.core.v3.base_pb2 import Node
+
+    from ._clusters import ENVOY, read_features
+
+    node = Node(user_agent_name=ENVOY if request.fields["is_envoy"] else "")
+    listed = request.fields["features"]
+    node.metadata["features"] = [each for each in listed if type(each) is str and each.isascii()]
+    return read_features(node)
 
 
 def _load() -> "type[Resources]":

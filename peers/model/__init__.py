@@ -127,6 +127,7 @@ from ._limits import (
     OUTPUT_BYTES as OUTPUT_BYTES,
     OVERRIDE_BYTES as OVERRIDE_BYTES,
     PORT_COUNT as PORT_COUNT,
+    PORT_NAME_LENGTH as PORT_NAME_LENGTH,
     REASON_LENGTH as REASON_LENGTH,
     RECORD_BYTES as RECORD_BYTES,
     RESTART_GRACE as RESTART_GRACE,
@@ -208,6 +209,12 @@ from ._registration import (
     RegistrationFields as RegistrationFields,
 )
 from ._restart_grace import may_lack as may_lack
+from ._sidecar_ports import (
+    PROGRAM_PORTS as PROGRAM_PORTS,
+    TCP_SCHEMES as TCP_SCHEMES,
+    program_ports as program_ports,
+    show_program_ports as show_program_ports,
+)
 from ._toml import (
     TomlPath as TomlPath,
     find_lines as find_lines,

@@ -21,6 +21,8 @@ ENVOY: Final = "envoy"
 HTTP2: Final = "http2"
 """The feature of a bootstrap that routes only gRPC as HTTP/2, and all else as HTTP/1.1."""
 _FEATURES: Final = frozenset({HTTP2})
+PLAIN_TCP: Final = "tcp"
+"""The feature that the peer adds for the cluster of an `--upstream`."""
 TRANSPORT: Final = "envoy.transport_socket_match"
 """The key in the metadata of an endpoint that a cluster's transports are matched against."""
 
@@ -73,7 +75,8 @@ def cluster_fields(features: frozenset[str]) -> bytes:
         # A silent stream has nothing to send again, so only probes show that its host is dead.
         probes = {"keepaliveTime": 4, "keepaliveInterval": 2, "keepaliveProbes": 3}
         document["upstreamConnectionOptions"] = {"tcpKeepalive": probes}
-        if sys.platform == "linux":
+        # This also ends a connection whose server reads nothing for a while, as a busy one may.
+        if sys.platform == "linux" and PLAIN_TCP not in features:
             document["upstreamBindConfig"] = {"socketOptions": [_GIVE_UP]}
     return encode(document, Cluster())
 

@@ -6,11 +6,11 @@ Only the registry decides, so all peers leave out the same ones.
 import logging
 import re
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from math import inf
 from typing import Final
 
-from gossamer.peers.model import Instance, Lookup, format_address, split_name
+from gossamer.peers.model import Instance, format_address, split_name
 from gossamer.peers.model.api import Catalog, Metric, counter
 
 _log = logging.getLogger("gossamer.xds")
@@ -49,7 +49,7 @@ def rank(service: str, catalog: Catalog) -> tuple[bool, float, str]:
     return has_capitals, min((each.registered_at for each in found), default=inf), service
 
 
-def one_per_address(found: Lookup) -> tuple[list[Instance], dict[str, str]]:
+def one_per_address(found: Iterable[Instance]) -> tuple[list[Instance], dict[str, str]]:
     """Return the instances that get calls, and the reason for each that another one hides.
 
     Those of weight 0 get calls only if there are no others. gRPC refuses an address that comes

@@ -19,6 +19,7 @@ from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 from ._conflicts import can_be_cluster, rank, report, why_no_host
 from ._encoding import Resource
 from ._pacing import TimeBudget
+from ._ports import NUMBERS_MOST, Ports, numbers_in
 from ._requests import CANARY, service_of
 from ._routes import NO_RULES, Host, host_name
 
@@ -214,11 +215,11 @@ class Listings:
         for service in services:
             await self._pace.step()
             by_host.setdefault(host_name(service), set()).add(service)
-        entries = {}
+        entries, numbers = {}, numbers_in(former)
         for name in sorted(by_host):
             await self._pace.step()
             old = listing.entries.get(name, _NOTHING)
-            new = self._entry(by_host[name].union(old.services), emptied, former)
+            new = self._entry(by_host[name].union(old.services), emptied, former, numbers)
             if new != old:
                 entries[name] = new
         return listing.replace(entries)
@@ -228,9 +229,11 @@ class Listings:
         services: Iterable[str],
         emptied: AbstractSet[str],
         former: AbstractSet[str] = frozenset(),
+        numbers: Mapping[str, AbstractSet[int]] = {},
     ) -> _Entry:
         catalog = self._catalog
         known, clusters, rivals, empty, left_out = [], [], [], [], {}
+        ports = {}
         for service in sorted(services):
             rules, why = catalog.traffic(service), why_no_host(service)
             canary = f"{service}{CANARY}"
@@ -239,13 +242,18 @@ class Listings:
                     empty.append(service)
                 continue
             known.append(service)
+            ports[service] = Ports.of(catalog.lookup(service, all=True), numbers.get(service, ()))
+            if ports[service].has_more:
+                most = f"a route has the {NUMBERS_MOST} most frequent numbers"
+                left_out[f"some named ports of the service {service}"] = most
             # Routes of a user's own may lead to a cluster that this route leaves out.
             if can_be_cluster(service):
-                clusters.append(service)
+                own = [service, *ports[service].clusters(service)]
+                clusters += own
                 # The cluster stays when the canary has ended: clients may drop it before they have
                 # the new route.
                 if rules is not None or canary in former:
-                    clusters.append(canary)
+                    clusters += [f"{each}{CANARY}" for each in own]
             if why is None:
                 rivals.append(service)
             else:
@@ -254,7 +262,7 @@ class Listings:
         if rivals:
             if len(rivals) > 1:
                 rivals.sort(key=lambda each: rank(each, catalog))
-            host = Host(rivals[0], catalog.traffic(rivals[0]) or NO_RULES)
+            host = Host(rivals[0], catalog.traffic(rivals[0]) or NO_RULES, ports[rivals[0]])
             for loser in rivals[1:]:
                 why = f"Envoy cannot tell it from {rivals[0]}"
                 left_out[f"the route to the service {loser}"] = why

@@ -5,23 +5,37 @@ the scope to read each namespace that its names are in, and no other.
 A request beyond a limit is refused as a whole. docs/reference/limits.md lists the limits.
 """
 
+import re
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from gossamer.peers.model import NAMESPACE_LENGTH, SERVICE_LENGTH, BadInput, check_subject, one_name
+from gossamer.peers.model import (
+    NAMESPACE_LENGTH,
+    PORT_NAME_LENGTH,
+    SERVICE_LENGTH,
+    BadInput,
+    check_subject,
+    one_name,
+)
 from gossamer.peers.system.http import Caller, HttpError
 
 from ._pacing import TimeBudget
 
 CANARY: Final = "//canary"
 """The end of the name of a canary's cluster. No service can have such a name."""
+PORT: Final = "//port"
+TCP: Final = "//tcp"
+"""They follow the service in the names of the clusters that `_ports.py` describes."""
 LOOK_AGAIN: Final = 2.0
 """Seconds after which the rights of a client that waits are checked again."""
 
 # Of each type.
 _NAMES_MOST: Final = 20_000
-# That of a canary's cluster with the longest names of a namespace and a service.
-_NAME_LENGTH: Final = NAMESPACE_LENGTH + 1 + SERVICE_LENGTH + len(CANARY)
+# That of a canary's cluster with the longest names of a namespace, a service and a port.
+_NAME_LENGTH: Final = (
+    NAMESPACE_LENGTH + 1 + SERVICE_LENGTH + len(f"{PORT}:{CANARY}") + PORT_NAME_LENGTH
+)
+_OF_PORT: Final = re.compile(rf"({PORT}(?=:)|{TCP})(?::([A-Za-z0-9_-]{{1,{PORT_NAME_LENGTH}}}))?\Z")
 _NAMESPACES_MOST: Final = 256
 
 # Several spellings may name one large service.
@@ -45,9 +59,16 @@ def cluster_for_grpc(service: str) -> str:
     return service.translate(_ESCAPED)
 
 
+def split_cluster(name: str) -> tuple[str, str, str]:
+    """Return the service in a cluster's name, `PORT` or `TCP`, and the port; these may be empty."""
+    name = name.removesuffix(CANARY)
+    found = _OF_PORT.search(name) if "//" in name else None
+    return (name, "", "") if found is None else (name[: found.start()], found[1], found[2] or "")
+
+
 def service_of(name: str, namespace: str = "") -> str:
     """Return the full name of the service of a resource, for a client of a namespace."""
-    service = name.removesuffix(CANARY)
+    service, _, _ = split_cluster(name)
     service = one_name(service if service.isprintable() else service.translate(_UNESCAPED))
     return f"{namespace}/{service}" if namespace and "/" not in service else service
 

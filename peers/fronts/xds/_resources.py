@@ -14,7 +14,7 @@ Only what belongs to a service of the registry is kept, so a client's names end 
 import json
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set as AbstractSet
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from envoy.config.cluster.v3.cluster_pb2 import Cluster
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
@@ -24,7 +24,7 @@ from google.protobuf.json_format import MessageToDict
 from gossamer.peers.model import Instance, Lookup, Traffic, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 
-from ._clusters import cluster_fields
+from ._clusters import PLAIN_TCP, cluster_fields
 from ._conflicts import one_per_address, report
 from ._encoding import (
     CLUSTER,
@@ -39,7 +39,8 @@ from ._endpoints import assign
 from ._listings import Listing, Listings
 from ._mutual_tls import MutualTls, secure
 from ._pacing import TimeBudget
-from ._requests import CANARY, cluster_for_grpc, service_of
+from ._ports import at_port, name_of, share_connections
+from ._requests import TCP, cluster_for_grpc, service_of, split_cluster
 from ._routes import (
     ALL_SERVICES,
     NO_RULES,
@@ -147,7 +148,9 @@ class Resources:
     def get(self, kind: str, name: str, place: ClientLocality) -> Resource:
         """Return a resource of one service, for a client at a place."""
         if kind == CLUSTER:
-            fields = Cluster(name=name).SerializeToString() + cluster_fields(place.features)
+            is_tcp = split_cluster(name)[1] == TCP
+            features = place.features | {PLAIN_TCP} if is_tcp else place.features
+            fields = Cluster(name=name).SerializeToString() + cluster_fields(features)
             if place.tls is not None:
                 fields = secure(fields, service_of(name, place.namespace), place.tls)
             return wrap(kind, fields)
@@ -176,7 +179,19 @@ class Resources:
         zone = zone if zone in kept.zones else ""
         made = kept.made.get((name, zone))
         if made is None:
-            made = pack(assign(name, kept.usable, zone, None if rules is None else rules.canary))
-            if name.removesuffix(CANARY) in {service, split_name(service)[1]}:
+            made = pack(assignment := self._assign(name, service, kept, zone))
+            spelled, _, port = split_cluster(name)
+            # Clients may ask for any port.
+            if spelled in {service, split_name(service)[1]} and (assignment.endpoints or not port):
                 kept.made[name, zone] = made
         return made
+
+    def _assign(self, name: str, service: str, kept: _Endpoints, zone: str) -> Any:
+        _, kind, port = split_cluster(name)
+        usable, canary = kept.usable, None if kept.rules is None else kept.rules.canary
+        if kind:
+            named = name_of(port, self._catalog.lookup(service, all=True))
+            usable, _ = one_per_address(at_port(kept.found, kind, named))
+        if kind == TCP and canary is not None:
+            return assign(name, *share_connections(usable, zone, canary))
+        return assign(name, usable, zone, canary)

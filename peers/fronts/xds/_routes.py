@@ -28,7 +28,8 @@ from ._encoding import (
     TYPE,
     encode,
 )
-from ._requests import CANARY
+from ._ports import NO_PORTS, Ports
+from ._requests import CANARY, PORT
 
 _ROUTER, _HOSTS, _PRIORITIES = (
     TYPE + each.DESCRIPTOR.full_name
@@ -57,6 +58,7 @@ _PASSED: Final = "x-gossamer-passed"
 _ERROR: Final = "x-gossamer-error"
 _REFUSALS: Final = {
     "service-down": "no healthy upstream: this service has no instance that is UP",
+    "not-http": "this service speaks plain TCP, not HTTP: reach it with --upstream SERVICE=PORT",
     "unknown-service": "unknown service: none has this name in the namespace of the caller."
     " Call an outside host by a name with a dot, or list it in no_proxy.",
 }
@@ -78,6 +80,7 @@ class Host(NamedTuple):
     service: str
     rules: Traffic | None
     """None if the service has no instances, and so no cluster."""
+    ports: Ports = NO_PORTS
 
 
 def host_name(service: str) -> str:
@@ -88,13 +91,15 @@ def host_name(service: str) -> str:
 def route_to(host: Host) -> Any:
     """Return a route with one virtual host."""
     service = host.service
-    return route_from(_routes_of_envoy(host.rules), service, service, _domains_of(service))
+    return route_from(
+        _routes_of_envoy(host.rules, host.ports), service, service, _domains_of(service)
+    )
 
 
 def host_as_json(host: Host) -> str:
     """Return a virtual host in JSON; `MessageToDict` would take seconds for all."""
     name, domains = json.dumps(host.service), json.dumps(_domains_of(host.service))
-    routes = name[1:-1].join(_routes_as_json(host.rules))
+    routes = name[1:-1].join(_routes_as_json(host.rules, host.ports))
     return f'{{"name":{name},"domains":{domains},"routes":{routes}}}'
 
 
@@ -131,7 +136,7 @@ def route_from(model: bytes, service: str, name: str, domains: Sequence[str]) ->
     for each in host.routes:
         action = each.route
         if action.cluster:
-            action.cluster = service
+            action.cluster = action.cluster.replace(_ANY, service)
         else:
             for cluster in action.weighted_clusters.clusters:
                 cluster.name = cluster.name.replace(_ANY, service)
@@ -147,16 +152,16 @@ def routes_of_grpc(rules: Traffic) -> bytes:
 
 
 @lru_cache(_MODELS)
-def _routes_of_envoy(rules: Traffic | None) -> bytes:
+def _routes_of_envoy(rules: Traffic | None, ports: Ports) -> bytes:
     """Return the model of a service's route for Envoy."""
-    routes = [_refuse("service-down")] if rules is None else _repeating(_ANY, rules)
+    routes = [_refuse("service-down")] if rules is None else _by_port(rules, ports)
     return encode({"virtualHosts": [{"routes": routes}]}, RouteConfiguration())
 
 
 @lru_cache(_MODELS)
-def _routes_as_json(rules: Traffic | None) -> Sequence[str]:
+def _routes_as_json(rules: Traffic | None, ports: Ports) -> Sequence[str]:
     """Return the parts between which the name of the service belongs."""
-    host = RouteConfiguration.FromString(_routes_of_envoy(rules)).virtual_hosts[0]
+    host = RouteConfiguration.FromString(_routes_of_envoy(rules, ports)).virtual_hosts[0]
     text = json.dumps(MessageToDict(host)["routes"], separators=(",", ":"))
     return text.split(json.dumps(_ANY)[1:-1])
 
@@ -177,6 +182,17 @@ def _lead(prefix: str, cluster: str, rules: Traffic = NO_RULES) -> dict[str, Any
         "match": {"prefix": prefix},
         "route": {**target, "timeout": f"{rules.timeout or 0:.3f}s"},
     }
+
+
+def _by_port(rules: Traffic, ports: Ports) -> list[dict[str, Any]]:
+    """Return the routes to the named ports of a service, and then to its main port."""
+    routes = []
+    for number in ports.numbers:
+        has_number = {"name": ":authority", "stringMatch": {"suffix": f":{number}"}}
+        for each in _repeating(f"{_ANY}{PORT}:{number}", rules):
+            each["match"]["headers"] = [*each["match"].get("headers", ()), has_number]
+            routes.append(each)
+    return routes + ([_refuse("not-http")] if ports.is_tcp else _repeating(_ANY, rules))
 
 
 def _lead_elsewhere() -> list[dict[str, Any]]:

@@ -254,9 +254,9 @@ async def test_an_address_is_sent_once(
 @pytest.mark.parametrize(
     ("fields", "said"),
     [
-        ({"resource_names_subscribe": ["x" * 715]}, "714 characters"),
-        ({"resource_names_subscribe": ["x" * 4_000_000]}, "714 characters"),
-        ({"initial_resource_versions": {"x" * 715: "1"}}, "714 characters"),
+        ({"resource_names_subscribe": ["x" * 785]}, "784 characters"),
+        ({"resource_names_subscribe": ["x" * 4_000_000]}, "784 characters"),
+        ({"initial_resource_versions": {"x" * 785: "1"}}, "784 characters"),
         ({"resource_names_subscribe": list(map(str, range(20_001)))}, "20000 names"),
         ({"resource_names_subscribe": [f"{each}/s" for each in range(257)]}, "256 namespaces"),
         ({"node": {"id": "x" * 300_000}}, "beside its names"),

@@ -1,10 +1,12 @@
 """The Envoy that `gossamer sidecar` runs beside a command."""
 
 import socket
+import subprocess
 import sys
 
 import pytest
 from real.command_line import gossamer
+from real.processes import GOSSAMER
 from trio._core import _thread_cache
 
 from gossamer.cli.exec._envoy_process import run_envoy
@@ -29,3 +31,19 @@ def test_a_taken_port_is_refused_before_envoy_starts(flag: str) -> None:
     assert refused.code == 2
     assert f"Envoy cannot listen at {at}" in refused.err
     assert f"with {flag}." in refused.err
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    ("flags", "text"),
+    [
+        ((), "has ended at its start (exit code 1)"),
+        (("--access-log", "/"), "/ cannot be written (Is a directory); see --access-log."),
+    ],
+)
+def test_a_start_that_fails_says_why(flags: tuple[str, ...], text: str) -> None:
+    given = ("--port", "1", "--bind", "127.0.0.1:0", "--outbound", "127.0.0.1:0", *flags)
+    command = [*GOSSAMER, "sidecar", "orders", *given, "--envoy", "false", "--", "true"]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=20, check=False)
+    assert ended.returncode == 2
+    assert text in ended.stderr

@@ -32,8 +32,8 @@ from gossamer.cli.envoy.parts import Address
 from gossamer.cli.envoy.proxy_variables import read_outside, variables_for
 from gossamer.cli.envoy.supervised import listening_ports, supervised
 from gossamer.peers import Peer
-from gossamer.peers.model import TLS_MARK, format_address, is_wildcard, numeric
-from gossamer.peers.runtime.health import as_check
+from gossamer.peers.model import TLS_MARK, format_address, is_loopback, is_wildcard, numeric
+from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, as_check
 from gossamer.peers.system.inputs import Credentials
 
 from ._companion import CommandSpec
@@ -203,7 +203,7 @@ def _listening_host(host: str) -> str:
 
 def _warn_of_open_port(inbound: Address, why: str) -> None:
     """A program that listens only on loopback may trust all its callers."""
-    is_local = inbound[0] == "::1" or inbound[0].startswith("127.")
+    is_local = is_loopback(inbound[0])
     note(
         f"Warning: {why}, the inbound port {format_address(inbound)} opens the program to"
         f" {'all users of this machine' if is_local else 'the network'}, in plain text. Its calls"
@@ -313,14 +313,21 @@ def through(spec: CommandSpec, proxy: RunningProxy) -> CommandSpec:
     assert spec.proxy is not None, "the command has no proxy"
     host, port = proxy.inbound
     fields = {**spec.fields, "port": port}
+    own = as_check(spec.check["check"])
     if spec.proxy.scheme in WITHOUT_TLS:
         fields["scheme"] = WITHOUT_TLS[spec.proxy.scheme]
+        if (
+            isinstance(own, HttpCheck | GrpcCheck)
+            and not (own.tls or own.address)
+            and own.port in (None, spec.proxy.port)
+        ):
+            own = replace(own, tls=True, verify=False)  # as Envoy speaks to this port
     if spec.proxy.tls is not None:
         fields["metadata"] = {**fields.get("metadata", {}), TLS_MARK: spec.proxy.tls.mode}
     if not is_wildcard(host):
         fields.setdefault("address", host)
     check = ThroughEnvoy(
-        as_check(spec.check["check"]),
+        own,
         port=spec.proxy.port,
         ports=spec.fields.get("ports", {}).values(),
         inbound=proxy.inbound,

@@ -21,7 +21,7 @@ from gossamer.peers.system.http import HttpError
 from ._encoding import CLUSTER, ROUTE, Resource, encode, wrap
 from ._requests import is_small, require_reading
 from ._routes import ALL_SERVICES, route_to_others
-from ._tunnels import PLAIN_NAME, TO_OTHERS
+from ._tunnels import PLAIN_NAME
 
 # In seconds.
 _LOOK, _FIRST_WITHIN = 0.05, 5.0
@@ -76,5 +76,5 @@ def _route() -> Resource:
         "responseHeadersToAdd": [mark],
     }
     host = MessageToDict(route_to_others().virtual_hosts[0])
-    host["routes"] = [*TO_OTHERS, refusal, *host["routes"]]
+    host["routes"] = [refusal, *host["routes"]]
     return wrap(ROUTE, encode({"name": ALL_SERVICES, "virtualHosts": [host]}, RouteConfiguration()))

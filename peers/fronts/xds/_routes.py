@@ -30,6 +30,7 @@ from ._encoding import (
 )
 from ._ports import NO_PORTS, Ports
 from ._requests import CANARY, PORT
+from ._tunnels import PLAIN_NAME, TO_OTHERS, TO_SERVICE
 
 _ROUTER, _HOSTS, _PRIORITIES = (
     TYPE + each.DESCRIPTOR.full_name
@@ -62,11 +63,6 @@ _REFUSALS: Final = {
     "unknown-service": "unknown service: none has this name in the namespace of the caller."
     " Call an outside host by a name with a dot, or list it in no_proxy.",
 }
-# Without a dot, and neither `localhost` nor an IPv6 address: only a service has such a name.
-_PLAIN_NAME: Final = [
-    {"name": ":authority", "stringMatch": {"safeRegex": {"regex": regex}}, "invertMatch": invert}
-    for regex, invert in ((r"[^.\[]*", False), (r"(?i)localhost(:[0-9]+)?", True))
-]
 _RETRIES: Final = 3
 _RETRY_POLICY: Final = {
     "retryHostPredicate": [{"name": "others", "typedConfig": {"@type": _HOSTS}}],
@@ -155,7 +151,7 @@ def routes_of_grpc(rules: Traffic) -> bytes:
 def _routes_of_envoy(rules: Traffic | None, ports: Ports) -> bytes:
     """Return the model of a service's route for Envoy."""
     routes = [_refuse("service-down")] if rules is None else _by_port(rules, ports)
-    return encode({"virtualHosts": [{"routes": routes}]}, RouteConfiguration())
+    return encode({"virtualHosts": [{"routes": [*routes, TO_SERVICE]}]}, RouteConfiguration())
 
 
 @lru_cache(_MODELS)
@@ -169,7 +165,7 @@ def _routes_as_json(rules: Traffic | None, ports: Ports) -> Sequence[str]:
 @cache
 def route_to_others() -> Any:
     """Return the route to hosts that are no services: programs may send all to the proxy."""
-    host = {"name": OTHERS, "domains": ["*"], "routes": _lead_elsewhere()}
+    host = {"name": OTHERS, "domains": ["*"], "routes": [*_lead_elsewhere(), *TO_OTHERS]}
     return ParseDict({"virtualHosts": [host]}, RouteConfiguration())
 
 
@@ -205,7 +201,7 @@ def _lead_elsewhere() -> list[dict[str, Any]]:
     text = "Call a service by its name, as in 'Host: orders'.\n"
     refusal = {"match": again, "directResponse": {"status": 404, "body": {"inlineString": text}}}
     mark = {"header": {"key": _PASSED, "value": "1"}}
-    unknown = _refuse("unknown-service", headers=_PLAIN_NAME)
+    unknown = _refuse("unknown-service", headers=PLAIN_NAME)
     return [unknown, refusal, {**_lead("/", OTHERS), "requestHeadersToAdd": [mark]}]
 
 

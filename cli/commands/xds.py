@@ -141,6 +141,7 @@ def configure_grpc(
             }
             for host, port in peers
         ],
+        "server_listener_resource_name_template": "grpc/server?xds.resource.listening_address=%s",
         "node": node,
     }
 

@@ -1,6 +1,8 @@
-"""Envoy in each form of the protocol: it gets all services, and loses none in a restart."""
+"""Each form of the protocol, with real clients."""
 
 import json
+import subprocess
+import sys
 import urllib.request
 from contextlib import ExitStack
 from functools import partial
@@ -10,7 +12,7 @@ from typing import Any
 import pytest
 from real.needed import only_all
 from real.processes import Peers, eventually
-from vendors.eureka_programs import Program, ends, later_port
+from vendors.eureka_programs import CLIENTS, Program, ends, later_port
 from vendors.xds_programs import ENVOY, Shop, bootstrap
 
 FORMS = [
@@ -85,3 +87,21 @@ def test_a_restart_takes_nothing_away(peers: Peers, tmp_path: Path, form: str) -
 
         eventually(has_news, 40)
         assert call(listen, "orders") == "a"
+
+
+@only_all
+def test_grpc_serves_and_calls_with_a_port(peers: Peers, tmp_path: Path) -> None:
+    """A server gets a listener for its address; a number in a target may mean a named port."""
+    xds, port, file = f"127.0.0.1:{later_port()}", later_port(), tmp_path / "grpc.json"
+    peer = peers.start("peer", "--xds", xds)
+    file.write_text(bootstrap("grpc", "--peer", xds))
+    python = ["env", f"GRPC_XDS_BOOTSTRAP={file}", sys.executable]
+    with ExitStack() as stack:
+        server = [*python, str(CLIENTS / "xds_server.py"), f"127.0.0.1:{port}"]
+        ends(stack, Program(tmp_path, "server", server))
+        (a,) = Shop("grpcio", tmp_path, stack).instances("a")
+        peer.register("orders", "a", address=a.address, port=a.port, ports={"admin": port}, ttl=600)
+        targets = [f"orders:{each}" for each in (a.port, 443, port)]
+        command = [*python, str(CLIENTS / "xds_once.py"), *targets]
+        expected = ["a", "a", "served"]
+        eventually(lambda: subprocess.check_output(command, text=True).split() == expected, 20)

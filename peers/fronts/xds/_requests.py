@@ -37,6 +37,8 @@ _NAME_LENGTH: Final = (
 )
 _OF_PORT: Final = re.compile(rf"({PORT}(?=:)|{TCP})(?::([A-Za-z0-9_-]{{1,{PORT_NAME_LENGTH}}}))?\Z")
 _NAMESPACES_MOST: Final = 256
+# The name of a server's listener, as in the bootstrap of `cli/commands/xds.py`.
+_OF_SERVER: Final = "grpc/server?xds.resource.listening_address="
 
 # Several spellings may name one large service.
 _ANSWER_BYTES: Final = 64 * 1024 * 1024
@@ -66,9 +68,23 @@ def split_cluster(name: str) -> tuple[str, str, str]:
     return (name, "", "") if found is None else (name[: found.start()], found[1], found[2] or "")
 
 
+def split_port(name: str) -> tuple[str, int] | None:
+    """Return what is before the number of a port in a name, and this number; None without one."""
+    before, _, port = name.rpartition(":")
+    is_port = before and len(port) <= 5 and port.isascii() and port.isdecimal()
+    return (before, int(port)) if is_port and int(port) < 2**16 else None
+
+
+def address_of_server(name: str) -> tuple[str, int] | None:
+    """Return the address in the name of a gRPC server's listener; None for other names."""
+    found = split_port(name.removeprefix(_OF_SERVER)) if name.startswith(_OF_SERVER) else None
+    return found and (found[0].strip("[]"), found[1])
+
+
 def service_of(name: str, namespace: str = "") -> str:
     """Return the full name of the service of a resource, for a client of a namespace."""
-    service, _, _ = split_cluster(name)
+    # A server needs only the right to read its own namespace.
+    service = "server" if address_of_server(name) else split_cluster(name)[0]
     service = one_name(service if service.isprintable() else service.translate(_UNESCAPED))
     return f"{namespace}/{service}" if namespace and "/" not in service else service
 

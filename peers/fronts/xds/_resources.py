@@ -36,11 +36,20 @@ from ._encoding import (
     wrap,
 )
 from ._endpoints import assign
+from ._grpc_servers import listener_for_server
 from ._listings import Listing, Listings
 from ._mutual_tls import MutualTls, secure
 from ._pacing import TimeBudget
 from ._ports import at_port, name_of, share_connections
-from ._requests import TCP, cluster_for_grpc, service_of, split_cluster
+from ._requests import (
+    PORT,
+    TCP,
+    address_of_server,
+    cluster_for_grpc,
+    service_of,
+    split_cluster,
+    split_port,
+)
 from ._routes import (
     ALL_SERVICES,
     NO_RULES,
@@ -54,6 +63,8 @@ from ._routes import (
 
 # Answers that are kept, each for one service.
 _KEPT = 16_384
+# Answers for the ports of one service that are kept.
+_PORTS_KEPT = 256
 
 
 class ClientLocality(NamedTuple):
@@ -158,11 +169,21 @@ class Resources:
         if kind == ENDPOINTS:
             return self._get_endpoints(name, service, place.zone)
         if kind == LISTENER:
-            return pack(listener_for_grpc(name, service))
+            return self._get_listener(name, service)
         model = routes_of_grpc(self._catalog.traffic(service) or NO_RULES)
-        route = route_from(model, cluster_for_grpc(service), name, ["*"])
+        _, way, port = split_cluster(name)
+        cluster = cluster_for_grpc(service) + (f"{PORT}:{port}" if way == PORT else "")
+        route = route_from(model, cluster, name, ["*"])
         route.name = name
         return pack(route)
+
+    def _get_listener(self, name: str, service: str) -> Resource:
+        if (address := address_of_server(name)) is not None:
+            return pack(listener_for_server(name, *address))
+        # `xds:///orders:8080` means a port of `orders`, unless a service has this whole name.
+        found = None if self._catalog.knows(service) else split_port(service)
+        route = service if found is None else f"{found[0]}{PORT}:{found[1]}"
+        return pack(listener_for_grpc(name, route))
 
     def _get_endpoints(self, name: str, service: str, zone: str) -> Resource:
         if not self._catalog.knows(service):
@@ -179,10 +200,11 @@ class Resources:
         zone = zone if zone in kept.zones else ""
         made = kept.made.get((name, zone))
         if made is None:
-            made = pack(assignment := self._assign(name, service, kept, zone))
+            made = pack(self._assign(name, service, kept, zone))
             spelled, _, port = split_cluster(name)
             # Clients may ask for any port.
-            if spelled in {service, split_name(service)[1]} and (assignment.endpoints or not port):
+            has_room = not port or len(kept.made) < _PORTS_KEPT
+            if has_room and spelled in {service, split_name(service)[1]}:
                 kept.made[name, zone] = made
         return made
 
@@ -191,6 +213,8 @@ class Resources:
         usable, canary = kept.usable, None if kept.rules is None else kept.rules.canary
         if kind:
             named = name_of(port, self._catalog.lookup(service, all=True))
+            if kind == PORT and named.isdecimal():
+                named = ""  # as in `Host`, a number that no port has means the main one
             usable, _ = one_per_address(at_port(kept.found, kind, named))
         if kind == TCP and canary is not None:
             return assign(name, *share_connections(usable, zone, canary))

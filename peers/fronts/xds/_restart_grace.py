@@ -8,9 +8,9 @@ long as `may_lack` says so.
 A table has all services: the list of clusters, or the route `gossamer`. A client gets a new one
 only when this peer knows which services are in its old one. One stream for all types shows them,
 since the client asks for their endpoints. Other clients ask in many streams or requests; there the
-version of a table ends with a mark of its services, which shows when the client has named them all.
+version of a table ends with a mark of its clusters, which shows when the client has named them all.
 
-What a client says that it has changes no table but one with exactly these services.
+What a client says that it has changes no table but one with exactly these clusters.
 """
 
 from collections.abc import Hashable, Iterable, Set as AbstractSet
@@ -42,12 +42,12 @@ def digest(text: str) -> int:
 
 
 class _Returned:
-    """The services for whose endpoints a client has asked, with a version that it had."""
+    """The clusters for whose endpoints a client has asked, with a version that it had."""
 
     def __init__(self) -> None:
-        self.services: set[str] = set()
+        self.clusters: set[str] = set()
         self.lacking: set[str] = set()
-        """The clusters among them that this peer may lack."""
+        """Those whose services this peer may lack."""
         self.mark = 0
 
 
@@ -95,12 +95,10 @@ class RestartGrace:
     async def mark(self, listing: "Listing", pace: TimeBudget) -> str:
         """Return the end of the versions of the tables that are made from a listing."""
         if listing not in self._marks:
-            services, mark = set(), 0
+            mark = 0
             for name in listing.clusters:
                 await pace.step()
-                if (service := service_of(name)) not in services:
-                    services.add(service)
-                    mark ^= digest(service)
+                mark ^= digest(name)
             self._marks[listing] = _show(mark)
         return self._marks[listing]
 
@@ -110,12 +108,11 @@ class RestartGrace:
         if self.is_sure() or self._names >= _NAMES or split_name(service)[0] != namespace:
             return
         known = self._returned.setdefault(client, _Returned())
-        if service not in known.services:
+        if name not in known.clusters:
             self._names += 1
-            known.services.add(service)
-            known.mark ^= digest(service)
-        if name not in known.lacking and self.covers(service):
-            self._names += 1
+            known.clusters.add(name)
+            known.mark ^= digest(name)
+        if self.covers(service):
             known.lacking.add(name)
 
     def former(self, client: Hashable, versions: Iterable[str]) -> AbstractSet[str] | None:

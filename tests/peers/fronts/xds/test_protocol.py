@@ -8,7 +8,16 @@ pytest.importorskip("envoy")
 
 import trio
 from trio.testing import MockClock
-from vendors.xds_streams import CLUSTER, ENDPOINTS, LISTENER, ROUTE, XdsStream, discovering, read
+from vendors.xds_streams import (
+    CLUSTER,
+    ENDPOINTS,
+    LISTENER,
+    ROUTE,
+    XdsStream,
+    discovering,
+    places,
+    read,
+)
 from virtual.whole_peers import open_town
 
 from gossamer.peers import Peer
@@ -167,3 +176,26 @@ async def test_the_older_form_keeps_clusters_and_routes_after_a_restart(
     await trio.sleep(62)
     assert [(await stream.hear()).type_url for _ in range(2)] == [ENDPOINTS, ROUTE]
     assert names(await stream.hear()) == ["orders"]
+
+
+@pytest.mark.parametrize(("number", "port"), [(1, 1), (443, 1), (9, 9)])
+async def test_a_target_may_have_a_port(autojump_clock, peer, connect, number, port) -> None:
+    """The number of a named port means that one, and any other the main port."""
+    peer.register("orders", id="a", address="10.0.0.1", port=1, ports={"admin": 9})
+    stream = connect()
+    (listener,) = await stream.ask(LISTENER, f"orders:{number}")
+    (route,) = await stream.ask(ROUTE, route_of(listener))
+    (found,) = await stream.ask(
+        ENDPOINTS, route["virtualHosts"][0]["routes"][0]["route"]["cluster"]
+    )
+    assert places(found) == [(0, "", [port])]
+
+
+def route_of(listener: dict) -> str:
+    return listener["apiListener"]["apiListener"]["rds"]["routeConfigName"]
+
+
+async def test_a_server_gets_a_listener_for_its_address(autojump_clock, connect) -> None:
+    (found,) = await connect().ask(LISTENER, "grpc/server?xds.resource.listening_address=[::]:80")
+    assert found["address"] == {"socketAddress": {"address": "::", "portValue": 80}}
+    assert "apiListener" not in found

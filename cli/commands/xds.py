@@ -17,6 +17,8 @@ from gossamer.cli.envoy.control_plane import ClientTls
 from gossamer.cli.envoy.parts import (
     Address,
 )
+from gossamer.cli.envoy.tcp import Upstream
+from gossamer.cli.envoy.upstream_option import refuse_shared_ports, upstream_option
 
 
 @click.group(cls=CommandGroup, short_help="Configure Envoy and gRPC.")
@@ -74,6 +76,7 @@ def _addresses(_c: click.Context, _p: click.Parameter, texts: tuple[str, ...]) -
     show_default=True,
     help="Where Envoy accepts requests for other services.",
 )
+@upstream_option
 @click.option("--admin", metavar="HOST:PORT", help="Where Envoy shows its state.  [default: off]")
 def bootstrap(
     kind: str,
@@ -83,6 +86,7 @@ def bootstrap(
     tls: bool,
     name: str | None,
     listen: str,
+    upstreams: list[Upstream],
     admin: str | None,
     **given: str | None,
 ) -> None:
@@ -105,11 +109,17 @@ def bootstrap(
     access = read_credentials(given)
     files = ClientTls.read(access) if tls or any(access[1:]) else None
     if kind == "grpc":
+        if upstreams:
+            raise click.UsageError("--upstream is for Envoy; gRPC connects to xds:///SERVICE.")
         document = configure_grpc(node, peers, token=access.token, tls=files)
     else:
         place = None if admin is None else read_address(admin)
         outbound = read_address(listen)
-        document = configure_envoy(node, peers, outbound, place, token=access.token, tls=files)
+        others = [("--listen", outbound), *([] if place is None else [("--admin", place)])]
+        refuse_shared_ports(upstreams, others)
+        document = configure_envoy(
+            node, peers, outbound, place, upstreams=upstreams, token=access.token, tls=files
+        )
     click.echo(json.dumps(document, indent=2))
 
 

@@ -7,7 +7,6 @@ from typing import Any
 
 from gossamer.cli.envoy.control_plane import ClientTls, cluster_of_peers
 from gossamer.cli.envoy.http2_callers import FEATURE, INTERNAL_LISTENERS
-from gossamer.cli.envoy.inbound import inbound_section
 from gossamer.cli.envoy.outbound import outbound_section
 from gossamer.cli.envoy.parts import (
     FROM_PEERS,
@@ -16,7 +15,9 @@ from gossamer.cli.envoy.parts import (
     Section,
     socket_address,
 )
+from gossamer.cli.envoy.program_ports import NamedPort, program_section
 from gossamer.cli.envoy.proxy_variables import Outside
+from gossamer.cli.envoy.tcp import Upstream, upstream_section
 
 
 def describe_node(name: str, zone: str | None, namespace: str | None) -> Mapping[str, Any]:
@@ -33,6 +34,8 @@ def configure_envoy(
     *,
     inbound: tuple[Address, int] | None = None,
     scheme: str | None = None,
+    named: Sequence[NamedPort] = (),
+    upstreams: Sequence[Upstream] = (),
     outside: Outside | None = None,
     token: str | None = None,
     tls: ClientTls | None = None,
@@ -46,13 +49,17 @@ def configure_envoy(
         outbound_section(outbound, outside or Outside()),
     ]
     if inbound is not None:
-        sections.append(inbound_section(*inbound, scheme))
+        sections.append(program_section(*inbound, scheme, named))
+    metadata = node.get("metadata", {})
+    if upstreams:
+        namespace = metadata.get("namespace", "")
+        sections.append(upstream_section(upstreams, namespace, has_own_peer=inbound is not None))
+        metadata = {**metadata, "upstreams": [each.cluster(namespace) for each in upstreams]}
     listeners = [each for section in sections for each in section.listeners]
     clusters = [each for section in sections for each in section.clusters]
     service: dict[str, Any] = {"envoy_grpc": {"cluster_name": PEERS}}
     if token is not None:
         service["initial_metadata"] = [{"key": "authorization", "value": f"Bearer {token}"}]
-    metadata = node.get("metadata", {})
     features = [*metadata.get("features", ()), FEATURE]
     found = {
         "node": {**node, "metadata": {**metadata, "features": features}},

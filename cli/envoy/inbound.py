@@ -26,9 +26,10 @@ _ONLY_HTTP2: Final = frozenset({"h2c", "grpc", "grpcs"})
 _CALLER: Final = "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"
 
 
-def inbound_section(at: Address, port: int, scheme: str | None = None) -> Section:
-    """Return the listener for calls to the program at a port of this host, and its clusters."""
-    usual, for_grpc = PROGRAM, f"{PROGRAM}//grpc"
+def inbound_section(at: Address, port: int, scheme: str | None = None, name: str = "") -> Section:
+    """Return the listener for a port of the program, which may have a name, and its clusters."""
+    usual = f"{PROGRAM}//port:{name}" if name else PROGRAM
+    for_grpc = f"{usual}//grpc"
     host = {"name": "program", "domains": ["*"], "routes": routes_by_version(usual, for_grpc)}
     table = {"name": "inbound", "virtual_hosts": [host], "response_headers_to_remove": [MARK]}
     routes = {
@@ -40,7 +41,7 @@ def inbound_section(at: Address, port: int, scheme: str | None = None) -> Sectio
         _program(usual, port, scheme, http2=scheme in _ONLY_HTTP2),
         _program(for_grpc, port, scheme, http2=True),
     ]
-    return Section([http_listener("inbound", at, routes)], clusters)
+    return Section([http_listener(f"inbound_{name}" if name else "inbound", at, routes)], clusters)
 
 
 def _name_the_caller() -> Mapping[str, Any]:

@@ -29,8 +29,10 @@ from gossamer.cli.envoy.control_plane import ClientTls
 from gossamer.cli.envoy.inbound import WITHOUT_TLS
 from gossamer.cli.envoy.mutual_tls import with_mutual_tls
 from gossamer.cli.envoy.parts import Address
+from gossamer.cli.envoy.program_ports import NamedPort
 from gossamer.cli.envoy.proxy_variables import read_outside, variables_for
 from gossamer.cli.envoy.supervised import listening_ports, supervised
+from gossamer.cli.envoy.tcp import Upstream
 from gossamer.peers import Peer
 from gossamer.peers.model import TLS_MARK, format_address, is_loopback, is_wildcard, numeric
 from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, as_check
@@ -39,6 +41,7 @@ from gossamer.peers.system.inputs import Credentials
 from ._companion import CommandSpec
 from ._envoy_admin import EnvoyAdmin
 from ._envoy_check import ThroughEnvoy, bind_source
+from ._proxy_ports import find_port, open_named_ports, publish_ports
 from ._tls_options import TlsSpec
 
 # In seconds.
@@ -69,6 +72,11 @@ class ProxySpec:
     """The command's own port."""
     scheme: str | None = None
     """What the command speaks at this port."""
+    named: Mapping[str, int] = field(default_factory=dict)
+    """The command's named ports."""
+    inbound_ports: Mapping[str, int] = field(default_factory=dict)
+    """Where Envoy listens for some of them; the others get a free port."""
+    upstreams: Sequence[Upstream] = ()
     access: Credentials = field(default=Credentials(), repr=False)
     """What Envoy shows to the peer, if that has tokens or TLS."""
     tls: TlsSpec | None = None
@@ -119,6 +127,7 @@ class RunningProxy(NamedTuple):
 
     spec: ProxySpec
     inbound: Address
+    named: Sequence[NamedPort]
     ports: set[int]
     """All at which it receives calls for the command."""
     check_port: int
@@ -142,6 +151,8 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
     host, port = spec.inbound or (peer.config.listens_at[0], 0)
     host = _listening_host(host)
     inbound = host, port or find_port(host, 0, "--inbound")
+    avoided = [spec.outbound[1], *(each.at[1] for each in spec.upstreams)]
+    named = open_named_ports(inbound, spec.port, spec.named, spec.inbound_ports, avoided)
     node = describe_node(peer.name, peer.config.zone, namespace)
     # Its peer gives it routes to outside hosts before the join.
     node = {**node, "metadata": {**node.get("metadata", {}), "sidecar": True}}
@@ -154,6 +165,8 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
         None,
         inbound=(inbound, spec.port),
         scheme=spec.scheme,
+        named=named,
+        upstreams=spec.upstreams,
         outside=read_outside(spec.outbound, os.environ),
         token=spec.access.token,
         tls=_tls(peer, spec.access),
@@ -163,7 +176,9 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
         mutual, certificates = spec.tls.prepare(peer.config.dns_config().domain, spec.folder)
         document = with_mutual_tls(document, mutual)
     if spec.tls is None or spec.tls.mode == "optional":
-        _warn_of_open_port(inbound, "without TLS" if spec.tls is None else "with --tls optional")
+        _warn_of_open_port(
+            inbound, named, "without TLS" if spec.tls is None else "with --tls optional"
+        )
     admin, file = EnvoyAdmin(spec.folder / "admin"), spec.folder / "envoy.json"
     try:
         with bind_source(_listening_host("::"), 0) as kept:
@@ -185,7 +200,8 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
                 has_started.set()
                 if spec.access_log not in (None, TERMINAL):
                     nursery.start_soon(admin.follow_rotation, str(spec.access_log))
-                yield RunningProxy(spec, inbound, listening_ports(document), check_port, admin)
+                ports = listening_ports(document)
+                yield RunningProxy(spec, inbound, named, ports, check_port, admin)
                 nursery.cancel_scope.cancel()
     finally:
         shutil.rmtree(spec.folder, ignore_errors=True)
@@ -201,13 +217,14 @@ def _listening_host(host: str) -> str:
         raise UserError(f"Envoy cannot listen at {host} ({error.strerror}).") from None
 
 
-def _warn_of_open_port(inbound: Address, why: str) -> None:
+def _warn_of_open_port(inbound: Address, named: Sequence[NamedPort], why: str) -> None:
     """A program that listens only on loopback may trust all its callers."""
     is_local = is_loopback(inbound[0])
     note(
         f"Warning: {why}, the inbound port {format_address(inbound)} opens the program to"
         f" {'all users of this machine' if is_local else 'the network'}, in plain text. Its calls"
         " come from 127.0.0.1; the header X-Forwarded-For of HTTP has the true caller."
+        + "".join(f" Port {each.at[1]} opens its port {each.name} too." for each in named)
     )
 
 
@@ -293,26 +310,11 @@ async def _await_seed(peer: Peer) -> None:
         await trio.sleep(_LOOK)
 
 
-def find_port(host: str, port: int, flag: str) -> int:
-    """Return the port, or a free one for 0; raises `UserError` if it is in use."""
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    try:
-        is_dual = host == "::" and socket.has_dualstack_ipv6()
-        with socket.create_server((host, port), family=family, dualstack_ipv6=is_dual) as found:
-            free: int = found.getsockname()[1]
-            return free
-    except OSError as error:
-        where, why = format_address((host, port)), os.strerror(error.errno or 0)
-        raise UserError(
-            f"Envoy cannot listen at {where} ({why}); choose another address with {flag}."
-        ) from None
-
-
 def through(spec: CommandSpec, proxy: RunningProxy) -> CommandSpec:
     """Return a command that others reach through its proxy, and whose check covers that."""
     assert spec.proxy is not None, "the command has no proxy"
-    host, port = proxy.inbound
-    fields = {**spec.fields, "port": port}
+    host, _ = proxy.inbound
+    fields = publish_ports(spec.fields, proxy.inbound, proxy.named)
     own = as_check(spec.check["check"])
     if spec.proxy.scheme in WITHOUT_TLS:
         fields["scheme"] = WITHOUT_TLS[spec.proxy.scheme]

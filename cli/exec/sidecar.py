@@ -12,7 +12,8 @@ from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import read_credentials
 from gossamer.cli.common.completion import suggest_files
 from gossamer.cli.common.failures import UserError
-from gossamer.cli.common.options import Seconds
+from gossamer.cli.common.options import Seconds, ports_by_name
+from gossamer.cli.envoy.upstream_option import upstream_option
 
 from ._tls_options import TLS_OPTIONS, take_tls_options
 from .command import exec_command
@@ -27,12 +28,22 @@ _CHECKS = ("checks", "check_http", "check_tcp", "check_cmd")
     help="Where Envoy receives requests for the command.  [default: the host of --bind, any port]",
 )
 @click.option(
+    "--inbound-port",
+    "inbound_ports",
+    metavar="NAME=N",
+    multiple=True,
+    callback=ports_by_name,
+    help="Where Envoy listens for a --named-port, at the host of --inbound; repeatable.  [default:"
+    " any port]",
+)
+@click.option(
     "--outbound",
     metavar="HOST:PORT",
     default="127.0.0.1:15001",
     show_default=True,
     help="Where the command finds all other services.",
 )
+@upstream_option
 @click.option(
     "--envoy",
     metavar="PROGRAM",
@@ -75,13 +86,16 @@ def sidecar(
     Host, or as http://SERVICE/ if it uses the variable http_proxy, which this command sets.
     Envoy chooses an instance, in the own zone first, and repeats what fails at another one.
 
+    For plain TCP, such as Redis, give --scheme tcp to the server and --upstream to its callers.
+
     If --config gives the peer tokens or TLS, Envoy uses --token-file, --cert and --key there.
     """
     if given["port"] is None:
         raise click.UsageError("Give the port of the command: --port N.")
     if not any(given[each] for each in _CHECKS):
         given["check_tcp"] = True
-    from ._envoy_process import ProxySpec, find_envoy, find_port, private_folder
+    from ._envoy_process import ProxySpec, find_envoy, private_folder
+    from ._proxy_ports import check_further_ports, find_port
 
     host, port = read_address(outbound)
     inbound_at = None if inbound is None else read_address(inbound)
@@ -98,10 +112,15 @@ def sidecar(
         # Two Envoys could share a port, and each would get calls of the other's command.
         outbound=(host, find_port(host, port, "--outbound")),
         port=given["port"],
+        named=given["ports"],
+        inbound_ports=given.pop("inbound_ports"),
+        upstreams=given.pop("upstreams"),
         scheme=given["scheme"] and given["scheme"].lower(),
         access=read_credentials(given),
         tls=take_tls_options(given),
     )
+    others = {"--inbound": inbound_at, "--outbound": proxy.outbound, "--metrics": proxy.metrics}
+    check_further_ports(proxy.port, proxy.named, proxy.inbound_ports, proxy.upstreams, others)
     code: int = ctx.invoke(exec_command, **given, http=None, proxy=proxy)
     return code
 

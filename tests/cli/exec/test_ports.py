@@ -1,0 +1,77 @@
+"""`--upstream`, `--scheme tcp` and named ports: what Envoy is told, and what is refused."""
+
+import json
+import socket
+import sys
+
+import pytest
+from real.command_line import gossamer
+
+from gossamer.cli.envoy.program_ports import NamedPort, program_section
+from gossamer.cli.exec._proxy_ports import publish_ports
+
+AT = "10.0.0.1", 40_000
+
+
+def test_a_bootstrap_asks_for_its_upstreams_in_its_namespace() -> None:
+    flags = "--namespace", "qa", "--upstream", "cache=6379", "--upstream", "db:admin=[::1]:81"
+    found = json.loads(gossamer("xds", "bootstrap", "envoy", *flags).out)
+    assert found["node"]["metadata"]["upstreams"] == ["qa/cache//tcp", "qa/db//tcp:admin"]
+    listeners = found["static_resources"]["listeners"]
+    assert [tuple(each["address"]["socket_address"].values()) for each in listeners[-2:]] == [
+        ("127.0.0.1", 6379),
+        ("::1", 81),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("flags", "said"),
+    [
+        ("envoy --upstream cache", "must be SERVICE=PORT"),
+        ("envoy --upstream cache:=1", "must be SERVICE=PORT"),
+        ("envoy --upstream cache=0", "from 1 to 65535"),
+        ("envoy --upstream cache=127.0.0.1:70000", "from 1 to 65535"),
+        ("envoy --upstream cache=db.example:1", "needs an IP address"),
+        ("envoy --upstream cache:a.b=1", "must consist of letters"),
+        ("envoy --upstream qa/cache=1", "must be a plain name"),
+        ("envoy --upstream a=1 --upstream b=0.0.0.0:1", "and --upstream a both need port 1"),
+        ("envoy --upstream a=15001", "and --listen both need port 15001"),
+        ("grpc --upstream a=1", "--upstream is for Envoy"),
+    ],
+)
+def test_a_bad_upstream_is_refused(flags: str, said: str) -> None:
+    refused = gossamer("xds", "bootstrap", *flags.split())
+    assert (refused.code, said in refused.err) == (2, True), refused.err
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize(
+    ("flags", "said"),
+    [
+        ("--upstream cache={}", "choose another address with --upstream cache=PORT"),
+        ("--upstream cache=8080", "--upstream cache and --port both need port 8080"),
+        ("--inbound-port admin=9000", "needs --named-port admin=N"),
+    ],
+)
+def test_a_sidecar_refuses_a_port_that_envoy_cannot_have(flags: str, said: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        given = "--port", "8080", "--outbound", "127.0.0.1:0", "--envoy", sys.executable
+        more = flags.format(taken.getsockname()[1]).split()
+        refused = gossamer("sidecar", "orders", *given, *more, "--", "true")
+    assert (refused.code, said in refused.err) == (2, True), refused.err
+
+
+def test_only_ports_that_are_known_to_be_http_are_read_as_http() -> None:
+    named = [NamedPort(name, 1, AT) for name in ("http-admin", "https", "replication")]
+    listeners = program_section(AT, 6379, "redis", named).listeners
+    kinds = [each["filter_chains"][0]["filters"][-1]["name"] for each in listeners]
+    assert kinds == ["tcp", "http", "tcp", "tcp"]
+
+
+def test_an_instance_publishes_only_ports_of_its_envoy() -> None:
+    fields = {"port": 8080, "ports": {"web": 8080, "admin": 8081}, "metadata": {"a": "b"}}
+    assert publish_ports(fields, AT, [NamedPort("admin", 8081, (AT[0], 40_001))]) == {
+        "port": 40_000,
+        "ports": {"web": 40_000, "admin": 40_001},
+        "metadata": {"a": "b", "gossamer-ports": "8080,web=8080,admin=8081"},
+    }

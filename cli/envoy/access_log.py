@@ -13,6 +13,15 @@ from gossamer.cli.envoy.parts import EXTENSIONS
 
 TERMINAL = "-"
 
+# Their calls also pass the usual filters of the outbound listener, which log them.
+_OTHER_STEPS = (FIRST_STEP, "outside")
+_FAILED_TLS = {
+    "name": "failed TLS",
+    "typed_config": {
+        "@type": f"{EXTENSIONS}.access_loggers.filters.cel.v3.ExpressionFilter",
+        "expression": "connection.transport_failure_reason != ''",
+    },
+}
 _OF_ALL = {
     "time": "%START_TIME%",
     "caller": "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS%",
@@ -51,7 +60,7 @@ def with_access_log(listener: Mapping[str, Any], direction: str, file: str) -> M
     def logging(each: Mapping[str, Any]) -> Mapping[str, Any]:
         config = each["typed_config"]
         fields = _FIELDS.get(config["@type"].rpartition(".")[2])
-        if fields is None or config["stat_prefix"] == FIRST_STEP:
+        if fields is None or config["stat_prefix"] in _OTHER_STEPS:
             return each
         log = _log({**fields, "direction": direction}, file)
         return {**each, "typed_config": {**config, "access_log": [log]}}
@@ -60,7 +69,12 @@ def with_access_log(listener: Mapping[str, Any], direction: str, file: str) -> M
         {**chain, "filters": [logging(each) for each in chain["filters"]]}
         for chain in listener["filter_chains"]
     ]
-    return {**listener, "filter_chains": chains}
+    found = {**listener, "filter_chains": chains}
+    if any("transport_socket" in each and each["filters"][-1]["name"] == "http" for each in chains):
+        # Such a caller sends no request, which the filter for HTTP could log.
+        log = _log({**_OF_ALL, "direction": direction, "protocol": "TLS"}, file)
+        found["access_log"] = [{**log, "filter": {"extension_filter": _FAILED_TLS}}]
+    return found
 
 
 def _log(fields: Mapping[str, str], file: str) -> Mapping[str, Any]:

@@ -76,6 +76,11 @@ class Certificates:
         self._end = self._hand_over(self._in_use, datetime.now(UTC))
         self._said = ""
 
+    @property
+    def has_expired(self) -> bool:
+        """Whether callers refuse the certificate that Envoy has."""
+        return datetime.now(UTC) > self._end
+
     async def follow(self) -> None:
         """Take over each change of the files, until it is cancelled."""
         while True:

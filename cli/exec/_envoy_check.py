@@ -3,6 +3,7 @@
 1. The user's check passes. Unless it names another place, it goes straight to the program.
 2. The program accepts connections where Envoy sends the calls, and speaks HTTP if Envoy does.
 3. Envoy answers at the published address; `cli/envoy/probe.py` has its side.
+4. If all callers must speak TLS, its certificate has not expired.
 """
 
 from __future__ import annotations
@@ -12,12 +13,16 @@ import struct
 from collections.abc import Collection
 from contextlib import suppress
 from math import inf
+from typing import TYPE_CHECKING
 
 import trio
 
 from gossamer.cli.envoy.parts import Address
 from gossamer.peers.model import Check, CheckTarget, format_address, is_wildcard
 from gossamer.peers.runtime.health import CheckFailed, CheckWarning, GrpcCheck, HttpCheck, TcpCheck
+
+if TYPE_CHECKING:
+    from gossamer.cli.envoy.certificates import Certificates
 
 _HOME = "127.0.0.1"
 _GREETING = b"gossamer checks its Envoy\r\n"
@@ -55,6 +60,7 @@ class ThroughEnvoy:
         inbound: Address,
         source_port: int,
         needs_http: bool,
+        certificates: Certificates | None,
     ) -> None:
         """`port` is the program's main port, and `ports` are its named ones."""
         self._check = check
@@ -62,6 +68,7 @@ class ThroughEnvoy:
         self._ports = {None, port, *ports}
         self._inbound = inbound
         self._source_port = source_port
+        self._certificates = certificates
         self._forwarded_at = -inf
         self._is_at_port = (
             isinstance(check, HttpCheck | GrpcCheck | TcpCheck)
@@ -83,6 +90,8 @@ class ThroughEnvoy:
         return output
 
     async def _check_way(self, program: CheckTarget, published: CheckTarget) -> None:
+        if self._certificates is not None and self._certificates.has_expired:
+            raise CheckFailed("the certificate of --tls-cert has expired, so callers refuse it")
         if not self._is_at_port:
             await TcpCheck().run(program)
         if self._doubts_http:

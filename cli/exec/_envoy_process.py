@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
@@ -44,6 +44,9 @@ from ._envoy_check import ThroughEnvoy, bind_source
 from ._proxy_ports import find_port, open_named_ports, publish_ports
 from ._tls_options import TlsSpec
 
+if TYPE_CHECKING:
+    from gossamer.cli.envoy.certificates import Certificates
+
 # In seconds.
 _START_MOST, _SEED_MOST = 30.0, 0.5
 _LOOK = 0.05
@@ -51,8 +54,8 @@ _PAUSE = 1.0
 _STOP_MOST = 2.0
 # In bytes: the path of a Unix socket has about 100 at most.
 _TEMPORARY_MOST = 64
-# Without the parts that Envoy shares with a successor, which would stay in /dev/shm after a kill.
-_FLAGS = "--log-level error --disable-hot-restart --concurrency 2 --file-flush-interval-msec 500"
+# Not --disable-hot-restart: that also keeps Envoy running after the companion was killed.
+_FLAGS = "--log-level error --use-dynamic-base-id --concurrency 2 --file-flush-interval-msec 500"
 _PLAIN_HTTP = (None, "http", "ws", "h2c", "grpc")
 
 
@@ -133,6 +136,7 @@ class RunningProxy(NamedTuple):
     check_port: int
     """The port from which the health check connects."""
     admin: EnvoyAdmin
+    certificates: Certificates | None
 
     async def finish_calls(self) -> None:
         """Accept no more connections, and wait for the answers under way."""
@@ -201,7 +205,7 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
                 if spec.access_log not in (None, TERMINAL):
                     nursery.start_soon(admin.follow_rotation, str(spec.access_log))
                 ports = listening_ports(document)
-                yield RunningProxy(spec, inbound, named, ports, check_port, admin)
+                yield RunningProxy(spec, inbound, named, ports, check_port, admin, certificates)
                 nursery.cancel_scope.cancel()
     finally:
         shutil.rmtree(spec.folder, ignore_errors=True)
@@ -328,12 +332,14 @@ def through(spec: CommandSpec, proxy: RunningProxy) -> CommandSpec:
         fields["metadata"] = {**fields.get("metadata", {}), TLS_MARK: spec.proxy.tls.mode}
     if not is_wildcard(host):
         fields.setdefault("address", host)
+    tls = spec.proxy.tls
     check = ThroughEnvoy(
         own,
         port=spec.proxy.port,
         ports=spec.fields.get("ports", {}).values(),
         inbound=proxy.inbound,
         source_port=proxy.check_port,
+        certificates=proxy.certificates if tls is not None and tls.mode == "required" else None,
         needs_http=spec.proxy.scheme in _PLAIN_HTTP,
     )
     return replace(spec, fields=fields, check={**spec.check, "check": check})

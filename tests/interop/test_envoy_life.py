@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import urllib.request
@@ -16,6 +17,8 @@ from urllib.error import HTTPError
 import pytest
 from real.needed import needs, only_all
 from real.processes import GOSSAMER, Peers, RunningPeer, eventually, throughout
+from samples.certificates import identity
+from samples.service_certificates import issue
 from vendors.eureka_programs import CLIENTS, later_port
 from vendors.xds_programs import ENVOY
 
@@ -78,6 +81,12 @@ def children(pid: int) -> list[int]:
 def get(request: str | urllib.request.Request) -> str:
     with urllib.request.urlopen(request, timeout=LIMIT) as answer:
         return str(answer.read().decode())
+
+
+def is_free(port: int) -> bool:
+    with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+        return True
+    return False
 
 
 def lines(log: Path) -> list[Any]:
@@ -212,3 +221,28 @@ def test_a_sidecar_shows_its_calls_and_ends_without_its_peer(start: Start, tmp_p
     os.kill(companion, signal.SIGKILL)
     assert sidecar.process.wait(LIMIT) == 1
     assert not Path(f"/proc/{program}").exists()
+    eventually(lambda: is_free(sidecar.outbound), LIMIT, what="the end of Envoy")
+
+
+@only_all
+@pytest.mark.parametrize("protocol", ["http", "tcp"])
+@pytest.mark.parametrize("mode", [("--allow", "web"), ("--tls", "optional")], ids=str)
+def test_with_tls_the_log_has_a_failed_handshake_and_no_check(
+    start: Start, tmp_path: Path, protocol: str, mode: list[str]
+) -> None:
+    name, log = "orders.service.gossamer", tmp_path / "calls.log"
+    files = issue(tmp_path / "tls", name, identity("authority"))
+    sidecar = start(
+        *files, *mode, "--scheme", protocol, "--access-log", log.name, protocol=protocol
+    )
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(tmp_path / "tls" / "ca")
+    with (
+        suppress(OSError),
+        sidecar.connect() as plain,
+        context.wrap_socket(plain, server_hostname=name) as stranger,
+    ):
+        stranger.recv(1)
+    eventually(lambda: lines(log), LIMIT)
+    throughout(lambda: len(lines(log)) == 1, 1)
+    assert "PEER_DID_NOT_RETURN_A_CERTIFICATE" in lines(log)[0]["caller_tls_error"]

@@ -26,6 +26,13 @@ from gossamer.peers.model import numeric
 _BACK, _OUTSIDE, _DIRECT = "gossamer//back", "gossamer//outside", "gossamer//direct"
 _INSIDE = {"envoy_internal_address": {"server_listener_name": _OUTSIDE}}
 
+LAST_STEP = "outside"
+"""The prefix of the statistics of the listener inside Envoy."""
+LONG_PATTERNS = {
+    "layers": [{"name": "gossamer", "static_layer": {"re2.max_program_size.error_level": 10_000}}]
+}
+"""The runtime settings without which Envoy refuses a long name in `no_proxy`."""
+
 
 def outside_section(
     outbound: Address, outside: Outside, others: Mapping[str, Any], resolver: Mapping[str, Any]
@@ -61,7 +68,7 @@ def outside_section(
         clusters.append(_cluster_of_proxy(passed["cluster"], proxy))
     host = {"name": "outside", "domains": ["*"], "routes": routes}
     table = {"route_config": {"name": "outside", "virtual_hosts": [host]}}
-    chains = http_listener("outside", outbound, table, [resolver])["filter_chains"]
+    chains = http_listener(LAST_STEP, outbound, table, [resolver])["filter_chains"]
     return Section([{"name": _OUTSIDE, "internal_listener": {}, "filter_chains": chains}], clusters)
 
 

@@ -47,7 +47,8 @@ def variables_for(outbound: Address, environment: Mapping[str, str]) -> dict[str
     direct = _with_loopback(_entries(environment, "no_proxy", "NO_PROXY"))
     found = {"http_proxy": url, "HTTP_PROXY": url, "no_proxy": direct, "NO_PROXY": direct}
     # gRPC prefers `https_proxy` to `http_proxy`, and a company's proxy knows no services.
-    if _first(environment, "grpc_proxy", "https_proxy"):
+    # An empty `grpc_proxy` means that it uses none.
+    if environment.get("grpc_proxy", _first(environment, "https_proxy")):
         found["grpc_proxy"] = url
     if "no_grpc_proxy" in environment:
         found["no_grpc_proxy"] = _with_loopback(_entries(environment, "no_grpc_proxy"))

@@ -33,6 +33,7 @@ from gossamer.peers.system.http import EVERYTHING, HttpError, shorten
 
 from ._clusters import read_features
 from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE, Resource
+from ._listings import Listing
 from ._mutual_tls import TLS_KEYS, read_mutual_tls
 from ._requests import (
     CANARY,
@@ -46,19 +47,20 @@ from ._requests import (
     require_reading,
     service_of,
 )
-from ._resources import ClientLocality, Listing, Resources
+from ._resources import ClientLocality, Resources
 from ._restart_grace import RestartGrace, digest
 from ._routes import ALL_SERVICES
 from ._sources import PEERS, source_of_endpoints, with_source
+from ._virtual_hosts import HOSTS, VirtualHosts, can_take_hosts, is_whole, short_route
 
 # Clients create a cluster before they ask for its endpoints.
-KINDS: Final = (CLUSTER, ENDPOINTS, LISTENER, ROUTE)
+KINDS: Final = (CLUSTER, ENDPOINTS, LISTENER, ROUTE, HOSTS)
 _BEFORE_ROUTES: Final = KINDS[: KINDS.index(ROUTE)]
 # In a response of the older form, a missing one of these counts as removed.
 _WHOLE: Final = {CLUSTER, LISTENER}
 _EVERYTHING: Final = "*"
 # The resources that are made from all services of a namespace.
-_LISTED: Final = ((CLUSTER, _EVERYTHING), (ROUTE, ALL_SERVICES))
+_LISTED: Final = ((CLUSTER, _EVERYTHING), (ROUTE, ALL_SERVICES), (HOSTS, _EVERYTHING))
 # In seconds: for the first request, which may have the token.
 _FIRST_WITHIN: Final = 5.0
 # In seconds: a client with news to send still reads the requests that wait.
@@ -81,6 +83,8 @@ class Subscription:
         """Stands for all of these, whichever responses brought them."""
         self.stale: set[str] = set()
         """The names whose resources may differ from these."""
+        self.listing: Listing | None = None
+        """The one with which these were last compared, if it follows all."""
         self.former: set[str] = set()
         """The resources that it keeps from an earlier stream, since this peer is in doubt."""
         self.is_new = True
@@ -168,7 +172,10 @@ class XdsClient:
         # The clusters whose endpoints it needs before a route, and until when the route waits.
         self._warming: set[str] = set()
         self._warm_at = -inf
-        self._has_leftovers = False
+        # The clusters that it loses when its routes no longer lead there.
+        self._leftovers: set[str] = set()
+        # None if it gets its route whole.
+        self._hosts: VirtualHosts | None = None
         self._waiting = trio.CancelScope()
         self._is_woken = False
         self._stream = stream
@@ -243,7 +250,8 @@ class XdsClient:
         kind, names = request.type_url, set(request.resource_names)
         is_first, known.has_asked = not known.has_asked, True
         known.has_named |= bool(names)
-        await self._follow(kind, known, names if known.has_named else {_EVERYTHING})
+        names = names if known.has_named else {_EVERYTHING}
+        await self._follow(kind, known, names, known.names.keys() - names)
         # A client that has connected again has everything already, perhaps from another peer; it
         # waits for an answer nevertheless.
         if is_first and request.version_info:
@@ -276,7 +284,7 @@ class XdsClient:
             if request.type_url not in {"", self._only}:
                 raise HttpError(400, f"This stream has only resources of the type {self._only}.")
             request.type_url = self._only
-        if request.type_url not in KINDS:
+        if request.type_url not in KINDS or (request.type_url == HOSTS and self._hosts is None):
             return None
         if request.HasField("error_detail"):
             self._refused(self, request.type_url, request.error_detail.message)
@@ -294,22 +302,31 @@ class XdsClient:
             # gRPC's own clients can send no header with a token.
             self._token = _text_in(node, "token")
             self._peers = shorten(_text_in(node, "peers_cluster")) or PEERS
+            if self._API_TYPE == "DELTA_GRPC" and not self._only and can_take_hosts(node):
+                self._hosts = VirtualHosts()
         elif namespace and namespace != self._place.namespace:
             raise HttpError(400, "A stream has the namespace of its first request; begin another.")
 
-    async def _follow(self, kind: str, known: Subscription, names: set[str]) -> None:
-        """Follow exactly these names from now on."""
-        if kind not in _WHOLE:
-            names.discard(_EVERYTHING)
-        if names == known.names.keys():
+    async def _follow(
+        self, kind: str, known: Subscription, wanted: set[str], unwanted: set[str]
+    ) -> None:
+        """Follow some more names from now on, and some no longer."""
+        if kind == HOSTS:
+            wanted = {_EVERYTHING}
+        elif kind not in _WHOLE:
+            wanted = wanted - {_EVERYTHING}
+        new = {each for each in wanted if each not in known.names} - unwanted
+        dropped = known.names.keys() & unwanted
+        if not new and not dropped:
             return
-        check_names(names)
-        await self._drop(kind, known, known.names.keys() - names)
-        if _EVERYTHING not in names and kind in _WHOLE:
-            for name in known.sent.keys() - names:
+        check_names(new, len(known.names) - len(dropped))
+        await self._drop(kind, known, dropped)
+        if kind in _WHOLE and _EVERYTHING not in known.names and _EVERYTHING not in new:
+            for name in known.sent.keys() - known.names.keys() - new:
                 await self._pace.step()
                 known.forget(name)
-        for name in names - known.names.keys():
+        known.listing = None
+        for name in new:
             await self._pace.step()
             is_listed = name == _EVERYTHING or (kind, name) in _LISTED
             namespace = self._place.namespace
@@ -364,7 +381,7 @@ class XdsClient:
                 continue
             if kind in _BEFORE_ROUTES or not self._must_wait(known):
                 await self._update_kind(kind, known)
-        if self._has_leftovers and not self._owes_route():
+        if self._leftovers and not self._owes_route():
             await self._update_kind(CLUSTER, self.kinds[CLUSTER])
         if is_midway and self._needs_listing and not self._is_warming():
             self.wake()
@@ -407,7 +424,7 @@ class XdsClient:
         found = await self._resources.widen(found, self._former)
         if self._needs_mark():
             self._mark = await self._grace.mark(found, self._pace)
-        if self._listing is None or not (found is self._listing or found.equals(self._listing)):
+        if found is not self._listing:
             self._listing = found
             for known, name in wanted:
                 known.stale.add(name)
@@ -419,19 +436,19 @@ class XdsClient:
     async def _update_kind(self, kind: str, known: Subscription) -> None:
         stale, known.stale = known.stale, set()
         is_new, known.is_new = known.is_new, False
-        names: Mapping[str, object] = known.names
-        if _EVERYTHING in names:
-            listed = self._listing.clusters if kind == CLUSTER and self._listing else {}
-            names = {name: None for name in (*listed, *names) if name != _EVERYTHING}
-            # The content of a cluster never changes.
-            stale |= names.keys() if is_new else names.keys() - known.sent.keys()
-        changed, size = {}, 0
-        gone = known.sent.keys() - names.keys() if is_new or kind in _WHOLE else set()
+        if is_new:
+            stale |= known.sent.keys()
         if kind == CLUSTER:
-            self._has_leftovers = bool(gone) and self._owes_route()
-            if self._has_leftovers:
-                names, gone = {**names, **dict.fromkeys(sorted(gone))}, set()
-        for name in sorted(stale & names.keys()):
+            stale |= self._leftovers
+        listed = self._look_at_listed(kind, known, stale, is_new=is_new)
+        stale.discard(_EVERYTHING)
+        lacking = {each for each in stale if each not in listed and each not in known.names}
+        if kind == HOSTS and self._hosts is not None:
+            lacking = self._hosts.without_own(lacking)
+        changed, size, gone = {}, 0, known.sent.keys() & lacking
+        if kind == CLUSTER:
+            self._leftovers, gone = (gone, set()) if self._owes_route() else (set(), gone)
+        for name in sorted(stale - lacking):
             await self._pace.step()
             if name in known.names and not can_exist(name, self._place.namespace):
                 gone.add(name)
@@ -455,7 +472,7 @@ class XdsClient:
                 known.forget(name)
                 self._warming.discard(name)
             known.nonce = str(next(self._nonces))
-            response = await self._respond(kind, known, names, changed, gone)
+            response = await self._respond(kind, known, changed, gone)
             await self._pace.step()
             self._stream.send(response.SerializeToString())
         if kind == ENDPOINTS and self._warming:
@@ -465,7 +482,27 @@ class XdsClient:
                 if each not in known.sent and each not in known.former
             }
 
+    def _look_at_listed(
+        self, kind: str, known: Subscription, stale: set[str], *, is_new: bool
+    ) -> Mapping[str, object]:
+        """Return what a client gets by following all; add what may have changed to `stale`."""
+        listing = self._listing
+        if listing is None or _EVERYTHING not in known.names or kind == LISTENER:
+            return {}
+        listed: Mapping[str, object] = listing.hosts if kind == HOSTS else listing.clusters
+        changes = None if is_new else listing.changes_since(known.listing)
+        stale.update({*listed, *known.sent} if changes is None else changes)
+        if is_new and kind == HOSTS and self._hosts is not None:
+            stale.update(self._hosts.own)
+        known.listing = listing
+        return listed
+
     async def _get(self, kind: str, name: str) -> Resource:
+        if self._hosts is not None and self._listing is not None:
+            if kind == HOSTS:
+                return self._hosts.get(name, self._listing.hosts)
+            if (kind, name) == (ROUTE, ALL_SERVICES):
+                return short_route()
         if (kind, name) != (ROUTE, ALL_SERVICES):
             source = source_of_endpoints(self._API_TYPE, self._peers) if self._only else b""
             return with_source(self._resources.get(kind, name, self._place), source)
@@ -511,17 +548,15 @@ class XdsClient:
         self,
         kind: str,
         known: Subscription,
-        names: Iterable[str],
         changed: Mapping[str, Resource],
         _: Iterable[str],
         /,
     ) -> Any:
         version = f"{known.version:012x}{self._mark if _has_table(kind, known) else ''}"
         response = DiscoveryResponse(version_info=version, type_url=kind, nonce=known.nonce)
-        for name in names if kind in _WHOLE else changed:
+        for name in sorted(known.sent) if kind in _WHOLE else changed:
             await self._pace.step()
-            if name in known.sent:
-                response.resources.append((changed.get(name) or await self._get(kind, name)).packed)
+            response.resources.append((changed.get(name) or await self._get(kind, name)).packed)
         return response
 
 
@@ -529,6 +564,8 @@ class DeltaXdsClient(XdsClient):
     """A client with a stream, in the newer form of the protocol."""
 
     _API_TYPE = "DELTA_GRPC"
+    # Whether it has some from an earlier stream.
+    _has_services = False
 
     async def _hear(self, message: bytes) -> None:
         request: Any = DeltaDiscoveryRequest.FromString(message)
@@ -542,7 +579,7 @@ class DeltaXdsClient(XdsClient):
             if not is_first:
                 return
             wanted = {_EVERYTHING}
-        await self._follow(kind, known, (known.names.keys() | wanted) - unwanted)
+        await self._follow(kind, known, wanted, unwanted)
         if is_first:
             await self._believe(kind, known, request.initial_resource_versions)
             return
@@ -567,7 +604,13 @@ class DeltaXdsClient(XdsClient):
             await self._pace.step()
             if kind != ENDPOINTS or name not in self._warming:
                 known.note(name, versions[name][:_VERSION_LENGTH])
-        if kind == CLUSTER and _EVERYTHING in known.names:
+        self._has_services |= kind in {CLUSTER, ENDPOINTS} and bool(versions)
+        has_table = kind == ROUTE and is_whole(versions.get(ALL_SERVICES, ""))
+        if has_table and self._has_services and HOSTS not in self.kinds:
+            self._hosts = None
+        if kind == HOSTS and self._hosts is not None:
+            self._hosts.note_return(versions)
+        elif kind == CLUSTER and _EVERYTHING in known.names:
             await self._keep_clusters(versions)
         elif kind == ENDPOINTS or not _has_table(
             CLUSTER, self.kinds.get(CLUSTER) or Subscription()
@@ -581,7 +624,6 @@ class DeltaXdsClient(XdsClient):
         self,
         kind: str,
         known: Subscription,
-        _: Iterable[str],
         changed: Mapping[str, Resource],
         gone: Iterable[str],
         /,

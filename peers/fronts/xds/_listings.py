@@ -58,23 +58,20 @@ class Listing:
         self.route: Resource | None = None
         self.route_as_json: str | None = None
         self.building = trio.Lock()
-        self._number = next(self._numbers)
-        # The latest first: the number of an earlier listing, and the names that changed after it.
-        self._steps: list[tuple[int, set[str]]] = []
-
-    def equals(self, other: "Listing") -> bool:
-        """Whether it has the same services and rules."""
-        return self.entries == other.entries
+        # Its own number, and those of earlier listings, each with the names that changed after it.
+        self._steps: list[tuple[int, set[str]]] = [(next(self._numbers), set())]
 
     def changes_since(self, earlier: "Listing | None") -> set[str] | None:
         """Return the names of the clusters and hosts that may differ; None means all."""
+        if earlier is None:
+            return None
+        # A widened listing is a side branch, so both may have to go back to a common one.
+        theirs = {number: at for at, (number, _) in enumerate(earlier._steps, 1)}
         found: set[str] = set()
-        if earlier is self:
-            return found
-        for number, names in self._steps if earlier is not None else ():
+        for number, names in self._steps:
             found |= names
-            if earlier is not None and number == earlier._number:
-                return found
+            if number in theirs:
+                return found.union(*(each for _, each in earlier._steps[: theirs[number]]))
         return None
 
     def replace(self, entries: Mapping[str, _Entry]) -> "Listing":
@@ -98,9 +95,8 @@ class Listing:
             found.clusters |= dict.fromkeys(new.clusters)
             found.left_out |= new.left_out
             changed.update(old.clusters, new.clusters)
-        found.clusters = dict.fromkeys(sorted(found.clusters))
         if len(entries) <= _NOTED:
-            found._steps = [(self._number, changed), *self._steps[: _STEPS - 1]]
+            found._steps += [(self._steps[0][0], changed), *self._steps[1:_STEPS]]
         return found
 
 
@@ -190,6 +186,7 @@ class Listings:
     def _take_changes(self, namespace: str, kept: _Namespace) -> set[str]:
         """Return the services that may differ from the kept listing."""
         catalog, changed = self._catalog, kept.noted
+        kept.noted = None if self._relisted is None else set()
         if changed is None:
             indices = catalog.index(f"{namespace}/" if namespace else None), self._keys.index
             if indices == kept.indices:

@@ -17,6 +17,7 @@ from ._encoding import CLUSTER, ENDPOINTS, ROUTE
 from ._requests import no_request
 from ._resources import Resources
 from ._restart_grace import RestartGrace
+from ._virtual_hosts import HOSTS
 
 _log = logging.getLogger("gossamer.xds")
 
@@ -74,6 +75,7 @@ class Discovery:
     async def follow(self) -> None:
         """Send changes to the clients that they concern, until cancelled."""
         # If this starts again, they may have missed changes.
+        self._resources.listings.forget_notes()
         for client in self._clients:
             for kind, known in client.kinds.items():
                 client.look_at(kind, known.names)
@@ -88,7 +90,8 @@ class Discovery:
                 service = one_name(found.key.removeprefix(TRAFFIC_KEYS))
                 self._followers.tell(ENDPOINTS, service)
                 self._followers.tell(ROUTE, service)
-                self._tell_listed(split_name(service)[0])
+                if self._resources.listings.note(service):
+                    self._tell_listed(split_name(service)[0])
         finally:
             watch.close()
 
@@ -103,7 +106,7 @@ class Discovery:
                 for service in sorted(changed):
                     await self._resources.pace.step()
                     self._followers.tell(ENDPOINTS, service)
-                    if self._resources.may_relist(service):
+                    if self._resources.listings.note(service):
                         listed.add(split_name(service)[0])
                 for namespace in sorted(listed):
                     self._tell_listed(namespace)
@@ -115,3 +118,4 @@ class Discovery:
         """Tell those who follow all services of a namespace that one is new, gone or ruled."""
         self._followers.tell(CLUSTER, f"{namespace}/")
         self._followers.tell(ROUTE, f"{namespace}/")
+        self._followers.tell(HOSTS, f"{namespace}/")

@@ -98,10 +98,10 @@ def can_exist(name: str, namespace: str) -> bool:
     return not name.startswith("xdstp:")
 
 
-def check_names(names: Collection[str]) -> None:
-    """Raise 400 if a client has too many names of one type, or one that is too long."""
-    if len(names) > _NAMES_MOST:
-        sentence = f"A client may have {_NAMES_MOST} names of each type, not {len(names)}."
+def check_names(names: Collection[str], others: int = 0) -> None:
+    """Raise 400 if a client has too many names of one type with `others`, or a too long one."""
+    if (total := len(names) + others) > _NAMES_MOST:
+        sentence = f"A client may have {_NAMES_MOST} names of each type, not {total}."
         raise HttpError(400, sentence, "resource_names")
     if (length := max(map(len, names), default=0)) > _NAME_LENGTH:
         sentence = f"A name may have {_NAME_LENGTH} characters, not {length}."

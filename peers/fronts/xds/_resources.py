@@ -107,7 +107,6 @@ class Resources:
         self.pace = TimeBudget()
         self.listings = Listings(catalog, keys, counts, self.pace, relisted)
         self.listing, self.widen = self.listings.get, self.listings.widen
-        self.may_relist = self.listings.note
         self._catalog = catalog
         self._counts = counts
         self._endpoints = BoundedMap[str, _Endpoints](_KEPT)

@@ -165,7 +165,7 @@ class XdsMount:
             listing = await resources.widen(listing, former)
             mark = await grace.mark(listing, resources.pace)
             grace.note_kept(mark, former)
-            names = list(dict.fromkeys((*listing.clusters, *names))) if has_all else names
+            names = list(dict.fromkeys((*sorted(listing.clusters), *names))) if has_all else names
         # Envoy sends the name of its cluster of peers as `Host`.
         peers = request.fields["peers"] or (request.header(b"host") or b"").decode("latin-1")
         source = source_of_endpoints("REST", shorten(peers)) if type_url == CLUSTER else b""

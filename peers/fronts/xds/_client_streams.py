@@ -35,6 +35,7 @@ from ._clusters import read_features
 from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE, Resource
 from ._listings import Listing
 from ._mutual_tls import TLS_KEYS, read_mutual_tls
+from ._ports import read_upstreams
 from ._requests import (
     CANARY,
     LOOK_AGAIN,
@@ -157,6 +158,7 @@ class XdsClient:
         self._place = ClientLocality()
         self._has_begun = False
         self._token = ""
+        self._upstreams: tuple[str, ...] = ()
         self._caller = stream.call.identify()
         # How many of its names are in each.
         self._namespaces = Counter[str]()
@@ -301,6 +303,7 @@ class XdsClient:
             self._place = ClientLocality(zone, namespace, read_features(node), tls)
             # gRPC's own clients can send no header with a token.
             self._token = _text_in(node, "token")
+            self._upstreams = read_upstreams(node, namespace)
             self._peers = shorten(_text_in(node, "peers_cluster")) or PEERS
             if self._API_TYPE == "DELTA_GRPC" and not self._only and can_take_hosts(node):
                 self._hosts = VirtualHosts()
@@ -315,6 +318,9 @@ class XdsClient:
             wanted = {_EVERYTHING}
         elif kind not in _WHOLE:
             wanted = wanted - {_EVERYTHING}
+        elif kind == CLUSTER and self._upstreams:
+            # Envoy asks only for all clusters; these exist also without their services.
+            wanted, unwanted = wanted.union(self._upstreams), unwanted.difference(self._upstreams)
         new = {each for each in wanted if each not in known.names} - unwanted
         dropped = known.names.keys() & unwanted
         if not new and not dropped:

@@ -19,13 +19,14 @@ _FAILED_TLS = {
     "name": "failed TLS",
     "typed_config": {
         "@type": f"{EXTENSIONS}.access_loggers.filters.cel.v3.ExpressionFilter",
-        "expression": "connection.transport_failure_reason != ''",
+        # With `--tls optional`, Envoy notes the second kind for each caller that speaks plain.
+        "expression": "connection.transport_failure_reason != ''"
+        " && !connection.transport_failure_reason.startsWith('TLS_error|')",
     },
 }
 _OF_ALL = {
     "time": "%START_TIME%",
     "caller": "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS%",
-    "caller_names": "%DOWNSTREAM_PEER_DNS_SAN%",
     "listener": "%DOWNSTREAM_LOCAL_ADDRESS%",
     "service": "%UPSTREAM_CLUSTER%",
     "instance": "%UPSTREAM_HOST%",
@@ -35,8 +36,11 @@ _OF_ALL = {
     "duration_ms": "%DURATION%",
     "flags": "%RESPONSE_FLAGS%",
     "ended": "%CONNECTION_TERMINATION_DETAILS%",
-    "caller_tls_error": "%DOWNSTREAM_TRANSPORT_FAILURE_REASON%",
     "instance_error": "%UPSTREAM_TRANSPORT_FAILURE_REASON%",
+}
+_OF_TLS = {
+    "caller_names": "%DOWNSTREAM_PEER_DNS_SAN%",
+    "caller_tls_error": "%DOWNSTREAM_TRANSPORT_FAILURE_REASON%",
 }
 _FIELDS = {
     "HttpConnectionManager": {
@@ -57,22 +61,23 @@ _FIELDS = {
 def with_access_log(listener: Mapping[str, Any], direction: str, file: str) -> Mapping[str, Any]:
     """Return the listener with a log of its calls, in a file or at the `TERMINAL`."""
 
-    def logging(each: Mapping[str, Any]) -> Mapping[str, Any]:
+    def logging(each: Mapping[str, Any], chain: Mapping[str, Any]) -> Mapping[str, Any]:
         config = each["typed_config"]
         fields = _FIELDS.get(config["@type"].rpartition(".")[2])
         if fields is None or config["stat_prefix"] in _OTHER_STEPS:
             return each
-        log = _log({**fields, "direction": direction}, file)
+        of_tls = _OF_TLS if "transport_socket" in chain else {}
+        log = _log({**fields, **of_tls, "direction": direction}, file)
         return {**each, "typed_config": {**config, "access_log": [log]}}
 
     chains = [
-        {**chain, "filters": [logging(each) for each in chain["filters"]]}
+        {**chain, "filters": [logging(each, chain) for each in chain["filters"]]}
         for chain in listener["filter_chains"]
     ]
     found = {**listener, "filter_chains": chains}
     if any("transport_socket" in each and each["filters"][-1]["name"] == "http" for each in chains):
         # Such a caller sends no request, which the filter for HTTP could log.
-        log = _log({**_OF_ALL, "direction": direction, "protocol": "TLS"}, file)
+        log = _log({**_OF_ALL, **_OF_TLS, "direction": direction, "protocol": "TLS"}, file)
         found["access_log"] = [{**log, "filter": {"extension_filter": _FAILED_TLS}}]
     return found
 

@@ -28,7 +28,7 @@ _OF_ALL = {
     "time": "%START_TIME%",
     "caller": "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS%",
     "listener": "%DOWNSTREAM_LOCAL_ADDRESS%",
-    "service": "%UPSTREAM_CLUSTER%",
+    "service": "%UPSTREAM_CLUSTER_RAW%",
     "instance": "%UPSTREAM_HOST%",
     "attempts": "%UPSTREAM_REQUEST_ATTEMPT_COUNT%",
     "received_bytes": "%BYTES_RECEIVED%",

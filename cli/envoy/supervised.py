@@ -25,8 +25,10 @@ def supervised(
             # As for the peer, `::` means all addresses: it may publish one of either kind.
             each = {**each, "address": {"socket_address": {**at, "ipv4_compat": True}}}
         listeners.append(each)
+    node, metadata = bootstrap["node"], bootstrap["node"]["metadata"]
     return {
         **bootstrap,
+        "node": {**node, "metadata": {**metadata, "features": [*metadata["features"], "metrics"]}},
         "static_resources": {**bootstrap["static_resources"], "listeners": listeners},
         "admin": {"address": {"pipe": {"path": str(admin), "mode": 0o600}}},
     }

@@ -52,7 +52,8 @@ class _MetricsMount:
         of_envoy = await self._admin.ask("GET", "/stats/prometheus?usedonly")
         # Always the classic text format: Envoy writes no OpenMetrics.
         found = await expose_metrics(catalog, self._turn, "text/plain")
-        found.body += _UP % (of_envoy is not None) + (of_envoy or b"")
+        # See `cluster_name` in `peers/fronts/xds/_clusters.py`.
+        found.body += _UP % (of_envoy is not None) + (of_envoy or b"").replace(b"//dot/", b".")
         return found
 
     def refuse(self, error: HttpError) -> Response:

@@ -58,11 +58,11 @@ class Sidecar:
         found.settimeout(LIMIT)
         return found
 
-    def call(self, path: str) -> bool:
+    def call(self, path: str, service: str = "orders") -> bool:
         """Call it through both directions of its Envoy."""
         url = f"http://127.0.0.1:{self.outbound}{path}"
         with suppress(OSError):
-            return get(urllib.request.Request(url, headers={"Host": "orders"})) == "ok"
+            return get(urllib.request.Request(url, headers={"Host": service})) == "ok"
         return False
 
     @property
@@ -216,6 +216,11 @@ def test_a_sidecar_shows_its_calls_and_ends_without_its_peer(start: Start, tmp_p
     log.rename(tmp_path / "calls.log.1")
     eventually(lambda: sidecar.call("/new") and log.exists() and len(lines(log)) > 1, LIMIT)
     assert {each["direction"] for each in lines(log)} == {"inbound", "outbound"}
+
+    sidecar.hub.register("orders.v2", "a", address="127.0.0.1", port=sidecar.instance()["port"])
+    eventually(lambda: sidecar.call("/", "orders.v2"), LIMIT)
+    dotted = 'envoy_cluster_upstream_rq_total{envoy_cluster_name="orders.v2"} 1\n'
+    assert dotted in get(f"http://{metrics}/metrics")
 
     companion, program = children(sidecar.process.pid)
     os.kill(companion, signal.SIGKILL)

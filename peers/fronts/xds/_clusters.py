@@ -20,7 +20,9 @@ ENVOY: Final = "envoy"
 """The feature of each Envoy, whatever its bootstrap. gRPC refuses a cluster with transports."""
 HTTP2: Final = "http2"
 """The feature of a bootstrap that routes only gRPC as HTTP/2, and all else as HTTP/1.1."""
-_FEATURES: Final = frozenset({HTTP2})
+_METRICS: Final = "metrics"
+"""The feature of a sidecar, which turns `//dot/` in its metrics back into a dot."""
+_FEATURES: Final = frozenset({HTTP2, _METRICS})
 PLAIN_TCP: Final = "tcp"
 """The feature that the peer adds for the cluster of an `--upstream`."""
 TRANSPORT: Final = "envoy.transport_socket_match"
@@ -44,6 +46,16 @@ def read_features(node: Any) -> frozenset[str]:
     found = () if listed is None else (each.string_value for each in listed.list_value.values)
     known = _FEATURES.intersection(found)
     return known | {ENVOY} if node.user_agent_name == ENVOY else known
+
+
+def cluster_name(name: str, features: frozenset[str]) -> bytes:
+    """Return the fields of a cluster that have its name."""
+    found = Cluster(name=name)
+    if _METRICS in features and "." in name:
+        # Envoy would take what follows the first dot for a part of each metric's name.
+        found.alt_stat_name = name.replace(".", "//dot/")
+    encoded: bytes = found.SerializeToString()
+    return encoded
 
 
 @cache

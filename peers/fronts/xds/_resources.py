@@ -16,7 +16,6 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set as AbstractSet
 from typing import Any, NamedTuple
 
-from envoy.config.cluster.v3.cluster_pb2 import Cluster
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 from envoy.config.route.v3.route_pb2 import RouteConfiguration
 from google.protobuf.json_format import MessageToDict
@@ -24,7 +23,7 @@ from google.protobuf.json_format import MessageToDict
 from gossamer.peers.model import Instance, Lookup, Traffic, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 
-from ._clusters import PLAIN_TCP, cluster_fields
+from ._clusters import PLAIN_TCP, cluster_fields, cluster_name
 from ._conflicts import one_per_address, report
 from ._encoding import (
     CLUSTER,
@@ -160,7 +159,7 @@ class Resources:
         if kind == CLUSTER:
             is_tcp = split_cluster(name)[1] == TCP
             features = place.features | {PLAIN_TCP} if is_tcp else place.features
-            fields = Cluster(name=name).SerializeToString() + cluster_fields(features)
+            fields = cluster_name(name, features) + cluster_fields(features)
             if place.tls is not None:
                 fields = secure(fields, service_of(name, place.namespace), place.tls)
             return wrap(kind, fields)

@@ -9,12 +9,13 @@ from collections.abc import Mapping
 from typing import Any
 
 from gossamer.cli.envoy.http2_callers import FIRST_STEP
+from gossamer.cli.envoy.outside import LAST_STEP
 from gossamer.cli.envoy.parts import EXTENSIONS
 
 TERMINAL = "-"
 
 # Their calls also pass the usual filters of the outbound listener, which log them.
-_OTHER_STEPS = (FIRST_STEP, "outside")
+_OTHER_STEPS = (FIRST_STEP, LAST_STEP)
 _FAILED_TLS = {
     "name": "failed TLS",
     "typed_config": {

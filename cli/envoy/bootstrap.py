@@ -8,6 +8,7 @@ from typing import Any
 from gossamer.cli.envoy.control_plane import ClientTls, cluster_of_peers
 from gossamer.cli.envoy.http2_callers import FEATURE, INTERNAL_LISTENERS
 from gossamer.cli.envoy.outbound import outbound_section
+from gossamer.cli.envoy.outside import LONG_PATTERNS
 from gossamer.cli.envoy.parts import (
     FROM_PEERS,
     PEERS,
@@ -64,6 +65,7 @@ def configure_envoy(
     found = {
         "node": {**node, "metadata": {**metadata, "features": features}},
         "bootstrap_extensions": [INTERNAL_LISTENERS],
+        **({} if outside is None else {"layered_runtime": LONG_PATTERNS}),
         "dynamic_resources": {
             "ads_config": {
                 "api_type": "DELTA_GRPC",

@@ -115,7 +115,7 @@ def test_a_sidecar_serves_before_it_has_joined(
     peers: Peers, stack: ExitStack, tmp_path: Path
 ) -> None:
     """Only services wait for the seed; then gRPC finds them by name, and through its own xDS."""
-    seed, xds = (f"127.0.0.1:{later_port()}" for _ in range(2))
+    seed, xds = (f"{host}:{later_port()}" for host in ("127.0.0.1", OUTSIDE))
     (tmp_path / "grpc.json").write_text(bootstrap("grpc", "--peer", xds))
     program = Program(stack, seed, {"GRPC_XDS_BOOTSTRAP": str(tmp_path / "grpc.json")})
     web = serve(stack, tmp_path, "http", OUTSIDE, "web")
@@ -146,7 +146,8 @@ def test_outside_hosts_go_through_the_proxy_of_a_company(
     threading.Thread(target=proxy.serve_forever, args=(0.02,), daemon=True).start()
     stack.callback(proxy.shutdown)
     url = f"http://me:p%40ss@127.0.0.1:{proxy.server_address[1]}"
-    program = Program(stack, hub.gossip, {"HTTP_PROXY": url, "https_proxy": url})
+    given = {"HTTP_PROXY": url, "https_proxy": url, "no_proxy": f".{'long.' * 40}test"}
+    program = Program(stack, hub.gossip, given)
     web = serve(stack, tmp_path, "http", OUTSIDE, "web")
     assert program.call("grpc", "orders.v2") == "a"
     assert program.call("envoy", f"{OUTSIDE}:{web.port}") == "web"

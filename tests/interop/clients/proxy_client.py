@@ -27,7 +27,9 @@ class Http(BaseHTTPRequestHandler):
 def call(how: str, target: str) -> str:
     try:
         if how == "grpc":
-            with grpc.insecure_channel(target) as channel:
+            # Else gRPC sends even such a target to the proxy, and asks no peer.
+            options = [("grpc.enable_http_proxy", 0)] if target.startswith("xds:") else []
+            with grpc.insecure_channel(target, options) as channel:
                 return str(channel.unary_unary("/names/name")(b"", timeout=20), "ascii")
         request = Request(f"http://{target}/")
         if how == "envoy":

@@ -12,7 +12,7 @@ from pathlib import Path
 import grpc
 import pytest
 from real.needed import only_all
-from real.processes import Peers, eventually
+from real.processes import Peers, eventually, meanwhile
 from vendors.eureka_programs import Program, ends, later_port
 from vendors.xds_programs import ENVOY, bootstrap
 
@@ -55,13 +55,16 @@ class Envoy:
         file = directory / "envoy.json"
         file.write_text(json.dumps(document))
         quiet = ["-l", "warn", "--use-dynamic-base-id", "--concurrency", "1"]
-        ends(stack, Program(directory, "envoy", [str(ENVOY), "-c", str(file), *quiet]))
+        command = [str(ENVOY), "-c", str(file), *quiet]
+        self.program = ends(stack, Program(directory, "envoy", command))
 
     def call(self, host: str) -> tuple[int, str | None] | None:
         """Return the status and the reason in the header; None if Envoy does not listen."""
         connection = HTTPConnection(self.at, timeout=LIMIT)
         try:
-            connection.request("POST", "/", headers={"Host": host})
+            # With this header, no fault leads a name of these tests to the machine's DNS.
+            stop = {"x-gossamer-passed": "1"} if ".test" in host else {}
+            connection.request("POST", "/", headers={"Host": host, **stop})
             answer = connection.getresponse()
             return answer.status, answer.getheader("x-gossamer-error")
         except ConnectionRefusedError:
@@ -111,4 +114,29 @@ def test_a_name_without_instances_gets_its_answer(
     peer.ask("DELETE", "/v1/services/orders/instances/a")
     for host, answer in (("ordres", SERVED), ("gone.test", SERVED), ("orders", DOWN)):
         envoy.awaits(host, answer)
+    assert not peer.info()["counters"]["xds_rejected"]
+
+
+def test_hosts_come_after_a_restart_of_the_peer(
+    peers: Peers, tmp_path: Path, stack: ExitStack, port: int
+) -> None:
+    """Envoy starts at once without services, and calls go on while the peer is away."""
+    xds = f"127.0.0.1:{later_port()}"
+    start = partial(peers.start, "peer", "--xds", xds)
+    known = {"address": "127.0.0.1", "port": port, "ttl": 600}
+    peer = start()
+    envoy = Envoy(tmp_path, stack, xds, "DELTA_GRPC")
+    envoy.awaits("orders", UNKNOWN)
+    for service in ("orders", "gone.test"):
+        peer.register(service, "a", **known)
+    envoy.awaits("orders", SERVED)
+    peer.ask("DELETE", "/v1/services/gone.test/instances/a")
+    envoy.awaits("gone.test", DOWN)
+    peer.kill()
+    with meanwhile({"orders answers": lambda: envoy.call("orders") == SERVED}):
+        peer = start()
+        peer.register("bills", "a", **known)
+        envoy.awaits("bills", SERVED)
+    assert envoy.call("gone.test") == DOWN
+    assert "timed out" not in envoy.program.log.read_text()
     assert not peer.info()["counters"]["xds_rejected"]

@@ -37,7 +37,7 @@ def with_mutual_tls(bootstrap: Mapping[str, Any], tls: MutualTls) -> Mapping[str
     node, static = bootstrap["node"], bootstrap["static_resources"]
     asked = {"tls": tls.mode, "tls_folder": str(tls.folder), "tls_domain": tls.domain}
     listeners = [
-        _secure_listener(each, tls) if each["name"].startswith("inbound") else each
+        (_secure_listener if each["name"].startswith("inbound") else _guard_listener)(each, tls)
         for each in static["listeners"]
     ]
     return {
@@ -45,6 +45,30 @@ def with_mutual_tls(bootstrap: Mapping[str, Any], tls: MutualTls) -> Mapping[str
         "node": {**node, "metadata": {**node.get("metadata", {}), **asked}},
         "static_resources": {**static, "listeners": listeners},
     }
+
+
+def _guard_listener(listener: Mapping[str, Any], tls: MutualTls) -> Mapping[str, Any]:
+    """With `required`, refuse a service's name in DNS, which Envoy would call as an outside host."""
+    if tls.mode != "required":
+        return listener
+    ending = rf"(?i).*\.{tls.domain.rpartition('.')[2]}\.?(:[0-9]+)?"  # Envoy limits its length
+    parts = [{"contains": each, "ignore_case": True} for each in (".service.", f".{tls.domain}")]
+    refusal = {
+        "@type": f"{EXTENSIONS}.filters.http.fault.v3.HTTPFault",
+        "abort": {"http_status": 403, "percentage": {"numerator": 100}},
+        "headers": [
+            {"name": ":authority", "string_match": each}
+            for each in (*parts, {"safe_regex": {"regex": ending}})
+        ],
+    }
+    text = "With --tls required, call a service by its plain name, as in http://orders/."
+    words = {"filter": {"response_flag_filter": {"flags": ["FI"]}}, "body": {"inline_string": text}}
+    chains = [deepcopy(each) for each in listener["filter_chains"]]
+    for last in (each["filters"][-1]["typed_config"] for each in chains):
+        if "rds" in last:
+            last["http_filters"].insert(0, {"name": "names in DNS", "typed_config": refusal})
+            last.setdefault("local_reply_config", {}).setdefault("mappers", []).insert(0, words)
+    return {**listener, "filter_chains": chains}
 
 
 def _secure_listener(listener: Mapping[str, Any], tls: MutualTls) -> Mapping[str, Any]:

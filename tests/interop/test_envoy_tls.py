@@ -127,6 +127,7 @@ def test_only_the_right_caller_reaches_only_the_right_service(mesh: Mesh) -> Non
     assert post(connection, "orders")[0] == 0
     eventually(lambda: "connect error" in web.call("bills")[1], LIMIT)
     eventually(lambda: "connect error" in web.call("plain")[1], LIMIT)
+    assert "by its plain name" in web.call(f"plain.service.gossamer:{orders.port}")[1]
     assert not orders.got
 
 

@@ -14,6 +14,7 @@ import time
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from http.client import HTTPConnection
+from operator import sub
 from pathlib import Path
 from statistics import median
 
@@ -51,10 +52,10 @@ class Envoy:
             return _get(self._port, "/ready", headers)[0] == 200
         return False
 
-    def received(self) -> int:
-        """Return the bytes that it has got from the peer."""
-        path = "/stats?usedonly&type=Counters&filter=^cluster.gossamer/peers.upstream_cx_rx_bytes_t"
-        return int(_get(self.admin, path, {})[1].split()[-1])
+    def count_bytes(self, way: str) -> int:
+        """Return the bytes that it has got from the peer (`rx`), or has sent to it (`tx`)."""
+        name = f"cluster.gossamer/peers.upstream_cx_{way}_bytes_total"
+        return int(_get(self.admin, f"/stats?type=Counters&filter=^{name}", {})[1].split()[-1])
 
 
 def _get(port: int, path: str, headers: dict[str, str]) -> tuple[int, bytes]:
@@ -83,15 +84,19 @@ def measure(directory: Path, services: int, clients: int, rounds: int) -> Rows:
             after = cpu(peer.process.pid), sum(cpu(each.pid) for each in envoys)
             return after[0] - before[0], (after[1] - before[1]) / clients
 
+        def count_bytes() -> list[int]:
+            return [sum(each.count_bytes(way) for each in envoys) for way in ("rx", "tx")]
+
         add("first")
-        size = -sum(each.received() for each in envoys)
+        before = count_bytes()
         of_peer, of_envoy = zip(*(add(f"new-{number}") for number in range(rounds)), strict=True)
-        size += sum(each.received() for each in envoys)
+        got, sent = (each / clients / rounds for each in map(sub, count_bytes(), before))
     return [
         (f"one new service among {services}, with {clients} Envoys", ""),
         ("  processor time of the peer", f"{1000 * median(of_peer):.0f} ms"),
         ("  processor time of each Envoy", f"{1000 * median(of_envoy):.0f} ms"),
-        ("  bytes to each Envoy", f"{size / clients / rounds:,.0f}"),
+        ("  bytes to each Envoy", f"{got:,.0f}"),
+        ("  bytes from each Envoy", f"{sent:,.0f}"),
     ]
 
 

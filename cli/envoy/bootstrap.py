@@ -71,6 +71,8 @@ def configure_envoy(
                 "api_type": "DELTA_GRPC",
                 "transport_api_version": "V3",
                 "grpc_services": [service],
+                # The node lists all extensions, and would come with each acknowledgement.
+                "set_node_on_first_message_only": True,
             },
             "cds_config": FROM_PEERS,
         },

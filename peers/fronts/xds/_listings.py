@@ -180,7 +180,7 @@ class Listings:
 
     async def widen(self, listing: Listing, former: AbstractSet[str]) -> Listing:
         """Return a listing with more clusters, which one client has from an earlier stream."""
-        missing = former - listing.clusters.keys()
+        missing = {each for each in former if each not in listing.clusters}
         return await self._renew(listing, map(service_of, missing), frozenset(), missing)
 
     def _take_changes(self, namespace: str, kept: _Namespace) -> set[str]:

@@ -56,6 +56,7 @@ nav:
           - Clients of Consul: guides/integrate/consul.md
           - Clients of Nacos: guides/integrate/nacos.md
           - The sidecar: guides/integrate/sidecar.md
+          - Mutual TLS: guides/integrate/mutual-tls.md
           - Envoy and gRPC: guides/integrate/xds.md
           - Traffic rules: guides/integrate/traffic.md
       - Move:

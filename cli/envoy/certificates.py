@@ -97,7 +97,9 @@ class Certificates:
             if self._seen != self._in_use:
                 self._end = self._hand_over(self._seen, now)
                 self._in_use = self._seen
-                _log.info("Envoy has the new certificates, valid until %s", _show(self._end))
+                # Who has seen the problem also sees its end.
+                level = logging.WARNING if self._said else logging.INFO
+                _log.log(level, "Envoy has the new certificates, valid until %s", _show(self._end))
         except (BadCertificate, OSError) as error:
             problems.append(f"Envoy keeps the certificates that it has: {error}")
         if now > self._end:

@@ -6,6 +6,7 @@ the sidecar's own peer (`peers/fronts/xds/_mutual_tls.py`), which the node asks 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from pathlib import Path
@@ -48,18 +49,14 @@ def with_mutual_tls(bootstrap: Mapping[str, Any], tls: MutualTls) -> Mapping[str
 
 
 def _guard_listener(listener: Mapping[str, Any], tls: MutualTls) -> Mapping[str, Any]:
-    """With `required`, refuse a service's name in DNS, which Envoy would call as an outside host."""
+    """With `required`, refuse a service's name in DNS: Envoy would take it for an outside host."""
     if tls.mode != "required":
         return listener
-    ending = rf"(?i).*\.{tls.domain.rpartition('.')[2]}\.?(:[0-9]+)?"  # Envoy limits its length
-    parts = [{"contains": each, "ignore_case": True} for each in (".service.", f".{tls.domain}")]
+    host = rf"(?i).*\.service\.(.*\.)?{re.escape(tls.domain)}\.?(:[0-9]+)?"
     refusal = {
         "@type": f"{EXTENSIONS}.filters.http.fault.v3.HTTPFault",
         "abort": {"http_status": 403, "percentage": {"numerator": 100}},
-        "headers": [
-            {"name": ":authority", "string_match": each}
-            for each in (*parts, {"safe_regex": {"regex": ending}})
-        ],
+        "headers": [{"name": ":authority", "string_match": {"safe_regex": {"regex": host}}}],
     }
     text = "With --tls required, call a service by its plain name, as in http://orders/."
     words = {"filter": {"response_flag_filter": {"flags": ["FI"]}}, "body": {"inline_string": text}}
@@ -119,7 +116,10 @@ def _server(tls: MutualTls, *, is_http: bool) -> Mapping[str, Any]:
         common["alpn_protocols"] = ["h2", "http/1.1"]
     # TCP has no way to say no, so the handshake fails.
     names = () if is_http else tls.allowed or ()
-    matchers = [{"san_type": "DNS", "matcher": {"exact": each}} for each in names]
+    # With `exact`, a certificate for `*.service.gossamer` would pass for each service.
+    matchers = [
+        {"san_type": "DNS", "matcher": {"safe_regex": {"regex": re.escape(each)}}} for each in names
+    ]
     common["combined_validation_context"] = {
         "default_validation_context": {"match_typed_subject_alt_names": matchers},
         "validation_context_sds_secret_config": authorities,

@@ -15,8 +15,9 @@ from real.processes import GOSSAMER, Peers, eventually
 from samples.certificates import identity
 from samples.service_certificates import issue
 from vendors.eureka_programs import Program, ends, later_port
-from vendors.xds_programs import ENVOY, LIMIT
+from vendors.xds_programs import ENVOY
 
+LIMIT = 30.0
 AUTHORITY = identity("authority")
 
 
@@ -141,6 +142,19 @@ def test_tcp_obeys_allow_and_outlives_a_new_authority(mesh: Mesh) -> None:
     eventually(lambda: other.call("web")[0] == 200, LIMIT)
     cache.got.clear()
     assert (converse(bad), cache.got) == (b"", [])
+    mesh.files("*")
+    star = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    star.check_hostname, star.verify_mode = False, ssl.CERT_NONE
+    star.load_cert_chain(mesh.folder / "*/cert", mesh.folder / "*/key")
+    plain = socket.create_connection(("127.0.0.1", cache.inbound), 10)
+    with star.wrap_socket(plain) as connection, pytest.raises((ssl.SSLError, ConnectionError)):
+        connection.recv(99)
+    # The end of what the caller sends may arrive before the program is connected.
+    for text in (b"x", b"x" * 200_000):
+        with socket.create_connection(("127.0.0.1", good), 10) as one, one.makefile("rb") as said:
+            one.sendall(text)
+            one.shutdown(socket.SHUT_WR)
+            assert said.read() == b"hello\n" + text
 
     new = identity("new authority")
     with socket.create_connection(("127.0.0.1", good), 10) as lasting:

@@ -6,6 +6,7 @@ With `optional`, the endpoints choose it whose instances have `TLS_MARK`.
 Keys never pass the peer: Envoy reads them from the sidecar's folder (`cli/envoy/mutual_tls.py`).
 """
 
+import re
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -20,8 +21,8 @@ from ._encoding import encode
 TLS_KEYS: Final = "tls", "tls_folder", "tls_domain"
 """The texts in the metadata of a node that `read_mutual_tls` takes."""
 
-# For a service that can have no certificate; no name in DNS has a space.
-_NO_NAME: Final = "no name"
+# Matches no text: for a service that can have no certificate.
+_NOTHING: Final = r"[^\s\S]"
 # Each cluster repeats these texts.
 _FOLDER_LENGTH, _DOMAIN_LENGTH = 1024, 100
 _MODELS: Final = 16
@@ -63,7 +64,9 @@ def secure(plain: bytes, service: str, tls: MutualTls) -> bytes:
     context = UpstreamTlsContext.FromString(_context(tls.folder))
     context.sni = name or ""
     trust = context.common_tls_context.combined_validation_context.default_validation_context
-    trust.match_typed_subject_alt_names[0].matcher.exact = name or _NO_NAME
+    # With `exact`, a certificate for `*.service.gossamer` would pass for each service.
+    pattern = trust.match_typed_subject_alt_names[0].matcher.safe_regex
+    pattern.regex = _NOTHING if name is None else re.escape(name)
     transport.name = "tls"
     transport.typed_config.Pack(context, deterministic=True)
     return bytes(cluster.SerializeToString(deterministic=True))

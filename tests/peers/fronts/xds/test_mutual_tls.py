@@ -21,7 +21,7 @@ def node(mode: str, **more: str) -> dict[str, Any]:
 def expected_name(transport: dict[str, Any]) -> str:
     trust = transport["typedConfig"]["commonTlsContext"]["combinedValidationContext"]
     (name,) = trust["defaultValidationContext"]["matchTypedSubjectAltNames"]
-    return name["matcher"]["exact"]
+    return name["matcher"]["safeRegex"]["regex"].replace("\\.", ".")
 
 
 @pytest.mark.parametrize(
@@ -29,7 +29,7 @@ def expected_name(transport: dict[str, Any]) -> str:
     [
         ("orders", "orders.service.staging.ns.gossamer"),
         ("staging/orders//canary", "orders.service.staging.ns.gossamer"),
-        ("staging/Orders", "no name"),
+        ("staging/Orders", r"[^\s\S]"),
     ],
 )
 async def test_no_endpoint_can_avoid_required_tls(autojump_clock: MockClock, cluster, name) -> None:

@@ -120,6 +120,9 @@ def sidecar(
         tls=take_tls_options(given),
     )
     others = {"--inbound": inbound_at, "--outbound": proxy.outbound, "--metrics": proxy.metrics}
+    for flag in ("--inbound", "--outbound"):
+        if (at := others[flag]) and proxy.metrics and at[1] == proxy.metrics[1] != 0:
+            raise UserError(f"--metrics and {flag} both need port {at[1]}; choose another one.")
     check_further_ports(proxy.port, proxy.named, proxy.inbound_ports, proxy.upstreams, others)
     code: int = ctx.invoke(exec_command, **given, http=None, proxy=proxy)
     return code

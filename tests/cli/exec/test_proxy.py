@@ -38,6 +38,7 @@ def test_a_taken_port_is_refused_before_envoy_starts(flag: str) -> None:
     ("flags", "text"),
     [
         ((), "has ended at its start (exit code 1)"),
+        (("--inbound", "127.0.0.1:19102", "--metrics", "127.0.0.1:19102"), "both need port"),
         (("--access-log", "/"), "/ cannot be written (Is a directory); see --access-log."),
     ],
 )

@@ -10,7 +10,7 @@ import trio
 
 from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.exec._companion import InstanceAddress, missing
-from gossamer.peers import Instance, Lookup, Peer, PeerConfig, Unavailable, open_peer
+from gossamer.peers import Instance, Lookup, NotFound, Peer, PeerConfig, Unavailable, open_peer
 from gossamer.peers.model import full_name
 
 from ._companion import CommandSpec
@@ -94,6 +94,8 @@ class OwnPeer:
 
     async def finish(self) -> None:
         """Deregister the instance, and let its Envoy finish the answers under way."""
-        await self._peer.drain(grace=0)
+        assert self._instance is not None
+        with suppress(NotFound):  # after a drain
+            self._peer.deregister(self._instance.service, self._instance.id)
         if self._proxy is not None:
             await self._proxy.finish_calls()

@@ -170,6 +170,16 @@ def test_a_sidecar_with_a_frozen_envoy_still_stops(start: Start) -> None:
 
 
 @only_all
+def test_a_program_that_ends_by_itself_is_deregistered_without_a_warning(start: Start) -> None:
+    sidecar = start()
+    sidecar.await_status("UP")
+    os.kill(children(sidecar.process.pid)[1], signal.SIGTERM)
+    assert sidecar.process.wait(10) == 0
+    eventually(lambda: not sidecar.instance(), LIMIT)
+    assert "not all peers" not in sidecar.said.read_text()
+
+
+@only_all
 def test_a_killed_envoy_comes_back(start: Start) -> None:
     sidecar = start()
     sidecar.await_status("UP")

@@ -13,7 +13,7 @@ from gossamer.peers.system.http import HttpError, shorten
 
 from ._before_join import serve_before_join
 from ._client_streams import DeltaXdsClient, Followers, XdsClient
-from ._encoding import CLUSTER, ENDPOINTS, ROUTE
+from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE
 from ._requests import no_request
 from ._resources import Resources
 from ._restart_grace import RestartGrace
@@ -106,6 +106,8 @@ class Discovery:
                 for service in sorted(changed):
                     await self._resources.pace.step()
                     self._followers.tell(ENDPOINTS, service)
+                    if ":" in service:  # without this service, its name means a port of another
+                        self._followers.tell(LISTENER, service)
                     if self._resources.listings.note(service):
                         listed.add(split_name(service)[0])
                 for namespace in sorted(listed):

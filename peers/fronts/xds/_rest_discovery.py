@@ -120,9 +120,12 @@ class XdsMount:
             make = None if self._resources else await trio.to_thread.run_sync(_load)
             if make is not None and self._resources is None:
                 self._resources = make(catalog, self._keys, self._counts)
+            from ._mutual_tls import TLS_KEYS, read_mutual_tls
             from ._resources import ClientLocality
 
-            place = ClientLocality(request.fields["zone"], request.namespace, _features(request))
+            tls = read_mutual_tls(*(request.fields["texts"].get(key, "") for key in TLS_KEYS))
+            zone = request.fields["zone"]
+            place = ClientLocality(zone, request.namespace, _features(request), tls)
             until = trio.current_time() + min(held, _HELD_MOST)
             while True:
                 changes: list[Callable[[], Awaitable[object]]]
@@ -156,7 +159,7 @@ class XdsMount:
         names, known = request.fields["names"], request.fields["version"]
         client = request.fields["node"], place.namespace
         has_all = type_url == CLUSTER and (not names or "*" in names)
-        mark = ""
+        mark, listing = "", None
         if has_all or (type_url == ROUTE and ALL_SERVICES in names):
             listing = await resources.listing(place.namespace)
             grace.note_own(await grace.mark(listing, resources.pace))
@@ -167,7 +170,8 @@ class XdsMount:
             grace.note_kept(mark, former)
             names = list(dict.fromkeys((*sorted(listing.clusters), *names))) if has_all else names
         # Envoy sends the name of its cluster of peers as `Host`.
-        peers = request.fields["peers"] or (request.header(b"host") or b"").decode("latin-1")
+        host = (request.header(b"host") or b"").decode("latin-1")
+        peers = request.fields["texts"].get("peers_cluster") or host
         source = source_of_endpoints("REST", shorten(peers)) if type_url == CLUSTER else b""
         found: list[Callable[[], Awaitable[str]]] = []
         content, size, is_whole = blake2b(digest_size=8), 0, True
@@ -180,7 +184,7 @@ class XdsMount:
                 if not grace.is_own(known) and grace.covers(service_of(name, place.namespace)):
                     is_whole = False
                     continue
-            if (type_url, name) == (ROUTE, ALL_SERVICES):
+            if listing is not None and (type_url, name) == (ROUTE, ALL_SERVICES):
                 resource = await resources.route(listing)
                 found.append(partial(resources.route_as_json, listing))
             else:
@@ -250,7 +254,7 @@ def _read(request: Request) -> Sequence[object]:
         node = found.get("node") or {}
         zone = str(node.get("locality", {}).get("zone", ""))
         namespace = node.get("metadata", {}).get("namespace")
-        peers = str(node.get("metadata", {}).get("peers_cluster") or "")
+        texts = {key: each for key, each in node.get("metadata", {}).items() if type(each) is str}
         is_envoy = node.get("user_agent_name") == "envoy"
         features = node.get("metadata", {}).get("features")
         client = shorten(str(node.get("id", "")))
@@ -258,11 +262,11 @@ def _read(request: Request) -> Sequence[object]:
         if not isinstance(names, list | tuple) or not set(map(type, names)) <= {str}:
             raise HttpError(400, "resource_names must be texts.", "resource_names")
         check_names(names)
-        "".join((*names, peers)).encode()  # JSON may have halves of characters
+        "".join((*names, *texts.values())).encode()  # JSON may have halves of characters
     except (ValueError, AttributeError, RecursionError):
         raise HttpError(400, "The body is no request of xDS.") from None
     request.fields = {"version": version, "names": list(dict.fromkeys(names)), "zone": zone}
-    request.fields |= {"node": client, "peers": peers, "is_envoy": is_envoy}
+    request.fields |= {"node": client, "texts": texts, "is_envoy": is_envoy}
     request.fields["features"] = features[:_FEATURES_MOST] if isinstance(features, list) else []
     return (namespace,)
 

@@ -27,7 +27,7 @@ from ._pacing import TimeBudget
 from ._requests import service_of
 
 if TYPE_CHECKING:
-    from ._resources import Listing
+    from ._listings import Listing
 
 # Beyond these limits, a client keeps all that it has until this peer is sure.
 _VERSIONS: Final = 65_536

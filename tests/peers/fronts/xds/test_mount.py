@@ -109,7 +109,7 @@ async def test_json_has_the_resources_of_streams(
         b"{",
         b'{"resource_names": [1]}',
         b'{"resource_names": ["\\ud800"]}',
-        pytest.param({"resource_names": ["x" * 715]}, id="long"),
+        pytest.param({"resource_names": ["x" * 785]}, id="long"),
         pytest.param({"resource_names": [f"s{each}" for each in range(20_001)]}, id="many"),
         pytest.param({"resource_names": [f"n{each}/s" for each in range(257)]}, id="namespaces"),
     ],
@@ -155,3 +155,11 @@ async def test_a_restarted_peer_takes_nothing_away(
         wire = restarted.connect()
         assert (await poll(wire, "endpoints", bills, "bills")).status == 200
         assert len((await poll(wire, "clusters", found["version_info"])).json["resources"]) == 2
+
+
+async def test_a_node_that_requires_tls_gets_no_plain_cluster(
+    autojump_clock: MockClock, wire: Wire
+) -> None:
+    metadata = {"tls": "required", "tls_folder": "/certs", "tls_domain": "mesh"}
+    reply = await wire.ask("POST", "/v3/discovery:clusters", {"node": {"metadata": metadata}})
+    assert "transportSocket" in reply.json["resources"][0]

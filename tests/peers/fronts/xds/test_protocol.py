@@ -195,6 +195,13 @@ def route_of(listener: dict) -> str:
     return listener["apiListener"]["apiListener"]["rds"]["routeConfigName"]
 
 
+async def test_a_service_with_a_port_in_its_name_wins(autojump_clock, peer, connect) -> None:
+    stream = connect()
+    await stream.ask(LISTENER, "orders:1")
+    peer.register("orders:1", port=2)
+    assert route_of(read((await stream.hear()).resources[0])) == "orders:1"
+
+
 async def test_a_server_gets_a_listener_for_its_address(autojump_clock, connect) -> None:
     (found,) = await connect().ask(LISTENER, "grpc/server?xds.resource.listening_address=[::]:80")
     assert found["address"] == {"socketAddress": {"address": "::", "portValue": 80}}

@@ -174,6 +174,7 @@ class XdsClient:
         # The clusters whose endpoints it needs before a route, and until when the route waits.
         self._warming: set[str] = set()
         self._warm_at = -inf
+        self._is_route_held = False
         # The clusters that it loses when its routes no longer lead there.
         self._leftovers: set[str] = set()
         # None if it gets its route whole.
@@ -375,7 +376,8 @@ class XdsClient:
             await self._learn_former()
         # One listing is sent whole before the next, else a stream of new services would hold back
         # the route.
-        is_midway = self._is_warming()
+        is_midway = self._is_warming() and self._is_route_held
+        self._is_route_held = False
         if self._needs_listing and not is_midway:
             self._needs_listing = False
             await self._renew_listing()
@@ -387,9 +389,11 @@ class XdsClient:
                 continue
             if kind in _BEFORE_ROUTES or not self._must_wait(known):
                 await self._update_kind(kind, known)
+            else:
+                self._is_route_held = True
         if self._leftovers and not self._owes_route():
             await self._update_kind(CLUSTER, self.kinds[CLUSTER])
-        if is_midway and self._needs_listing and not self._is_warming():
+        if is_midway and self._needs_listing and not self._is_route_held:
             self.wake()
 
     def _is_in_doubt(self) -> bool:

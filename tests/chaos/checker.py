@@ -18,6 +18,8 @@ No rule depends on how fast peers are. What the manual does not promise is excus
 - An instance may be missing while its owner is away, or if its lease may have ended (`_may_lack`).
   An instance that may have ended may have lost its override and its status.
 - In a partition, an instance that ends on one side may show the earlier values of the other side.
+- Just after a partition, an instance that ends may show an earlier registration at another peer,
+  until it is gone there (`_may_be_uncovered`).
 """
 
 from collections.abc import Iterator, Sequence
@@ -160,6 +162,10 @@ class _Case:
                 if each.value == value and each.start <= answer.end and each not in passed
                 if not any(each.is_before(later) for later in known)
             ]
+            # Only the last agreed value is known here, and this peer has shown nothing later.
+            is_behind = not is_final and writes[0] not in passed and known in ([], writes[:1])
+            if field == "value" and is_behind and not sources and self._may_be_uncovered(answer):
+                continue
             if not sources and (is_trusted or known):
                 yield self._breach(self._promise(field, value, answer, known), field, answer)
             elif is_final and field == "value" and value and (promise := self._must_end(answer)):
@@ -270,6 +276,21 @@ class _Case:
                     return False
         return True
 
+    def _may_be_uncovered(self, answer: Answer) -> bool:
+        """Whether the end of a later registration may have arrived before that of the shown one."""
+        since, _, agreed = self._agreed[-1]
+        is_removed = any(since <= x.end and x.start <= answer.end for x in self._removals)
+        has_lapsed = self._subject.kind == "leased" and self._may_have_lapsed(since, answer.end)
+        if not (self._round.cut and agreed and (is_removed or has_lapsed)):
+            return False
+        value = answer.shown.get(self._subject.name, {}).get("value")
+        held = [x for x in self._holding(before=since) if x.start <= answer.end]
+        return any(
+            earlier.value == value and later.life != earlier.life and earlier.start < later.end
+            for earlier in held
+            for later in held
+        )
+
     def _is_steady(self, life: str | None) -> bool:
         """Whether a peer lived through the round, and no other one suspected it."""
         found = [each.incarnations.get(life or "") for each in self._rounds[-2:]]
@@ -296,10 +317,10 @@ class _Case:
             for each in self._registrations
         )
 
-    def _holding(self) -> list[_Write]:
-        """Return the registrations that may keep an instance without a lease."""
+    def _holding(self, before: float = inf) -> list[_Write]:
+        """Return the registrations that outlast the deregistrations before a time."""
         since = max(start for start, _, shown in self._agreed if not shown)
-        ends = [each for each in self._removals if each.is_acknowledged and each.is_safe]
+        ends = [x for x in self._removals if x.is_acknowledged and x.is_safe and x.end < before]
         return [
             each
             for each in self._registrations

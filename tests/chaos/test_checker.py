@@ -141,6 +141,23 @@ def test_a_peer_may_be_late_but_may_not_go_back():
     assert story.broken() == [checker.LATER_REGISTRATION]
 
 
+@pytest.mark.parametrize(
+    "but", [None, "no cut", "no end", "one owner", "ended before", "seen gone", "own end", "final"]
+)
+def test_an_instance_that_ends_in_a_partition_may_show_an_earlier_registration(but):
+    story = Story("permanent")
+    story.round.cut = but != "no cut"
+    story.ask(-5, "a" if but == "one owner" else "b", "register", "v0")
+    if but == "ended before":
+        story.ask(-2, "a", "deregister")
+    if but != "no end":
+        story.ask(20, "b" if but == "own end" else "a", "deregister")
+    story.shows(30, "b", None if but in {"seen gone", "own end"} else "v1")
+    story.shows(31, "b", "v0")
+    broken = story.broken_if_it_ends_with("v0") if but == "final" else story.broken()
+    assert bool(broken) == (but is not None)
+
+
 def test_a_peer_shows_no_instance_that_it_has_deregistered():
     story = Story("plain")
     story.ask(20, "b", "deregister")

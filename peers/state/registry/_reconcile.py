@@ -6,6 +6,8 @@ For each own instance:
 - another owner that is here has a higher (stamp, owner): the record stays in reserve;
 - another owner has a later registration at the same place: the record takes its values;
 - a decision or a report with a higher stamp: the record adopts it, and keeps its own stamp;
+- a copy of a leased record has the same stamp, or ended with it: the record that lookups show takes
+  the next stamp. Peers remember the stamp of an ended copy, and would end it at the next restart;
 - a lease has ended: the record is withdrawn, as soon as the leases of its reserves have ended too;
 - an override has ended: the record loses it.
 
@@ -20,7 +22,7 @@ from dataclasses import replace
 from math import ceil, inf
 from typing import NamedTuple
 
-from gossamer.gossip import Quarantine, RecordTooLarge, frozen
+from gossamer.gossip import STAMP_LIMIT, Quarantine, RecordTooLarge, frozen
 from gossamer.peers.model import OWN_SOURCES, format_address
 from gossamer.peers.state.records import (
     ANY_PEER,
@@ -224,6 +226,7 @@ class OwnRecordReconciler:
         self._clock = mesh.clock
         self._view = view
         self._own = own
+        self._tombstones = tombstones
         self._remote_ops = remote_ops
         self._reports = reports
         self._reminders = OwnerReminders(mesh, view, tombstones, remote_ops, reports)
@@ -321,7 +324,9 @@ class OwnRecordReconciler:
         entry = self._view.entry(subject)
         alone = None if entry is None else entry.alone
         mine = None if entry is None else entry.records.get(self._me)
-        if mine is None or (alone and not mine.override and not mine.lives_with):
+        if mine is None or (
+            alone and not (mine.override or mine.lives_with or self._tombstones.has(subject))
+        ):
             self.rivals.forget(subject)
         elif entry is not None:
             self._settle_record(subject, entry, mine, now)
@@ -347,7 +352,10 @@ class OwnRecordReconciler:
             if repeated > removal.stamp:
                 self._republish(subject, mine, repeated, now)
             elif self._was_renewed_after(subject, mine, removal):
-                self._amend(subject, replace(mine, stamp=removal.stamp), now)
+                # The ended record has the stamp of the removal; only a real heartbeat passes it.
+                is_alive = mine.leased and self._own.is_renewed(subject)
+                stamp = min(removal.stamp + is_alive, STAMP_LIMIT)
+                self._amend(subject, replace(mine, stamp=stamp), now)
             else:
                 self._own.withdraw(subject, now)
                 self._notify(Withdrawn(*subject, by=writer), now)
@@ -363,6 +371,9 @@ class OwnRecordReconciler:
         if any(stamp < repeated for stamp in later):
             self._republish(subject, mine, repeated, now)
             return
+        if above is None and self._shares_stamp(subject, entry, mine):
+            self._amend(subject, replace(mine, stamp=mine.stamp + 1), now)
+            return
         self.rivals.note(subject, mine, now)
         mine = self._follow(subject, entry, mine, now)
         decision = self._view.decision_for(subject, entry, mine.registered_ms)
@@ -371,6 +382,22 @@ class OwnRecordReconciler:
         self.adopt(subject, mine, decision, report, now)
         if above is None and len(entry.records) > 1:
             self._end_outgrown(subject, entry, now)
+
+    def _shares_stamp(self, subject: InstanceKey, entry: Entry, mine: Record) -> bool:
+        """Whether the end of another owner's copy covers an own leased record, or would."""
+        if not mine.leased or mine.stamp >= STAMP_LIMIT:
+            return False
+        if self._own.may_be_outdated(subject, mine):
+            return False
+        if self._tombstones.was_withdrawn(subject, mine):
+            # A record of an earlier life may be the very one that was withdrawn.
+            is_resumed = self._tombstones.ending(subject, self._me, mine) is not None
+            return not is_resumed or subject in self._own.taken_from
+        return any(
+            (each.stamp, each.place) == (mine.stamp, mine.place) and self._view.is_here(name)
+            for name, each in entry.records.items()
+            if name != self._me
+        )
 
     def _end_outgrown(self, subject: InstanceKey, entry: Entry, now: float) -> None:
         """End the records that earlier peers would show in place of a large own one."""

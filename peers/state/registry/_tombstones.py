@@ -197,6 +197,12 @@ class InstanceTombstones:
         endings = self._ended.get(subject)
         return endings is not None and any(each.covers(record) for each in endings.known)
 
+    def was_withdrawn(self, subject: InstanceKey, record: Record) -> bool:
+        """Whether an owner withdrew a record with the stamp and the place of this one."""
+        endings = self._ended.get(subject)
+        ending = Tombstone(record.stamp, record.place, is_decision=False)
+        return endings is not None and ending in endings.known
+
     def highest(self, subject: InstanceKey) -> int:
         """Return the highest stamp under which an instance has ended, or 0."""
         endings = self._ended.get(subject)

@@ -239,9 +239,10 @@ class InstanceActions:
         assert entry is not None
         mine, stamp = entry.records.get(self._me), self._stamp(subject, now)
         if seen:
-            # Just above what this peer knows, and what others may have taken over from that.
+            # Just above what this peer knows, and what others may have taken over from that;
+            # one step more if two did so at once.
             known = max(entry.highest, self._own.repeated.get(subject, 0))
-            stamp = min(stamp, max(known, self._tombstones.highest(subject)) + 2)
+            stamp = min(stamp, max(known, self._tombstones.highest(subject)) + 3)
         others = [name for name in entry.records if name != self._me]
         # Without a remote op, another owner's record would replace this one. And a heartbeat
         # that arrives before this change would make another peer take the instance over.

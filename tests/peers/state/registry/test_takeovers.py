@@ -158,3 +158,47 @@ def test_a_stamp_from_the_far_future_can_be_beaten(mesh: InstantMesh) -> None:
     mesh["c"].registry.deregister("orders", "one", mesh.now)
     mesh.spread()
     assert all(peer.ids() == [] for peer in mesh.peers.values())
+
+
+def _beat(mesh: InstantMesh, names: str, seconds: int) -> None:
+    """Send heartbeats to some peers, which must show the instance all the time."""
+    for step in range(seconds * 10):
+        for name in names:
+            if step % 10 == 0:
+                mesh[name].registry.heartbeat("orders", "one", mesh.now)
+            assert mesh[name].ids() == ["one"]
+        mesh.run(0.1)
+
+
+@pytest.mark.parametrize("restarting", ["c", "e"])
+def test_the_end_of_a_spare_copy_does_not_end_the_instance_at_a_restart(
+    mesh: InstantMesh, restarting: str
+) -> None:
+    """Three peers take it over at once, with one stamp; the lease at one of them then ends."""
+    mesh["a"].register(ttl=10)
+    mesh["a"].gossip.leave(mesh.now)
+    mesh.spread()
+    mesh.kill("a")
+    for name in "cde":
+        mesh[name].registry.heartbeat("orders", "one", mesh.now)
+    _beat(mesh, "c", 15)
+    assert [mesh["b"].registry.instances_of(name) for name in "cde"] == [1, 0, 1]
+    mesh.kill(restarting)
+    mesh.start(restarting, seeds="b")
+    _beat(mesh, "b", 12)
+
+
+def test_a_lease_that_ended_behind_a_partition_does_not_end_the_instance_at_a_restart(
+    mesh: InstantMesh,
+) -> None:
+    """The service went on at its first owner, whose record outlived the other side's."""
+    mesh["a"].register(ttl=10)
+    mesh.cut("a", "bcde")
+    mesh["b"].registry.heartbeat("orders", "one", mesh.now)
+    _beat(mesh, "a", 16)
+    assert mesh["b"].registry.statistics()["leases_expired"] == 1
+    mesh.cuts.clear()
+    _beat(mesh, "a", 30)
+    mesh.kill("a")
+    mesh.start("a")
+    _beat(mesh, "c", 12)

@@ -270,15 +270,19 @@ class AcceptedLosses:
         if writers is None:
             return ()  # the usual case
         if isinstance(event, MemberFailed):
-            # A writer that is away could not withdraw its record when the member returned.
-            here = {each: accepted for each, accepted in writers.items() if self._is_here(each)}
-            self._give_up(name, here, now)
+            self.lost(name, now)
         elif isinstance(event, MemberReturned | MemberForgotten):
             del self._known[name]
             if self._mesh.name in writers:
                 self._mesh.withdraw(f"{ACCEPTANCES}\n{name}", now)
                 return (f"{ACCEPTANCES}\n{name}",)
         return ()
+
+    def lost(self, name: str, now: float) -> None:
+        """Apply the known acceptances to a member that is missing from now on."""
+        # A writer that is away could not withdraw its record when the member returned.
+        writers = self._known.get(name, {})
+        self._give_up(name, {x: each for x, each in writers.items() if self._is_here(x)}, now)
 
     def counts(self) -> dict[str, int]:
         return {"losses_accepted": len(self._known)}

@@ -17,16 +17,19 @@ are suspect now.
   this is so. When the first peer of a mass loss is declared dead, the others are still suspects;
   its instances must not vanish and come back. A suspect that refutes was not part of a loss.
 
-While the core itself reports that many members do not answer (`loss`, `isolated`), the missing
-peers are preserved too: an isolated peer declares no suspects, so their number says little then.
+While this peer reports that it may be cut off (`loss`, `isolated`), the peers that go missing are
+preserved too, however few: a small mesh has few, and an isolated peer declares them dead slowly.
+They are preserved until their time is over, or soon after the report ends.
 
 A zone is lost if at least two of its peers went missing within the window, and none is left,
 however small their share. They are preserved until their time is over, or soon after a peer of the
 zone is alive. While its last peers are suspect, its missing ones are preserved too.
 
-So a single crashed peer is never preserved, in a mesh of any size.
+So a single silent peer is preserved only if no other one is left, and one that ended never is.
 Neither is one whose address another living peer has taken: calls would reach the wrong service.
 It still counts as missing, since that says nothing about the others.
+
+A peer that joins during a partition has seen no deaths. It can `inherit` those of the member table.
 
 If half of a large mesh goes missing, this takes hundreds of messages, and each calls for a check.
 Therefore all missing peers are checked only when the result can change for earlier ones: when time
@@ -35,13 +38,13 @@ silent or answers again. At all other times only the new ones are checked.
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import field
 from hashlib import sha256
 from math import ceil, inf
 from typing import TypeVar
 
-from gossamer.gossip import Address, Status, slotted
+from gossamer.gossip import Address, Member, Status, slotted
 from gossamer.peers.model import SMALL_SERVICE_LENGTH, RegistryConfig
 
 K = TypeVar("K")
@@ -54,6 +57,8 @@ class _MissingPeer:
     address: Address | None = None
     with_zone_until: float = -inf
     """Until when it is preserved because its whole zone is lost."""
+    cut_off_until: float = -inf
+    """Until when it is preserved because this peer may be cut off from it."""
     is_replaced: bool = False
     """Whether another peer has been alive at its address since."""
     confirmed: bool = False
@@ -66,6 +71,11 @@ class _MissingPeer:
     """Whether it went missing within the window, as of the last check of all missing peers."""
     given_up: set[str] = field(default_factory=set)
     """Services whose loss an operator accepted."""
+
+    @property
+    def held_until(self) -> float:
+        """Until when it is preserved, whatever the number of missing peers."""
+        return max(self.with_zone_until, self.cut_off_until)
 
 
 class _Places:
@@ -214,10 +224,7 @@ class SelfPreservation:
         if definite:
             self._depart(name, was_living, now)
         elif was_living:
-            self._missing[name] = each = _MissingPeer(now, zone, address)
-            if address is not None:
-                each.is_replaced = address in self._places.alive_at
-                self._missing_at.setdefault(address, {})[name] = None
+            self._add(name, _MissingPeer(now, zone, address))
             if zone:
                 # If the zone has no living peer now, the check of all peers follows.
                 self._zones.setdefault(zone, Status.ALIVE)
@@ -226,6 +233,31 @@ class SelfPreservation:
             self._unjudged[name] = None
             self._recent += 1
             self._counted += 1
+
+    def inherit(self, members: Collection[Member], now: float, *, is_cut_off: bool) -> list[str]:
+        """Preserve members that were dead before this peer joined, as if it had seen their deaths.
+
+        Returns their names.
+        """
+        config = self._config
+        gone = sorted((x for x in members if not x.status.living), key=lambda each: each.since)
+        replay = SelfPreservation(config)
+        for each in members:
+            replay.lived(each.name, -inf, each.zone)
+        for each in gone:
+            replay.failed(each.name, each.definite or each.status is Status.LEFT, each.since)
+            replay.set_mesh_doubt(is_cut_off, each.since)
+        replay.tick(now)
+        replay.evaluate_losses()
+        kept = {*replay.kept} - self._missing.keys()
+        lost = [each for each in gone if each.name in kept]
+        self._note_event(now)
+        self._holds_until = -inf
+        for each in lost:
+            missing = _MissingPeer(each.since, each.zone, each.address, recent=False)
+            missing.cut_off_until = each.since + config.preserve_for
+            self._add(each.name, missing)
+        return [each.name for each in lost]
 
     def left(self, name: str, now: float) -> None:
         """A peer left."""
@@ -257,15 +289,26 @@ class SelfPreservation:
         self._holds_until = -inf
 
     def set_mesh_doubt(self, mesh_is_doubted: bool, now: float) -> None:
-        """Set whether the core reports that many members do not answer."""
+        """Set whether this peer reports that it may be cut off."""
         if mesh_is_doubted != self._mesh_is_doubted:
             self._note_event(now)
             self._mesh_is_doubted = mesh_is_doubted
+            self._holds_until = -inf
+            if not mesh_is_doubted:
+                # After a partition the members return one by one.
+                for each in self._missing.values():
+                    each.cut_off_until = min(each.cut_off_until, now + self._config.preserve_settle)
 
     def tick(self, now: float) -> None:
         """Handle the passing of time; to be called at `deadline`."""
         if now >= self._deadline:
             self._note_event(now)
+
+    def _add(self, name: str, missing: _MissingPeer) -> None:
+        self._missing[name] = missing
+        if missing.address is not None:
+            missing.is_replaced = missing.address in self._places.alive_at
+            self._missing_at.setdefault(missing.address, {})[name] = None
 
     def _place(self, name: str, zone: str, address: Address | None) -> None:
         self._places.remove(name)
@@ -343,6 +386,7 @@ class SelfPreservation:
         for name in self._unjudged:
             each = self._missing[name]
             each.confirmed = self._is_loss
+            self._hold_if_cut_off(each)
             each.kept = self._is_kept(each, now)
             if each.kept:
                 self._changed[name] = None
@@ -364,6 +408,8 @@ class SelfPreservation:
         recent = [each for each in self._missing.values() if each.recent]
         threshold = self._least_loss(len(recent))
         counted = [each for each in recent if not each.accepted]
+        for each in counted:
+            self._hold_if_cut_off(each)
         self._is_loss = len(counted) >= threshold
         if self._is_loss:
             # While a loss grows, the threshold stays as it was at its beginning.
@@ -382,11 +428,15 @@ class SelfPreservation:
         self._set_deadline(now)
         self._remember(recent)
 
+    def _hold_if_cut_off(self, each: _MissingPeer) -> None:
+        if self._mesh_is_doubted:
+            each.cut_off_until = each.at + self._config.preserve_for
+
     def _is_kept(self, each: _MissingPeer, now: float) -> bool:
         if each.accepted or each.is_replaced:
             return False
         is_doubted = self._is_doubted or self._zones.get(each.zone) is Status.SUSPECT
-        return each.confirmed or now < each.with_zone_until or (is_doubted and each.recent)
+        return each.confirmed or now < each.held_until or (is_doubted and each.recent)
 
     def _judge_zones(self, now: float) -> None:
         config = self._config
@@ -425,7 +475,7 @@ class SelfPreservation:
         }
         for name, each in list(self._missing.items()):
             each.accepted |= now >= each.at + config.preserve_for
-            idle = each.accepted or not (each.confirmed or now < each.with_zone_until)
+            idle = each.accepted or not (each.confirmed or now < each.held_until)
             if idle and now >= each.at + config.preserve_window:
                 self._forget(name)
 
@@ -442,7 +492,7 @@ class SelfPreservation:
         elif now >= self._enough_since + self._config.preserve_settle:
             for each in confirmed:
                 each.confirmed = False
-                each.accepted = now >= each.with_zone_until
+                each.accepted = now >= each.held_until
             self._threshold = 0
             self._enough_since = inf
 
@@ -452,8 +502,8 @@ class SelfPreservation:
         for each in self._missing.values():
             if each.confirmed and not each.accepted:
                 ends.append(each.at + config.preserve_for)
-            elif now < each.with_zone_until and not each.accepted:
-                ends.append(each.with_zone_until)
+            elif now < each.held_until and not each.accepted:
+                ends.append(each.held_until)
             else:
                 ends.append(each.at + config.preserve_window)
         ends += [at + config.preserve_window for at in self._departed.values()]

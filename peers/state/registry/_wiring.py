@@ -189,11 +189,8 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
             inside.readiness.reconnected(now)
         case Refuted() | MeshesMerged():
             inside.readiness.reconnected(now)
-        case Joined(_, lost) if lost:
-            gone = [each for each in inside.mesh.members.values() if each.status is Status.DEAD]
-            gone.sort(key=lambda each: each.since, reverse=True)
-            names = [each.name for each in gone]
-            inside.partition.inherit(lost, names, inside.mesh.clock.time(now))
+        case Joined(_, lost):
+            _inherit_losses(inside, lost, now)
         case _:
             if type(event) is MemberReturned:
                 inside.readiness.returned(event.member, now)
@@ -217,7 +214,7 @@ def update_reasons(inside: RegistryObjects, now: float, *, of_core: bool = True)
         inside.readiness.follow_core(reasons, now)
     if inside.view.services.set_reasons(inside.readiness.reasons + reasons):
         inside.subscriptions.notify_unknown()
-    inside.preservation.set_mesh_doubt(is_loss, now)
+    inside.preservation.set_mesh_doubt(is_loss or partition is not None, now)
     inside.mesh.warn_newcomers(inside.partition.lost, inside.partition.names)
 
 
@@ -265,6 +262,19 @@ def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float)
     _update_preservation(event, inside.preservation, now)
     _update_partition(event, inside, now)
     inside.view.read_own(inside.acceptances.handle(event, name, now), now)
+
+
+def _inherit_losses(inside: RegistryObjects, lost: int, now: float) -> None:
+    """Take over the losses of the mesh, if it may be cut off or this peer shows its disk."""
+    if not lost and all(each.code != "from-disk" for each in inside.mesh.reasons):
+        return
+    members = [x for x in inside.mesh.members.values() if not isinstance(x, MemberFromDisk)]
+    if lost:
+        gone = [each for each in members if each.status is Status.DEAD]
+        gone.sort(key=lambda each: each.since, reverse=True)
+        inside.partition.inherit(lost, [each.name for each in gone], inside.mesh.clock.time(now))
+    for name in inside.preservation.inherit(members, now, is_cut_off=bool(lost)):
+        inside.acceptances.lost(name, now)
 
 
 def _resume_maintenance(inside: RegistryObjects, records: Mapping[str, bytes], now: float) -> None:

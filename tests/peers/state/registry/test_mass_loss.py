@@ -4,7 +4,7 @@ import pytest
 from virtual.instant_mesh import InstantMesh
 
 from gossamer.gossip import Status
-from gossamer.peers.model import Registration
+from gossamer.peers.model import Registration, RegistryConfig
 
 
 def test_one_crash_takes_its_own_instances_and_leaves_leased_ones_in_grace(
@@ -168,3 +168,45 @@ def test_a_stopped_owner_keeps_its_leases(mesh: InstantMesh) -> None:
         assert peer.registry.statistics()["peers_preserved"] == 0
     mesh.run(10.0)
     assert {tuple(peer.ids()) for peer in mesh.peers.values()} == {("mine",)}
+
+
+def _lose_the_other_of_two(config: RegistryConfig | None = None) -> InstantMesh:
+    mesh = InstantMesh("a", "b", config=config)
+    mesh["b"].register()
+    mesh.kill("b")
+    mesh.run(30.0)
+    assert mesh["a"].gossip.members["b"].status is Status.DEAD
+    return mesh
+
+
+def test_a_peer_that_may_be_cut_off_preserves_a_single_member() -> None:
+    """It does so for as long as after any other loss, and not only within the window."""
+    mesh = _lose_the_other_of_two(RegistryConfig(preserve_for=200))
+    mesh.run(mesh["a"].gossip.members["b"].since + 199 - mesh.now)
+    assert [each.verified for each in mesh["a"].registry.lookup("orders")] == [False]
+    mesh.run(2.0)
+    assert mesh["a"].ids() == []
+
+
+def test_a_single_member_is_preserved_no_longer_when_it_is_replaced() -> None:
+    """With the newcomer, the peer is not cut off any more."""
+    mesh = _lose_the_other_of_two()
+    mesh.run(100.0)
+    assert mesh["a"].ids() == ["one"]
+    mesh.start("c", seeds="a")
+    mesh.run(RegistryConfig().preserve_settle)
+    assert mesh["a"].ids() == mesh["c"].ids() == []
+
+
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_a_newcomer_that_may_be_cut_off_preserves_what_its_seed_does(is_accepted: bool) -> None:
+    """The time counts from the loss, and not from its start."""
+    mesh = InstantMesh(*"abc", config=RegistryConfig(preserve_for=200))
+    mesh["b"].register()
+    mesh.cut("ad", "bc")
+    mesh.run(120.0)
+    if is_accepted:
+        mesh["a"].registry.accept_loss("orders", mesh.now)
+    assert mesh.start("d", seeds="a").ids() == ([] if is_accepted else ["one"])
+    mesh.run(mesh["a"].gossip.members["b"].since + 202 - mesh.now)
+    assert mesh["d"].ids() == []

@@ -20,6 +20,8 @@ def step(preservation: SelfPreservation, kind: float, name: str, now: float) -> 
     elif kind < 0.94:
         for each in preservation.missing:
             preservation.accept(each, None, now)
+    elif kind < 0.98:
+        preservation.set_mesh_doubt(kind < 0.96, now)
     elif preservation.deadline <= now:
         preservation.tick(now)
 

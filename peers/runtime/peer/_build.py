@@ -123,7 +123,7 @@ async def build_peer(
         # The stores read the mesh through this object, which adds the records from disk.
         restored: RestoredMesh | None = None
         if resources.earlier is not None:
-            restored = resources.earlier.restore_mesh(gossip, trio.current_time())
+            restored = resources.earlier.restore_mesh(gossip, registry_config, trio.current_time())
         # Before anything can ask whether the peer has joined.
         gossip.join(resources.seeds.resolved, trio.current_time())
 
@@ -294,6 +294,8 @@ def _use_disk(
     disk = DiskWriter(gossip, storage, earlier, wall=wall)
     disk.noops.follow(registry.noops, earlier.kept, trio.current_time())
     restored.doubt = disk.doubt
+    disk.preserved, disk.awaited = registry.preserved_owners, lambda: restored.awaited
+    registry.drop_restored = restored.drop
     parts = {owner: part.records for owner, part in earlier.kept.parts.items()}
     registry.permanents.recover(parts, earlier.age, trio.current_time())
     restored.show(registry, trio.current_time())

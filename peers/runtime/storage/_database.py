@@ -2,7 +2,7 @@
 
     parts      the epoch and version of each owner's part
     records    the records of all parts by owner and key, each with a checksum
-    members    the address of each living member, for the next start
+    members    the address of each living or preserved member, for the next start
     commits    the number of batches; so each batch changes something that can be synced
 
 A batch is one transaction: after a crash, the file has all of it or nothing.
@@ -74,7 +74,7 @@ class StoredState(NamedTuple):
 
     parts: Mapping[str, KeptPart] = {}
     members: Mapping[str, Address] = {}
-    """The addresses of the living members by name, with the peer itself."""
+    """The addresses of the living and preserved members by name, with the peer itself."""
 
     def head(self, owner: str) -> tuple[int, int]:
         """Return the epoch and version of a part; zeros if the file lacks it."""
@@ -99,7 +99,7 @@ class WriteBatch(NamedTuple):
     dropped: Sequence[str] = ()
     """Owners whose parts are removed from the file."""
     members: Sequence[tuple[str, str, int]] | None = None
-    """Name, host and port of all living members; None to leave them unchanged."""
+    """Name, host and port of all those members; None to leave them unchanged."""
     synced: bool = False
 
 

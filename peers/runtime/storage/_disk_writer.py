@@ -4,6 +4,8 @@ The peer's own part is written within 50 ms of a change, the parts of other memb
 and all of them when the peer ends. The peer only notes the changed keys; another thread writes.
 A caller that must know that its change is on disk has the next batch written immediately, and
 synced; callers that come during this write share the batch after it.
+Lost members stay in the file while lookups show their instances, so a restart keeps these. Their
+parts are written soon after the loss.
 No-ops count as changes of the own part, but frequent ones may wait for a minute.
 
 Until this life has joined the mesh again, the own part is written with the epoch and version that
@@ -181,6 +183,10 @@ class DiskWriter:
         """Why a restart would lose new changes; None if it would not."""
         self.changed: Callable[[], object] = lambda: None
         """Called when `reason` has changed, or the core has new events from the disk."""
+        self.preserved: Callable[[], Sequence[str]] = tuple
+        """Returns the dead members whose instances lookups show."""
+        self.awaited: Callable[[], Mapping[str, Address]] = dict
+        """Returns the members that only the file has, while lookups show their instances."""
         when_forked(self, type(self)._after_fork)
 
     deadline = float("inf")
@@ -368,6 +374,8 @@ class DiskWriter:
                     self._wanted.set()
                 await self._write_view()
                 view_at = trio.current_time() + _VIEW_EVERY
+            elif any(owner in self._unwritten for owner in self.preserved()):
+                await self._write_view()
             elif self._gossip.joined:
                 await self._write_members()
 
@@ -424,6 +432,8 @@ class DiskWriter:
         for owner in self._unwritten:
             if owner in (*self._own, DEPARTED) or owner not in self._unwritten:
                 continue
+            if owner in self.awaited():
+                continue
             change = self._unwritten.pop_changes(owner)
             batch = WriteBatch(dropped=(owner,)) if change is None else WriteBatch((change,))
             if not await self._write(batch):
@@ -442,10 +452,11 @@ class DiskWriter:
         return change is None or await self._write(WriteBatch((change,)))
 
     async def _write_members(self) -> None:
-        living = {
+        preserved = set(self.preserved())
+        living = dict(self.awaited()) | {
             member.name: member.address
             for member in self._gossip.members.values()
-            if member.status.living
+            if member.status.living or member.name in preserved
         }
         living[self._gossip.name] = self._gossip.address
         gone = departed(self._gossip.members.values())

@@ -21,7 +21,7 @@ from typing import NamedTuple, Self, TypeVar
 import trio
 
 from gossamer.gossip import Address, Follower, Gossip, PreviousLife
-from gossamer.peers.model import ConfigError
+from gossamer.peers.model import ConfigError, RegistryConfig
 from gossamer.peers.system.log import logger
 
 from ._data_directory import DataDirectory, kept_mesh, kept_sign
@@ -302,9 +302,9 @@ class EarlierLife(NamedTuple):
         gone = (owner for owner in parts if owner not in (name, UNPLACED) and owner not in members)
         return {key: value for key, value in key_records(self.kept, gone).items() if key not in own}
 
-    def restore_mesh(self, gossip: Gossip, now: float) -> RestoredMesh:
+    def restore_mesh(self, gossip: Gossip, config: RegistryConfig, now: float) -> RestoredMesh:
         """Return the mesh with these records behind it, as the registry reads it."""
-        return RestoredMesh(gossip, self.kept, self.age, now)
+        return RestoredMesh(gossip, self.kept, config, self.age, now)
 
     @property
     def mesh(self) -> tuple[int, ...]:

@@ -6,10 +6,11 @@ The core itself does not have the records from disk, so it never sends outdated 
 
 Records from disk end when this peer has joined and the mesh has their owner. The others stay for
 some seconds more, because their owners may be starting too, for instance after a loss of power.
+If so many are missing that this peer may be cut off, they stay as long as preserved instances do.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from math import inf
+from math import ceil, inf
 from typing import TypeVar
 
 from gossamer.gossip import (
@@ -27,6 +28,7 @@ from gossamer.gossip import (
     Reason,
     Status,
 )
+from gossamer.peers.model import RegistryConfig
 from gossamer.peers.state.records import MemberFromDisk, SharedClock, StateFromDisk
 
 from ._database import KeptPart, StoredState
@@ -61,9 +63,14 @@ class RestoredMesh:
     `doubt` returns the reason why a restart would lose new changes.
     """
 
-    def __init__(self, gossip: Gossip, kept: StoredState, age: float, now: float) -> None:
-        """Take the parts of the living members from `kept`, unless they are too old to show."""
+    def __init__(
+        self, gossip: Gossip, kept: StoredState, config: RegistryConfig, age: float, now: float
+    ) -> None:
+        """Take the parts of the members in `kept`, unless they are too old to show."""
         self._gossip = gossip
+        self._config = config
+        # All members of the disk that the core does not know, also those without records.
+        self._unmet = {name: at for name, at in kept.members.items() if name != gossip.name}
         self.doubt: Callable[[], Reason | None] = lambda: None
         self._parts: dict[str, OwnerState] = {}
         self._members: dict[str, Member] = {}
@@ -85,6 +92,15 @@ class RestoredMesh:
         """The owners of the records from disk that it still shows."""
         return self._members
 
+    @property
+    def awaited(self) -> Mapping[str, Address]:
+        """The members of the disk that this peer has not met, while it shows their records."""
+        return self._unmet if self._members else {}
+
+    def drop(self, now: float) -> None:
+        """Drop all records from disk."""
+        self._forget(list(self._members), now)
+
     def show(self, registry: Follower, now: float) -> None:
         """Send the records from disk to the registry that reads the mesh through this object."""
         self._registry = registry
@@ -100,16 +116,25 @@ class RestoredMesh:
     def tick(self, now: float) -> None:
         """Drop records that are too old."""
         if now >= self.deadline:
-            self._forget(list(self._members), now)
+            self.drop(now)
 
     def handle_all(self, events: Sequence[Event], now: float) -> None:
         """Drop the records of owners that the mesh has; drop all if this peer left the mesh."""
         if self._members and any(isinstance(event, MeshLeft) for event in events):
-            self._forget(list(self._members), now)
+            self.drop(now)
         if self._members and self._gossip.joined:
-            self._ends_at = min(self._ends_at, now + _FOR_LATE_ONES)
             known = self._gossip.members
+            self._unmet = {name: at for name, at in self._unmet.items() if name not in known}
+            wait = self._config.preserve_for if self._may_be_cut_off() else 0.0
+            self._ends_at = min(self._ends_at, now + max(wait, _FOR_LATE_ONES))
             self._forget([name for name in self._members if name in known], now)
+
+    # By the threshold of self-preservation.
+    def _may_be_cut_off(self) -> bool:
+        living = sum(each.status.living for each in self._gossip.members.values())
+        missing = len(self._unmet)
+        share = ceil(self._config.preserve_share * (1 + living + missing))
+        return not living or missing >= max(2, share)
 
     def _forget(self, owners: Sequence[str], now: float) -> None:
         gone = [self._parts.pop(owner) for owner in owners]

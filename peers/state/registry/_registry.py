@@ -103,6 +103,8 @@ class Registry:
         self.follow = inside.changes.follow
         self.ended = inside.changes.ended
         self.noops = inside.tombstones.noops
+        self.drop_restored: Callable[[float], object] = lambda _: None
+        """Drops the records of lost owners that this peer has only from its disk."""
 
     # Lookups
 
@@ -379,6 +381,10 @@ class Registry:
         self._advance_leases(now)
         return self._decide((service, id), None, now)
 
+    def preserved_owners(self) -> list[str]:
+        """Return the dead members whose instances self-preservation keeps."""
+        return self._inside.preservation.kept
+
     def accept_loss(self, service: str | None, now: float) -> int:
         """Drop the instances that self-preservation keeps, of one service or of all, at all peers.
 
@@ -388,6 +394,8 @@ class Registry:
         """
         self._advance_leases(now)
         before = self._services.instances
+        if service is None:
+            self.drop_restored(now)
         with raising_unavailable():
             for each in (None,) if service is None else self._view.variants.services(service):
                 owners = self._inside.losses.owners(each)

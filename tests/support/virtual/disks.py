@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from gossamer.gossip import EarlierMesh, Gossip, Observer, Parted
+from gossamer.peers.model import RegistryConfig
 from gossamer.peers.runtime.peer._observers import epoch_file, mesh_file
 from gossamer.peers.runtime.storage import (
     DataDirectory,
@@ -154,7 +155,7 @@ class Disks:
         if not self._for_all:
             return None
         earlier = self._earlier.get(peer) or self._read(peer)
-        return earlier.restore_mesh(peer.gossip, now)
+        return earlier.restore_mesh(peer.gossip, RegistryConfig(), now)
 
     def attend(self, peer: SimulatedPeer, restored: RestoredMesh, now: float) -> None:
         """Give the followers of a new process its earlier life, and begin to write."""

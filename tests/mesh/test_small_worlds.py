@@ -134,7 +134,7 @@ def test_the_promises_are_those_of_the_manual() -> None:
 
 # For each limit: a trace that needs it, the number of peers, and how many of them are apart.
 _EXCUSED = {
-    promises.UNSHARED: ("register 0, cut 0, wait, cut 1, deregister 1, crash 1", 3, 0),
+    promises.UNSHARED: ("register 0, cut 0, wait, wait, cut 1, deregister 1, crash 1", 3, 0),
     promises.BACKUP: ("register 0, backup 0, cut 0, deregister 0, recover 0", 2, 0),
     promises.LATER_PROCESS: ("cut 0, register 1, namesake 1, restart 1", 2, 0),
     promises.TWO_PROCESSES: ("namesake 0, cut 1, wait", 2, 0),

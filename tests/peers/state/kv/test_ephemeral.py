@@ -91,6 +91,8 @@ def test_a_key_is_adopted_and_still_ends_with_its_instance(mesh: InstantMesh) ->
     assert set(shown(mesh).values()) == {True}
     mesh.kill("a")
     mesh.run(60.0)
+    mesh["c"].registry.accept_loss(None, mesh.now)  # two of four are lost
+    mesh.spread()
     assert shown(mesh) == {"c": False, "d": False}
     assert not mesh["c"].kv.history("worker")[0].is_deleted
     mesh.now += FORGOTTEN

@@ -17,6 +17,7 @@ from vendors import eureka, nacos_wire
 
 from gossamer.peers.fronts.xds._client_streams import KINDS
 from gossamer.peers.fronts.xds._encoding import CLUSTER
+from gossamer.peers.fronts.xds._virtual_hosts import HOSTS
 from gossamer.peers.model import TRAFFIC_KEYS
 from gossamer.peers.system.http import HttpError, Route
 from virtual.guarded_peer import ADDRESS, NAMESPACES, Answer, GuardedPeer, secret
@@ -134,6 +135,8 @@ def entries(peer: GuardedPeer) -> Iterator[Entry]:
             if port == "xds":
                 only = handler.args[1]
                 for kind in (only,) if only else KINDS:
+                    if kind == HOSTS and "Delta" not in method:
+                        continue  # only the newer form has them
                     name = f"xds {method.rpartition('/')[2]} {kind.rpartition('.')[2]}"
                     yield Entry(name, partial(_xds_stream, method, kind), _XDS_PLACES)
             elif method == nacos_wire.REQUEST:
@@ -348,6 +351,10 @@ def _xds_stream(method: str, kind: str, naming: Naming) -> Iterator[XdsStream]:
             # It must not reach other clients.
             claimed = {naming.full("claimed"): "1"}
             fields = {"resource_names_subscribe": names, "initial_resource_versions": claimed}
+        if kind == HOSTS:
+            version = {"version": {"major_number": 1, "minor_number": 40}}
+            envoy = {"user_agent_name": "envoy", "user_agent_build_version": version}
+            nodes = [{**each, **envoy} for each in nodes]  # noqa: PLW2901
         requests = (json.dumps({"type_url": kind, "node": each, **fields}) for each in nodes)
         yield XdsStream(method, tuple(requests))
 

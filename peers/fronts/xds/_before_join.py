@@ -22,6 +22,7 @@ from ._encoding import CLUSTER, ROUTE, Resource, encode, wrap
 from ._requests import is_small, require_reading
 from ._routes import ALL_SERVICES, route_to_others
 from ._tunnels import PLAIN_NAME
+from ._virtual_hosts import SHORT
 
 # In seconds.
 _LOOK, _FIRST_WITHIN = 0.05, 5.0
@@ -62,7 +63,9 @@ def _response(kind: str) -> bytes:
     response = DeltaDiscoveryResponse(type_url=kind, nonce="0")
     if kind == ROUTE:
         route = _route()
-        response.resources.add(name=ALL_SERVICES, version=route.version, resource=route.packed)
+        # Else this Envoy would count as one with a whole table, and keep getting that.
+        version = SHORT + route.version
+        response.resources.add(name=ALL_SERVICES, version=version, resource=route.packed)
     return bytes(response.SerializeToString())
 
 

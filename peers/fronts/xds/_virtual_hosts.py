@@ -21,7 +21,7 @@ HOSTS: Final = TYPE + VirtualHost.DESCRIPTOR.full_name
 # Older ones refuse virtual hosts from the aggregated stream.
 _SINCE: Final = (1, 38)
 # The beginning of the short route's version, in all releases.
-_SHORT: Final = "short-"
+SHORT: Final = "short-"
 # The latest hosts are kept, since all clients want the same ones.
 _KEPT: Final = 256
 # For each client.
@@ -40,7 +40,7 @@ def can_take_hosts(node: Any) -> bool:
 
 def is_whole(version: str) -> bool:
     """Whether a client with this version of the route `gossamer` has a whole table."""
-    return bool(version) and not version.startswith(_SHORT)
+    return bool(version) and not version.startswith(SHORT)
 
 
 @cache
@@ -50,7 +50,7 @@ def short_route() -> Resource:
     route = ParseDict(document, RouteConfiguration())
     route.MergeFrom(route_to_others())
     found = pack(route)
-    return found._replace(version=_SHORT + found.version)
+    return found._replace(version=SHORT + found.version)
 
 
 class VirtualHosts:

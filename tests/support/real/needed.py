@@ -21,6 +21,7 @@ _PACKAGES: Final = {
     "nft": "nftables",
     "podman": "podman",
     "promtool": "prometheus",
+    "redis-server": "redis-server",
     "runc": "runc",
     "setsid": "util-linux",
     "systemd-analyze": "systemd",

@@ -10,6 +10,8 @@ from trio.testing import MockClock
 from vendors.xds_streams import CLUSTER, ROUTE, discovering, read
 from virtual.whole_peers import Town, open_town
 
+from gossamer.peers.fronts.xds._virtual_hosts import is_whole
+
 pytestmark = pytest.mark.extras
 
 SIDECAR = {"id": "shop", "metadata": {"sidecar": True}}
@@ -28,6 +30,7 @@ async def test_a_sidecar_has_routes_until_the_join(autojump_clock: MockClock, to
         assert not (await stream.hear()).resources
         await stream.say(ROUTE, resource_names_subscribe=["gossamer"])
         (route,) = (await stream.hear()).resources
+        assert not is_whole(route.version)
         (host,) = read(route.resource)["virtualHosts"]
         assert host["routes"][0]["directResponse"]["status"] == 503
         await stream.say(ROUTE, response_nonce=stream.nonces[ROUTE])

@@ -1,6 +1,6 @@
 """Measure how soon Envoy uses a new instance, and how many calls a killed one costs.
 
-    python benchmarks/envoy_calls.py [start] [killed]
+    python benchmarks/envoy_calls.py [start] [killed] [sidecars]
 
 `make interop` installs Envoy, if it is not in your PATH.
 
@@ -10,6 +10,8 @@
 - killed: three instances, which are checked each second, get 200 calls a second that take 50 ms
   each. Again and again one of them is killed by SIGKILL, half a second after another one came. The
   table has the calls that failed, also by killed instance, and the longest time until a failure.
+- sidecars: one server is called directly, through two sidecars, and through two with mutual TLS, in
+  turn and one call at a time. After a pause, the sidecars have closed their idle connections.
 """
 
 import argparse
@@ -33,6 +35,7 @@ from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 from random import Random
+from statistics import median, quantiles
 from typing import Any, NamedTuple
 
 from checkouts import HERE
@@ -40,7 +43,7 @@ from xds_clients import LIMIT, Rows, print_rows, show, spawning, start_peers
 
 sys.path.append(str(HERE.parent / "tests" / "support"))
 
-from real.processes import GOSSAMER, RunningPeer, eventually
+from real.processes import GOSSAMER, Peers, RunningPeer, eventually
 from vendors.eureka_programs import BUILD, later_port
 
 # Instances
@@ -218,11 +221,13 @@ def call_envoy(port: int, service: str, method: str = "GET") -> Call:
     return call
 
 
-def call_grpc(service: str) -> Call:
-    """Return a function that calls a service as programs with gRPC do."""
+def call_grpc(service: str, port: int = 0) -> Call:
+    """Return a function that calls a service as programs with gRPC do: by xDS, or at a port."""
     import grpc
 
-    ask: Any = grpc.insecure_channel(f"xds:///{service}").unary_unary("/names/name")
+    target = f"127.0.0.1:{port}" if port else f"xds:///{service}"
+    channel = grpc.insecure_channel(target, [("grpc.default_authority", service)] if port else [])
+    ask: Any = channel.unary_unary("/names/name")
 
     def call() -> str:
         try:
@@ -388,21 +393,98 @@ def show_failures(load: Load, killed: Sequence[float]) -> str:
     return f"{found} ({', '.join(map(str, counts))}), the last after {1000 * longest:.0f} ms"
 
 
+# The time that two sidecars add
+
+# In seconds: longer than Envoy keeps an idle connection.
+_PAUSE, _PAUSES = 1.0, 10
+
+
+def start_sidecar(stack: ExitStack, service: str, port: int, *flags: str) -> int:
+    """Run a sidecar for a server that runs already; return its outbound port."""
+    outbound = later_port()
+    command = [*GOSSAMER, "sidecar", service, "--port", str(port), "--bind", "127.0.0.1:0", *flags]
+    command += ["--outbound", f"127.0.0.1:{outbound}", "--envoy", find_envoy()]
+    process = subprocess.Popen([*command, "--", "sleep", "86400"], stderr=subprocess.DEVNULL)
+    stack.callback(process.wait)
+    stack.callback(process.terminate)
+    return outbound
+
+
+def measure_sidecars(directory: Path, trials: int) -> Rows:
+    """Call the same servers in all ways; return the times, and what each way adds."""
+    from samples.certificates import identity
+    from samples.service_certificates import issue
+
+    authority = identity("authority")
+    with ExitStack() as stack:
+        hub = Peers(directory, stack).start("hub")
+        (http,) = stack.enter_context(instances(serve_http, ["http"]))
+        (grpc,) = stack.enter_context(instances(serve_grpc, ["grpc"]))
+        calls = {
+            "HTTP": {"direct": call_envoy(http.port, "direct")},
+            "gRPC": {"direct": call_grpc("direct", grpc.port)},
+        }
+        for way, label in (("plain", "two sidecars"), ("tls", "two sidecars with TLS")):
+            for role, server in (("http", http), ("grpc", grpc), ("caller", http)):
+                service, flags = f"{role}-{way}", ["--join", hub.gossip]
+                if way == "tls":
+                    flags += issue(directory / service, f"{service}.service.gossamer", authority)
+                outbound = start_sidecar(stack, service, server.port, *flags)
+            calls["HTTP"][label] = call_envoy(outbound, f"http-{way}")
+            calls["gRPC"][label] = call_grpc(f"grpc-{way}", outbound)
+        for ways in calls.values():
+            for call in ways.values():
+                eventually(call, LIMIT)
+        rows: list[tuple[str, str]] = []
+        for kind, ways in calls.items():
+            time_calls(ways, trials // 10, 0.0)  # to warm up
+            rows += show_added(kind, time_calls(ways, trials, 0.0))
+        return rows + show_added("HTTP after a pause", time_calls(calls["HTTP"], _PAUSES, _PAUSE))
+
+
+def time_calls(ways: Mapping[str, Call], rounds: int, pause: float) -> Mapping[str, list[float]]:
+    """Return the milliseconds of each call, by way; each round has another order."""
+    found: dict[str, list[float]] = {each: [] for each in ways}
+    for number in range(rounds):
+        time.sleep(pause)
+        for way in Random(number).sample([*ways], len(ways)):
+            began = time.perf_counter()
+            answer = ways[way]()
+            found[way].append(1000 * (time.perf_counter() - began))
+            assert answer, f"a call has failed: {way}"
+    return found
+
+
+def show_added(kind: str, times: Mapping[str, list[float]]) -> list[tuple[str, str]]:
+    """Return the median of each way, what it adds to the direct call, and the slowest calls."""
+    rows = []
+    for way, each in times.items():
+        text = f"{median(each):.2f} ms"
+        if way != "direct":
+            text += f" ({median(each) - median(times['direct']):+.2f} ms)"
+        if len(each) >= 100:
+            text += f", 99 % within {quantiles(each, n=100)[-1]:.2f} ms"
+        rows.append((f"{kind}, {way}", text))
+    return rows
+
+
 def main() -> None:
     """Measure, and print a table for each part."""
-    parts = {"start": measure_start, "killed": measure_killed}
+    parts = {"start": measure_start, "killed": measure_killed, "sidecars": measure_sidecars}
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n")[0])
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(parts)}; or all")
     parser.add_argument("--trials", type=int, default=20, help="registrations of each kind")
     parser.add_argument("--kills", type=int, default=5, help="killed instances of each kind")
+    parser.add_argument("--calls", type=int, default=5000, help="timed calls in each way")
     given = parser.parse_args()
+    counts = {"start": given.trials, "killed": given.kills, "sidecars": given.calls}
     if unknown := set(given.parts) - set(parts):
         parser.error(f"there is no part {', '.join(sorted(unknown))}")
     find_envoy()
     for part in given.parts or parts:
         sys.stdout.write(f"{part}\n")
         with tempfile.TemporaryDirectory() as name:
-            print_rows(parts[part](Path(name), given.trials if part == "start" else given.kills))
+            print_rows(parts[part](Path(name), counts[part]))
 
 
 if __name__ == "__main__":

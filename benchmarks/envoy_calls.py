@@ -163,9 +163,9 @@ def configure(xds: int, port: int, only: str = "") -> dict[str, Any]:
     """
     found = bootstrap("envoy", xds, "--listen", f"127.0.0.1:{port}")
     fixed = found["static_resources"]
-    # Without this cluster, Envoy asks no name server for services that it does not know yet.
-    fixed["clusters"] = [each for each in fixed["clusters"] if each["name"] != "gossamer/others"]
     if only:
+        # The other listeners and chains are for HTTP/2 and for tunnels.
+        del fixed["listeners"][1:], fixed["listeners"][0]["filter_chains"][1:]
         manager = fixed["listeners"][0]["filter_chains"][0]["filters"][0]["typed_config"]
         del manager["rds"]
         route = {"match": {"prefix": "/"}, "route": {"cluster": only}}
@@ -182,7 +182,7 @@ def configure_file(endpoints: Path, port: int) -> Mapping[str, Any]:
     source = {"path": str(endpoints), "watched_directory": {"path": str(endpoints.parent)}}
     config = {"eds_config": {"path_config_source": source}}
     cluster = {"name": "orders", "type": "EDS", "eds_cluster_config": config}
-    found["static_resources"]["clusters"] = [cluster]
+    found["static_resources"]["clusters"].append(cluster)
     return found
 
 

@@ -394,7 +394,7 @@ class Registry:
         """
         self._advance_leases(now)
         before = self._services.instances
-        if service is None:
+        if service is None and self._mesh.joined:  # before that, the disk makes the peer ready
             self.drop_restored(now)
         with raising_unavailable():
             for each in (None,) if service is None else self._view.variants.services(service):

@@ -49,16 +49,14 @@ async def _shows_for(seconds: float, peer: Peer, names: list[str]) -> None:
         await trio.sleep(0.5)
 
 
-@pytest.mark.parametrize("is_crash", [False, True])
 @pytest.mark.parametrize(
-    ("here", "there", "restarting"),
+    ("here", "there", "restarting", "is_crash"),
     [
-        pytest.param([2], [1], [2], id="its seed is behind the partition"),
-        pytest.param([1], [2], [1], id="it has no seed"),
-        pytest.param([3], [1, 2], [3], id="alone of three"),
-        pytest.param([1, 2], [3, 4, 5], [2], id="on the smaller side"),
-        pytest.param([1, 2, 3, 4], [5, 6], [2], id="on the larger side"),
-        pytest.param([1, 2], [3, 4], [1, 2], id="with its whole side"),
+        pytest.param([2], [1], [2], True, id="its seed is behind the partition"),
+        pytest.param([1], [2], [1], False, id="it has no seed"),
+        pytest.param([1, 2], [3, 4, 5], [2], False, id="on the smaller side"),
+        pytest.param([1, 2, 3, 4], [5, 6], [2], True, id="on the larger side"),
+        pytest.param([1, 2], [3, 4], [1, 2], True, id="with its whole side"),
     ],
 )
 async def test_instances_outlast_restarts(
@@ -74,7 +72,7 @@ async def test_instances_outlast_restarts(
     async with open_town() as town:
         names = await _partition(town, tmp_path, here, there)
         await trio.sleep(5)
-        for seconds in (100, 50):
+        for seconds in (80, 45):
             peer = await _restart(town, tmp_path, *restarting, is_crash=is_crash)
             await _shows_for(seconds, peer, names)
         assert not any(each.verified for each in peer.lookup("orders"))

@@ -93,9 +93,10 @@ def _with_loopback(entries: list[str]) -> str:
 def _read_proxy(name: str, text: str, outbound: Address) -> ForwardProxy | None:
     try:
         url = urlsplit(text.strip() if "://" in text else f"http://{text.strip()}")
-        host, port = url.hostname, url.port or (443 if url.scheme == "https" else 80)
+        port = url.port or (443 if url.scheme == "https" else 80)
     except ValueError:
-        host = None
+        url, port = urlsplit(""), 0
+    host = url.hostname
     if not host or url.scheme not in {"http", "https"}:
         # The value may have a password.
         note(f"Envoy calls outside hosts without the proxy in {name}, which is no http(s)://HOST.")

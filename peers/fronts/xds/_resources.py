@@ -3,7 +3,7 @@
 A client of gRPC asks for the listener with the name of a service, and then for its route, its
 cluster and its endpoints, which all have that name.
 Envoy asks for all clusters, for their endpoints, and for the route `gossamer`: it leads to each
-service by its name in the header `Host`.
+service by its name in the header `Host`. Some get it in pieces: see `_virtual_hosts.py`.
 A service with traffic rules has a second cluster: that of its canary.
 An unknown service has all of these too, without endpoints: a resource that does not exist makes
 clients tear down what they have.

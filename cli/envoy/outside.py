@@ -20,7 +20,6 @@ from gossamer.cli.envoy.parts import (
     http_listener,
 )
 from gossamer.cli.envoy.proxy_variables import ForwardProxy, Outside, reachable
-from gossamer.peers.model import numeric
 
 # No service can have such a name. The routes of the peers lead to the first two.
 _BACK, _OUTSIDE, _DIRECT = "gossamer//back", "gossamer//outside", "gossamer//direct"
@@ -91,6 +90,8 @@ def _cluster_inside(name: str) -> Mapping[str, Any]:
 
 
 def _cluster_of_proxy(name: str, proxy: ForwardProxy) -> Mapping[str, Any]:
+    from gossamer.peers.model import numeric
+
     host, _ = proxy.address
     found = {
         **fixed_cluster(name, "STRICT_DNS", [proxy.address]),

@@ -16,7 +16,6 @@ from urllib.parse import unquote_to_bytes, urlsplit
 
 from gossamer.cli.common.output import note
 from gossamer.cli.envoy.parts import Address
-from gossamer.peers.model import format_address, is_wildcard, numeric
 
 _LOOPBACK = ("localhost", "127.0.0.1", "::1")
 _ANY_PORT = "(:[0-9]+)?"
@@ -43,7 +42,8 @@ class Outside(NamedTuple):
 
 def variables_for(outbound: Address, environment: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that lead a program to its Envoy, except for loopback."""
-    url = f"http://{format_address(reachable(outbound))}"
+    host, port = reachable(outbound)
+    url = f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
     direct = _with_loopback(_entries(environment, "no_proxy", "NO_PROXY"))
     found = {"http_proxy": url, "HTTP_PROXY": url, "no_proxy": direct, "NO_PROXY": direct}
     # gRPC prefers `https_proxy` to `http_proxy`, and a company's proxy knows no services.
@@ -57,6 +57,8 @@ def variables_for(outbound: Address, environment: Mapping[str, str]) -> dict[str
 
 def reachable(listener: Address) -> Address:
     """Return the address at which this host reaches a listener."""
+    from gossamer.peers.model import is_wildcard
+
     host, port = listener
     return (("::1" if ":" in host else "127.0.0.1") if is_wildcard(host) else host), port
 
@@ -127,7 +129,7 @@ def _pattern(entry: str) -> str:
         lowest, highest = network[0].packed, network[-1].packed
         return r"\.".join(map(_octets, lowest, highest)) + port
     # Ranges of IPv6 have too many spellings; clients that know them do not ask Envoy.
-    return rf"(?i)\[{re.escape(numeric(host) or host)}\]{port}"
+    return rf"(?i)\[{network.network_address}\]{port}"
 
 
 def _octets(lowest: int, highest: int) -> str:

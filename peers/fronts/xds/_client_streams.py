@@ -32,13 +32,14 @@ from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import EVERYTHING, HttpError, shorten
 
 from ._clusters import read_features
-from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE, Resource
+from ._encoding import CLUSTER, ENDPOINTS, LISTENER, ROUTE, Resource, pack
 from ._listings import Listing
 from ._mutual_tls import TLS_KEYS, read_mutual_tls
 from ._ports import read_upstreams
 from ._requests import (
     CANARY,
     LOOK_AGAIN,
+    address_of_server,
     can_exist,
     check_answer,
     check_names,
@@ -47,10 +48,11 @@ from ._requests import (
     is_small,
     require_reading,
     service_of,
+    split_port,
 )
 from ._resources import ClientLocality, Resources
 from ._restart_grace import RestartGrace, digest
-from ._routes import ALL_SERVICES
+from ._routes import ALL_SERVICES, listener_for_grpc
 from ._sources import PEERS, source_of_endpoints, with_source
 from ._virtual_hosts import HOSTS, VirtualHosts, can_take_hosts, is_whole, short_route
 
@@ -175,6 +177,8 @@ class XdsClient:
         self._warming: set[str] = set()
         self._warm_at = -inf
         self._is_route_held = False
+        # Until when its listeners wait for the names of the routes that it has from earlier.
+        self._routes_at = -inf
         # The clusters that it loses when its routes no longer lead there.
         self._leftovers: set[str] = set()
         # None if it gets its route whole.
@@ -269,6 +273,12 @@ class XdsClient:
             for name in known.former if self._only else ():
                 await self._pace.step()
                 self._grace.note_asked(self._identity(), self._place.namespace, name)
+        elif kind == LISTENER:
+            for name in () if self._grace.is_sure() else known.names.keys() & names:
+                await self._pace.step()
+                if split_port(name) and not address_of_server(name):
+                    known.former.add(name)
+                    self._routes_at = trio.current_time() + LOOK_AGAIN
         elif version and _has_table(kind, known):
             self._earlier.add(version[:_VERSION_LENGTH])
 
@@ -387,6 +397,8 @@ class XdsClient:
                 continue
             if _has_table(kind, known) and (self._earlier or self._listing is None):
                 continue
+            if kind == LISTENER and self._awaits_routes():
+                continue
             if kind in _BEFORE_ROUTES or not self._must_wait(known):
                 await self._update_kind(kind, known)
             else:
@@ -398,6 +410,20 @@ class XdsClient:
 
     def _is_in_doubt(self) -> bool:
         return bool(self._former or self._earlier) or any(e.former for e in self.kinds.values())
+
+    def _awaits_routes(self) -> bool:
+        return ROUTE not in self.kinds and trio.current_time() < self._routes_at
+
+    def _keeps_whole_name(self, listener: str) -> bool:
+        """Whether `orders:8080` stays a service for this client, not a port of `orders`.
+
+        Only the name of its route shows which of the two it had.
+        """
+        known, routes = self.kinds[LISTENER], self.kinds.get(ROUTE)
+        if routes is None or listener not in known.former:
+            return False
+        service = known.names[listener]
+        return service in routes.names and self._grace.covers(service)
 
     async def _learn_former(self) -> None:
         """Find out which clusters are in the tables that the client has from earlier."""
@@ -513,6 +539,8 @@ class XdsClient:
                 return self._hosts.get(name, self._listing.hosts)
             if (kind, name) == (ROUTE, ALL_SERVICES):
                 return short_route()
+        if kind == LISTENER and self._keeps_whole_name(name):
+            return pack(listener_for_grpc(name, self.kinds[kind].names[name]))
         if (kind, name) != (ROUTE, ALL_SERVICES):
             source = source_of_endpoints(self._API_TYPE, self._peers) if self._only else b""
             return with_source(self._resources.get(kind, name, self._place), source)

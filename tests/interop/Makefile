@@ -5,9 +5,10 @@ PYTHON ?= python3
 BUILD := ../../build/interop
 
 CONDA := micromamba create --yes --quiet --override-channels --channel conda-forge
-TOOLS := javac mvn node npm prometheus dig dnsmasq unbound haproxy podman runc busybox chromium
+TOOLS := javac mvn node npm prometheus dig dnsmasq unbound haproxy podman runc busybox chromium \
+	redis-server
 PACKAGES := default-jdk-headless maven nodejs npm prometheus bind9-dnsutils dnsmasq-base unbound \
-	haproxy podman runc netavark iptables catatonit busybox-static chromium
+	haproxy podman runc netavark iptables catatonit busybox-static chromium redis-server
 
 .PHONY: usual all tools
 

@@ -54,7 +54,8 @@ def configure_envoy(
     metadata = node.get("metadata", {})
     if upstreams:
         namespace = metadata.get("namespace", "")
-        sections.append(upstream_section(upstreams, namespace, has_own_peer=inbound is not None))
+        has_own_peer = inbound is not None or "sidecar" in metadata
+        sections.append(upstream_section(upstreams, namespace, has_own_peer=has_own_peer))
         metadata = {**metadata, "upstreams": [each.cluster(namespace) for each in upstreams]}
     listeners = [each for section in sections for each in section.listeners]
     clusters = [each for section in sections for each in section.clusters]

@@ -71,8 +71,8 @@ class ProxySpec:
     at the peer's own host."""
     outbound: Address
     """Where the command finds all other services."""
-    port: int
-    """The command's own port."""
+    port: int | None
+    """The command's own port; None if it only calls others, so that nothing comes in."""
     scheme: str | None = None
     """What the command speaks at this port."""
     named: Mapping[str, int] = field(default_factory=dict)
@@ -129,7 +129,7 @@ class RunningProxy(NamedTuple):
     """An Envoy that listens."""
 
     spec: ProxySpec
-    inbound: Address
+    inbound: Address | None
     named: Sequence[NamedPort]
     ports: set[int]
     """All at which it receives calls for the command."""
@@ -152,11 +152,15 @@ class RunningProxy(NamedTuple):
 @asynccontextmanager
 async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterator[RunningProxy]:
     """Run Envoy until the block ends; it finds the services of the namespace."""
-    host, port = spec.inbound or (peer.config.listens_at[0], 0)
-    host = _listening_host(host)
-    inbound = host, port or find_port(host, 0, "--inbound")
-    avoided = [spec.outbound[1], *(each.at[1] for each in spec.upstreams)]
-    named = open_named_ports(inbound, spec.port, spec.named, spec.inbound_ports, avoided)
+    inbound: Address | None = None
+    to_program, named = None, []
+    if spec.port is not None:
+        host, port = spec.inbound or (peer.config.listens_at[0], 0)
+        host = _listening_host(host)
+        inbound = host, port or find_port(host, 0, "--inbound")
+        to_program = inbound, spec.port
+        avoided = [spec.outbound[1], *(each.at[1] for each in spec.upstreams)]
+        named = open_named_ports(inbound, spec.port, spec.named, spec.inbound_ports, avoided)
     node = describe_node(peer.name, peer.config.zone, namespace)
     # Its peer gives it routes to outside hosts before the join.
     node = {**node, "metadata": {**node.get("metadata", {}), "sidecar": True}}
@@ -167,7 +171,7 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
         peer.addresses["xds"],
         spec.outbound,
         None,
-        inbound=(inbound, spec.port),
+        inbound=to_program,
         scheme=spec.scheme,
         named=named,
         upstreams=spec.upstreams,
@@ -179,7 +183,7 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
     if spec.tls is not None:
         mutual, certificates = spec.tls.prepare(peer.config.dns_config().domain, spec.folder)
         document = with_mutual_tls(document, mutual)
-    if spec.tls is None or spec.tls.mode == "optional":
+    if inbound is not None and (spec.tls is None or spec.tls.mode == "optional"):
         _warn_of_open_port(
             inbound, named, "without TLS" if spec.tls is None else "with --tls optional"
         )
@@ -317,6 +321,8 @@ async def _await_seed(peer: Peer) -> None:
 def through(spec: CommandSpec, proxy: RunningProxy) -> CommandSpec:
     """Return a command that others reach through its proxy, and whose check covers that."""
     assert spec.proxy is not None, "the command has no proxy"
+    if proxy.inbound is None or spec.proxy.port is None:
+        return spec
     host, _ = proxy.inbound
     fields = publish_ports(spec.fields, proxy.inbound, proxy.named)
     own = as_check(spec.check["check"])

@@ -39,7 +39,7 @@ def find_port(host: str, port: int, flag: str) -> int:
 
 
 def check_further_ports(
-    port: int,
+    port: int | None,
     named: Mapping[str, int],
     fixed: Mapping[str, int],
     upstreams: Sequence[Upstream],
@@ -66,8 +66,15 @@ def check_further_ports(
             )
         taken.append((f"--inbound-port {name}", ("0.0.0.0", number)))
     # Envoy would take the port before the program, and send its own calls in a circle.
-    taken.append(("--port", ("127.0.0.1", port)))
-    taken += [(f"--named-port {name}", ("127.0.0.1", number)) for name, number in named.items()]
+    own = {f"--named-port {name}": number for name, number in named.items()}
+    own |= {} if port is None else {"--port": port}
+    for flag, at in others.items():
+        for of_program, number in own.items():
+            if at == ("127.0.0.1", number):
+                raise click.UsageError(
+                    f"{flag} and {of_program} both need port {number}; choose another one."
+                )
+    taken += [(flag, ("127.0.0.1", number)) for flag, number in own.items()]
     refuse_shared_ports(upstreams, taken)
     for each in upstreams:
         find_port(*each.at, f"--upstream {each.service}=PORT")

@@ -90,9 +90,8 @@ def sidecar(
 
     If --config gives the peer tokens or TLS, Envoy uses --token-file, --cert and --key there.
     """
-    if given["port"] is None:
-        raise click.UsageError("Give the port of the command: --port N.")
-    if not any(given[each] for each in _CHECKS):
+    own_port = _read_own_port(given, inbound)
+    if own_port is not None and not any(given[each] for each in _CHECKS):
         given["check_tcp"] = True
     from ._envoy_process import ProxySpec, find_envoy, private_folder
     from ._proxy_ports import check_further_ports, find_port
@@ -111,7 +110,7 @@ def sidecar(
         inbound=inbound_at,
         # Two Envoys could share a port, and each would get calls of the other's command.
         outbound=(host, find_port(host, port, "--outbound")),
-        port=given["port"],
+        port=own_port,
         named=given["ports"],
         inbound_ports=given.pop("inbound_ports"),
         upstreams=given.pop("upstreams"),
@@ -126,6 +125,22 @@ def sidecar(
     check_further_ports(proxy.port, proxy.named, proxy.inbound_ports, proxy.upstreams, others)
     code: int = ctx.invoke(exec_command, **given, http=None, proxy=proxy)
     return code
+
+
+def _read_own_port(given: dict[str, Any], inbound: str | None) -> int | None:
+    """Return the command's port; None if it only calls others."""
+    port = given["port"]
+    if port == "none":
+        flags = {"--inbound": inbound, "--named-port": given["ports"], "--allow": given["allow"]}
+        for flag in filter(flags.get, flags):
+            raise click.UsageError(f"{flag} is for calls to the command, so it needs --port N.")
+        return None
+    if port is None or not 0 < port < 2**16:
+        raise click.UsageError(
+            "Give the port of the command: --port N, from 1 to 65535, or --port none if it only"
+            " calls others."
+        )
+    return int(port)
 
 
 def _prepare_log(file: str | None) -> str | None:

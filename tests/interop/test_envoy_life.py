@@ -261,3 +261,16 @@ def test_with_tls_the_log_has_a_failed_handshake_and_no_check(
     eventually(lambda: lines(log), LIMIT)
     throughout(lambda: len(lines(log)) == 1, 1)
     assert "PEER_DID_NOT_RETURN_A_CERTIFICATE" in lines(log)[0]["caller_tls_error"]
+
+
+@only_all
+def test_a_program_without_a_port_calls_others(start: Start) -> None:
+    orders, outbound = start(), later_port()
+    orders.await_status("UP")
+    call = "import urllib.request as u; print(u.urlopen('http://orders/').status)"
+    command = [*GOSSAMER, "sidecar", "job", "--port", "none", "--join", orders.hub.gossip]
+    command += ["--bind", "127.0.0.1:0", "--outbound", f"127.0.0.1:{outbound}"]
+    command += ["--envoy", str(ENVOY), "--", sys.executable, "-c", call]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, check=False)
+    assert (done.returncode, done.stdout) == (0, "200\n"), done.stderr
+    assert "inbound port" not in done.stderr

@@ -51,6 +51,11 @@ def test_a_bad_upstream_is_refused(flags: str, said: str) -> None:
         ("--upstream cache={}", "choose another address with --upstream cache=PORT"),
         ("--upstream cache=8080", "--upstream cache and --port both need port 8080"),
         ("--inbound-port admin=9000", "needs --named-port admin=N"),
+        ("--port 70000", "from 1 to 65535"),
+        ("--port none --named-port admin=9000", "--named-port is for calls to the command"),
+        ("--port none --inbound 127.0.0.1:0", "--inbound is for calls to the command"),
+        ("--metrics 127.0.0.1:8080", "--metrics and --port both need port 8080"),
+        ("--metrics 127.0.0.1:81 --named-port a=81", "--metrics and --named-port a both need"),
     ],
 )
 def test_a_sidecar_refuses_a_port_that_envoy_cannot_have(flags: str, said: str) -> None:

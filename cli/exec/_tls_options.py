@@ -97,7 +97,7 @@ def _name(service: str, domain: str) -> str:
     found = certificate_name(service, domain)
     if found is None:
         raise UserError(
-            f"No certificate can name the service {service!r}. For mutual TLS, use small letters,"
-            " digits, - and _ in the names of services and namespaces, and dots only in the first."
+            f"No certificate can name the service {service!r}. For mutual TLS, use lower case,"
+            " digits, - and _ in the names of services and namespaces; a namespace has no dots."
         )
     return found

@@ -5,7 +5,7 @@
 
 Two real peers on loopback: one has the dashboards, the other owns the instances of 100 services and
 changes one of them repeatedly.
-A page sends the same requests as its script (`peers/fronts/dashboard/pages/mesh.js`): it follows
+A page sends the same requests as its script (`peers/fronts/dashboard/pages/state/mesh.js`): it follows
 the history, and after an event it gets info, members and services, at most twice a second. Every
 fourth page also has a service open.
 

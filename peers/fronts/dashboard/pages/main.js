@@ -1,16 +1,16 @@
 // The frame of the page: its head, and the choice of the view.
 
 import { html, render, useEffect, useRef, useState } from "./vendor/htm-preact.js";
-import { live, refresh } from "./mesh.js";
-import { setToken } from "./asking.js";
-import { forBrowser } from "./kept.js";
-import { Actions, duration, moment, useClock, useMesh } from "./parts.js";
-import { Overview } from "./overview.js";
-import { Service, Services } from "./services.js";
-import { Members } from "./members.js";
-import { Events } from "./events.js";
-import { Keys } from "./keys.js";
-import { Demo } from "./demo.js";
+import { live, refresh } from "./state/mesh.js";
+import { setToken } from "./state/requests.js";
+import { forBrowser } from "./state/storage.js";
+import { Actions, duration, moment, useClock, useMesh } from "./parts/common.js";
+import { Overview } from "./views/overview.js";
+import { Service, Services } from "./views/services.js";
+import { Members } from "./views/members.js";
+import { Events } from "./views/events.js";
+import { Keys } from "./views/keys.js";
+import { Demo } from "./views/demo.js";
 
 const VIEWS = { overview: Overview, services: Services, members: Members, events: Events, keys: Keys };
 

@@ -1,9 +1,9 @@
 // The events of the peer, newest first.
 
-import { html, useEffect, useState } from "./vendor/htm-preact.js";
-import { ask } from "./asking.js";
-import { EVENTS } from "./mesh.js";
-import { dated, moment, useMesh } from "./parts.js";
+import { html, useEffect, useState } from "../vendor/htm-preact.js";
+import { ask } from "../state/requests.js";
+import { EVENTS } from "../state/mesh.js";
+import { dated, moment, useMesh } from "../parts/common.js";
 
 const KINDS = ["instance", "member", "key", "peer"];
 

@@ -1,8 +1,8 @@
 // The traffic rules of services, which are keys with a few settings.
 
-import { html } from "./vendor/htm-preact.js";
+import { html } from "../vendor/htm-preact.js";
 import { change, pathOfKey, put, useKeys } from "./keys.js";
-import { confirm, dated } from "./parts.js";
+import { confirm, dated } from "../parts/common.js";
 
 const PREFIX = "gossamer/traffic/";
 const NONE = { value: "none", encoding: "utf-8", content_type: "text/plain; charset=utf-8" };

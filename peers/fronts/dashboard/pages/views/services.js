@@ -1,9 +1,9 @@
 // The services, and the instances of one of them.
 
-import { html, useEffect, useMemo, useState } from "./vendor/htm-preact.js";
-import { pathOf, send } from "./asking.js";
-import { inOrder, mesh, pause } from "./mesh.js";
-import { Age, confirm, CountUp, moment, Reasons, Status, StatusBar, Table, tags, useClock, useMesh } from "./parts.js";
+import { html, useEffect, useMemo, useState } from "../vendor/htm-preact.js";
+import { pathOf, send } from "../state/requests.js";
+import { inOrder, mesh, pause } from "../state/mesh.js";
+import { Age, confirm, CountUp, moment, Reasons, Status, StatusBar, Table, tags, useClock, useMesh } from "../parts/common.js";
 import { brief, Traffic, useTraffic } from "./traffic.js";
 
 export function Services() {

@@ -4,7 +4,7 @@
 // A token is stored for this tab alone.  It is sent in a header, which `EventSource` cannot do, so
 // streams are read with `fetch`.
 
-import { forTab } from "./kept.js";
+import { forTab } from "./storage.js";
 
 const TOKEN = "gossamer-token";
 // In milliseconds.  A peer answers from memory, and sends at least a comment on a stream every 15 s.

@@ -1,7 +1,7 @@
 // The buttons of `gossamer demo --web`, which change the network under eight peers.
 
-import { html, useEffect, useState } from "./vendor/htm-preact.js";
-import { ask, send } from "./asking.js";
+import { html, useEffect, useState } from "../vendor/htm-preact.js";
+import { ask, send } from "../state/requests.js";
 import { DigestMark } from "./members.js";
 
 export function Demo() {

@@ -1,9 +1,9 @@
 // The members of the mesh, as this peer sees them.
 
-import { html, useState } from "./vendor/htm-preact.js";
-import { pathOf, send } from "./asking.js";
-import { GONE, groupByDigest } from "./mesh.js";
-import { Age, confirm, Status, Table, useClock, useMesh } from "./parts.js";
+import { html, useState } from "../vendor/htm-preact.js";
+import { pathOf, send } from "../state/requests.js";
+import { GONE, groupByDigest } from "../state/mesh.js";
+import { Age, confirm, Status, Table, useClock, useMesh } from "../parts/common.js";
 
 const SIGNS = { dead: "✕", left: "○" };
 

@@ -1,10 +1,10 @@
 // Keys and values, with their earlier values and conflicts.
 
-import { html, useEffect, useState } from "./vendor/htm-preact.js";
-import { ask, send } from "./asking.js";
-import { diff } from "./diff.js";
-import { confirm, dated, Table } from "./parts.js";
-import { pause } from "./mesh.js";
+import { html, useEffect, useState } from "../vendor/htm-preact.js";
+import { ask, send } from "../state/requests.js";
+import { diff } from "../parts/diff.js";
+import { confirm, dated, Table } from "../parts/common.js";
+import { pause } from "../state/mesh.js";
 
 const WAIT = 25;
 

@@ -1,7 +1,7 @@
 // How fast changes reached this peer in the last hour, and how many members agreed with it.
 
-import { html, useEffect, useState } from "./vendor/htm-preact.js";
-import { ask } from "./asking.js";
+import { html, useEffect, useState } from "../vendor/htm-preact.js";
+import { ask } from "../state/requests.js";
 
 const PERIOD = 10_000;
 const WIDTH = 600;

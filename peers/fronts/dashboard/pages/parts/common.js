@@ -1,7 +1,7 @@
 // Parts that several views share.
 
-import { html, useEffect, useReducer, useRef, useState } from "./vendor/htm-preact.js";
-import { mesh, refresh, subscribe } from "./mesh.js";
+import { html, useEffect, useReducer, useRef, useState } from "../vendor/htm-preact.js";
+import { mesh, refresh, subscribe } from "../state/mesh.js";
 
 /** Render the caller again whenever the mesh changes. */
 export function useMesh() {

@@ -3,7 +3,7 @@
 // After each event of the peer the page loads the state again, at most twice a second.  While the
 // stream is broken, the old state stays, and the page shows its age.
 
-import { ask, follow, Refused } from "./asking.js";
+import { ask, follow, Refused } from "./requests.js";
 
 export const EVENTS = 500;
 const PAUSE = 500;

@@ -1,12 +1,12 @@
 // The first view, for an engineer on call: is the mesh healthy, and if not, where is the problem?
 
-import { html } from "./vendor/htm-preact.js";
-import { send } from "./asking.js";
-import { confirm, CountUp, duration, Reasons, StatusBar, useMesh } from "./parts.js";
+import { html } from "../vendor/htm-preact.js";
+import { send } from "../state/requests.js";
+import { confirm, CountUp, duration, Reasons, StatusBar, useMesh } from "../parts/common.js";
 import { Timeline } from "./events.js";
 import { Convergence } from "./convergence.js";
 import { DigestMark } from "./members.js";
-import { GONE, groupByDigest } from "./mesh.js";
+import { GONE, groupByDigest } from "../state/mesh.js";
 
 export function Overview() {
   const { info, members, services, events } = useMesh();

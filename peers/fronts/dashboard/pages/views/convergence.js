@@ -1,75 +1,55 @@
-// How fast changes reached this peer in the last hour, and how many members agreed with it.
+// How many members were in sync with this peer in the last hour, and how fast changes reached it.
 
-import { html, useEffect, useState } from "../vendor/htm-preact.js";
-import { ask } from "../state/requests.js";
+import { html, useMemo } from "../vendor/htm-preact.js";
+import { useMesh } from "../parts/common.js";
+import { TimeChart } from "../parts/chart.js";
+import { usePolled } from "../state/polled.js";
 
+// In milliseconds: how often the peer takes a sample.
 const PERIOD = 10_000;
-const WIDTH = 600;
-const HEIGHT = 120;
 
-export function Convergence() {
-  const [samples, setSamples] = useState(null);
-  useEffect(() => {
-    const look = () => ask("v1/convergence").then((found) => setSamples(found.samples), () => {});
-    look();
-    const timer = setInterval(look, PERIOD);
-    return () => clearInterval(timer);
-  }, []);
-  if (!samples) return null;
-  if (samples.length < 2) return html`<p class="quiet">The first figures will be here in a minute.</p>`;
-  const times = samples.map((sample) => Date.parse(sample.at));
-  const from = times[0];
-  const span = Math.max(times.at(-1) - from, 1);
-  const x = (time) => ((time - from) / span) * WIDTH;
-  const delays = samples.map((sample) => sample.delay_p99).filter((delay) => delay !== null);
-  const most = Math.max(0.01, ...delays);
-  const step = WIDTH / Math.max(samples.length - 1, 1);
-  return html`
-    <svg class="chart" viewBox=${`0 0 ${WIDTH} ${HEIGHT}`} preserveAspectRatio="none" role="img" aria-label=${say(samples)}>
-      ${samples.map(
-        (sample, place) =>
-          (sample.degraded || sample.agreeing < sample.alive) &&
-          html`<rect class="doubt" x=${x(times[place]) - step} y="0" width=${step} height=${HEIGHT} />`,
-      )}
-      ${[0.25, 0.5, 0.75].map((part) => html`<line class="grid-line" x1="0" x2=${WIDTH} y1=${part * HEIGHT} y2=${part * HEIGHT} />`)}
-      ${["delay_p99", "delay_p50"].map(
-        (field, place) => html`<path class=${`line ${place ? "" : "second"}`} d=${path(samples, field, (at) => x(at), most)} />`,
-      )}
-    </svg>
-    <p class="quiet small">
-      ${delays.length
-        ? html`Delay of changes from other peers: <span class="half">half arrived within ${milliseconds(samples, "delay_p50")}</span>,
-            ${" "}<span class="most">99 % within ${milliseconds(samples, "delay_p99")}</span>; the top is ${Math.round(most * 1000)} ms.`
-        : "No other peer has registered anything in this time."}
-      ${" "}In coloured periods, not all members agreed.
-    </p>
-  `;
+export function Convergence({ height = 150 }) {
+  const { info, members } = useMesh();
+  const taken = usePolled("v1/convergence", PERIOD)?.samples;
+  // Until a new peer has taken its first sample, the chart shows the present.
+  const present = taken?.length === 0 && members;
+  const { times, agreement, delays } = useMemo(() => linesOf(present ? [sampleOf(members, info)] : (taken ?? [])), [taken, present]);
+  const loading = !taken && "Loading …";
+  return html`<div class="charts">
+    <${TimeChart} label="Members" counts times=${times} series=${agreement} height=${height} empty=${loading || undefined} />
+    <${TimeChart}
+      label="Delay"
+      unit="ms"
+      times=${times}
+      series=${delays}
+      height=${height}
+      empty=${loading || (present ? "The first values come within ten seconds." : "No change has arrived from another member.")}
+    />
+  </div>`;
 }
 
-function path(samples, field, x, most) {
-  let drawn = "";
-  let begins = true;
-  for (const sample of samples) {
-    const delay = sample[field];
-    if (delay === null) {
-      begins = true; // nothing changed in this time
-      continue;
-    }
-    const y = HEIGHT - (delay / most) * (HEIGHT - 6) - 2;
-    drawn += `${begins ? "M" : "L"}${x(Date.parse(sample.at)).toFixed(1)} ${y.toFixed(1)}`;
-    if (begins) drawn += "h1"; // makes a single figure visible
-    begins = false;
-  }
-  return drawn;
+function sampleOf(members, { name, root }) {
+  const others = members.filter((each) => each.name !== name && ["alive", "suspect"].includes(each.status));
+  const agreeing = others.filter((each) => (each.root ?? root) === root);
+  return { at: Date.now(), alive: 1 + others.length, agreeing: 1 + agreeing.length, delay_p50: null, delay_p99: null };
 }
 
-function milliseconds(samples, field) {
-  const last = samples.map((sample) => sample[field]).filter((delay) => delay !== null).at(-1);
-  return last === undefined ? "–" : `${(last * 1000).toFixed(last < 0.01 ? 1 : 0)} ms`;
-}
-
-function say(samples) {
-  const doubtful = samples.filter((sample) => sample.degraded || sample.agreeing < sample.alive).length;
-  const delay = milliseconds(samples, "delay_p50");
-  return `${delay === "–" ? "There were no changes" : `Changes arrived after ${delay} (median)`}; in ${doubtful} of ${samples.length} periods not all members agreed.`;
+function linesOf(all) {
+  // If the peer's clock was set back, the samples from its future cannot be drawn.
+  const stamps = all.map(({ at }) => new Date(at).getTime());
+  const first = Math.max(0, stamps.findLastIndex((at, place) => at <= stamps[place - 1]));
+  const samples = all.slice(first);
+  const counted = (field) => samples.map((sample) => sample[field]);
+  const timed = (field) => counted(field).map((seconds) => (seconds === null ? null : seconds * 1000));
+  return {
+    times: stamps.slice(first),
+    agreement: [
+      { name: "in sync", values: counted("agreeing"), colour: "--good", filled: true },
+      { name: "alive", values: counted("alive"), colour: "--off", dashed: true },
+    ],
+    delays: [
+      { name: "median", values: timed("delay_p50"), colour: "--accent" },
+      { name: "99 %", values: timed("delay_p99"), colour: "--off", dashed: true },
+    ],
+  };
 }

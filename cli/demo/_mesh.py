@@ -5,7 +5,7 @@ Its crashes are those of machines: the power fails, and no packet leaves or arri
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from random import getrandbits
@@ -56,6 +56,7 @@ class DemoPeer:
     """The side of the partition on which it is; 0 without one."""
     power_cut: Guard | None = None
     restarts: int = 0
+    zone: str = ""
 
 
 @dataclass(slots=True)
@@ -73,26 +74,33 @@ class LookupCounts:
 
 
 @asynccontextmanager
-async def open_demo_mesh() -> AsyncIterator[DemoMesh]:
-    """Open a mesh in which no peer runs yet; all peers stop at the end of the block."""
-    settings = {"profile": "local", "protocol": PROTOCOL}
+async def open_demo_mesh(
+    hosts: Mapping[str, str] | None = None, protocol: Mapping[str, float] = PROTOCOL
+) -> AsyncIterator[DemoMesh]:
+    """Open a mesh in which no peer runs yet; all peers stop at the end of the block.
+
+    `hosts` has the zone of each peer, by its name; without it there are eight, in no zone.
+    """
+    settings = {"profile": "local", "protocol": protocol}
     async with (
         memory_mesh(0, seed=getrandbits(64), **settings) as mesh,
         trio.open_nursery() as nursery,
     ):
-        yield DemoMesh(mesh, nursery)
+        yield DemoMesh(mesh, nursery, hosts or dict.fromkeys(NAMES, ""))
         nursery.cancel_scope.cancel()
 
 
 class DemoMesh:
     """Starts and crashes peers, partitions the network, and runs the clients."""
 
-    def __init__(self, mesh: MemoryMesh, nursery: trio.Nursery) -> None:
+    def __init__(self, mesh: MemoryMesh, nursery: trio.Nursery, hosts: Mapping[str, str]) -> None:
         self.nursery = nursery
         """For tasks that run until the demo ends."""
         self._mesh = mesh
         self.network = mesh.network
-        self.places = [DemoPeer(name, host_address(n)[0]) for n, name in enumerate(NAMES)]
+        self.places = [
+            DemoPeer(name, host_address(n)[0], zone=hosts[name]) for n, name in enumerate(hosts)
+        ]
         self.lookups = LookupCounts()
         self.quiet_until = 0.0
         self.is_partitioned = False
@@ -105,13 +113,14 @@ class DemoMesh:
         return [place for place in self.places if place.state == "running"]
 
     def place(self, name: str) -> DemoPeer:
-        return self.places[NAMES.index(name)]
+        return next(place for place in self.places if place.name == name)
 
     async def start(self, place: DemoPeer) -> None:
         """Start or restart a peer, which joins through the first one; return when it is up."""
         if place.peer is None:
             join = [] if place is self.places[0] else [format_address(host_address(0))]
-            place.peer = await self._mesh.start(ip=place.ip, name=place.name, join=join)
+            zone = {"zone": place.zone} if place.zone else {}
+            place.peer = await self._mesh.start(ip=place.ip, name=place.name, join=join, **zone)
         else:
             assert place.power_cut is not None
             place.power_cut.remove()
@@ -143,10 +152,16 @@ class DemoMesh:
         place.state = "left"
         place.peer.request_leave()
 
-    def partition(self) -> tuple[list[DemoPeer], list[DemoPeer]]:
-        """Partition the network between the two halves of the peers, and return both halves."""
-        half = len(self.places) // 2
-        sides = self.places[:half], self.places[half:]
+    def partition(self, zone: str | None = None) -> tuple[list[DemoPeer], list[DemoPeer]]:
+        """Cut off a zone, or else half of the peers, and return both sides.
+
+        It replaces an earlier partition.
+        """
+        far = self.places[len(self.places) // 2 :]
+        if zone is not None:
+            far = [place for place in self.places if place.zone == zone]
+        sides = [place for place in self.places if place not in far], far
+        self.network.heal()
         for number, side in enumerate(sides):
             for place in side:
                 place.side = number

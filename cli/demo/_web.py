@@ -1,17 +1,27 @@
-"""The demo in your browser: the dashboards of all peers, with buttons to break the mesh."""
+"""The demo in your browser: the dashboard of each peer, and the routes behind its buttons.
+
+`gossamer demo --web [--hosts 12] [--services 39] [--instances N]` prints the address of the first
+dashboard when all peers list all instances. Each peer serves these routes:
+
+    GET  /demo/network           the hosts, with their zones, states and dashboards
+    POST /demo/cut/ZONE          cut off eu-north (with the first host), eu-west or eu-south
+    POST /demo/cut               cut off half of the hosts
+    POST /demo/heal              end the partition
+    POST /demo/crash/HOST        power off a host, such as dover
+    POST /demo/start/HOST        start it again
+    POST /demo/deploy/SERVICE    replace the instances of a service, such as storefront, in turn
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable
 from functools import partial
-from itertools import count
 from typing import Literal, TypedDict
 
 import trio
 
 from gossamer.gossip import Address
-from gossamer.peers.model import GossamerError, format_address
+from gossamer.peers.model import format_address
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.runtime.peer import http_front
 from gossamer.peers.system.http import (
@@ -25,18 +35,18 @@ from gossamer.peers.system.http import (
     json_response,
 )
 
-from ._mesh import DemoMesh, DemoPeer, digest_of
-from ._story import SERVICES
+from ._mesh import DemoPeer, digest_of
+from ._shop import ZONES
+from ._show import DeployJson, Show
 
 HOST = "127.0.0.1"
-# Seconds between two changes, which give the timeline of the dashboard something to show.
-_PAUSE = 4.0
 
 
 class PlaceJson(TypedDict):
     """A peer of the demo."""
 
     name: str
+    zone: str
     state: Literal["waiting", "running", "crashed", "left"]
     side: int
     root: str
@@ -48,6 +58,8 @@ class NetworkJson(TypedDict):
 
     cut: bool
     peers: list[PlaceJson]
+    deployable: list[str]
+    deploy: DeployJson | None
 
 
 class AcceptedJson(TypedDict):
@@ -64,8 +76,9 @@ class DemoMount:
     skips_empty = False
     remedies = Remedies()
 
-    def __init__(self, show: WebShow) -> None:
+    def __init__(self, show: Show, url: Callable[[DemoPeer], str]) -> None:
         self._show = show
+        self._url = url
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes of the API."""
@@ -74,9 +87,11 @@ class DemoMount:
         return [
             Route("GET", "/demo/network", self._network, contract),
             Route("POST", "/demo/cut", self._partition, contract),
+            Route("POST", "/demo/cut/{zone}", self._partition, contract),
             Route("POST", "/demo/heal", self._heal, contract),
             Route("POST", "/demo/crash/{name}", self._crash, change),
             Route("POST", "/demo/start/{name}", self._start, change),
+            Route("POST", "/demo/deploy/{service}", self._deploy, change),
         ]
 
     def refuse(self, error: HttpError) -> Response:
@@ -85,103 +100,93 @@ class DemoMount:
 
     def _network(self, _: Request) -> Response:
         """List the peers with their digests."""
-        return json_response(self._show.network())
-
-    def _partition(self, _: Request) -> Response:
-        """Partition the network."""
-        self._show.mesh.partition()
-        return json_response(self._show.network())
-
-    def _heal(self, _: Request) -> Response:
-        """Heal the partition."""
-        self._show.mesh.heal()
-        return json_response(self._show.network())
-
-    def _crash(self, request: Request) -> Response:
-        """Power off the machine of a peer."""
-        return self._change(request, "running", self._show.crash)
-
-    def _start(self, request: Request) -> Response:
-        """Start a peer that crashed."""
-        return self._change(request, "crashed", self._show.start)
-
-    def _change(self, request: Request, state: str, act: Callable[[DemoPeer], object]) -> Response:
-        name = request.parameters["name"]
-        place = next((each for each in self._show.mesh.places if each.name == name), None)
-        if place is None or place.state != state:
-            raise HttpError(409, f"{name} is not {state}; look at /demo/network.", "name")
-        # Act after the answer: the peer that crashes may be the one that sends it.
-        return Response(202, encode_json({"accepted": True}), then=partial(act, place))
-
-
-class WebShow:
-    """Serves the dashboard of each peer, and registers instances from time to time."""
-
-    def __init__(self, mesh: DemoMesh) -> None:
-        self.mesh = mesh
-        self._urls: dict[str, Address] = {}
-        mesh.beside = self._serve
-
-    async def start_peers(self) -> str:
-        """Start all peers; return the address of the first dashboard."""
-        await self.mesh.start_all()
-        self.mesh.ask(list(SERVICES))
-        self.mesh.nursery.start_soon(self._go_on)
-        return _url(self._urls[self.mesh.places[0].name])
-
-    def network(self) -> NetworkJson:
-        """Return the peers with their digests."""
-        return {
-            "cut": self.mesh.is_partitioned,
+        mesh = self._show.mesh
+        network: NetworkJson = {
+            "cut": mesh.is_partitioned,
             "peers": [
                 {
                     "name": place.name,
+                    "zone": place.zone,
                     "state": place.state,
                     "side": place.side,
                     "root": digest_of(place),
-                    "url": _url(self._urls[place.name]),
+                    "url": self._url(place),
                 }
-                for place in self.mesh.places
+                for place in mesh.places
             ],
+            "deployable": self._show.deployable,
+            "deploy": self._show.progress,
         }
+        return json_response(network)
 
-    def crash(self, place: DemoPeer) -> None:
-        """Begin to power off the machine of a peer."""
-        self.mesh.nursery.start_soon(self.mesh.crash, place)
+    def _partition(self, request: Request) -> Response:
+        """Partition the network."""
+        zone = request.parameters.get("zone")
+        if zone is not None and zone not in ZONES:
+            raise HttpError(404, f"There is no such zone; take one of {', '.join(ZONES)}.", "zone")
+        self._show.mesh.partition(zone)
+        return self._network(request)
 
-    def start(self, place: DemoPeer) -> None:
-        """Begin to restart a peer that crashed."""
-        self.mesh.nursery.start_soon(self.mesh.start, place)
+    def _heal(self, request: Request) -> Response:
+        """Heal the partition."""
+        self._show.mesh.heal()
+        return self._network(request)
 
-    async def _serve(
+    def _crash(self, request: Request) -> Response:
+        """Power off the machine of a peer."""
+        return self._change(request, "running", self._show.mesh.crash)
+
+    def _start(self, request: Request) -> Response:
+        """Start a peer that crashed."""
+        return self._change(request, "crashed", self._show.mesh.start)
+
+    def _deploy(self, request: Request) -> Response:
+        """Begin a rolling deploy of a service."""
+        service = request.parameters["service"]
+        if not self._show.instances_of(service):
+            raise HttpError(404, "The demo has no such service; look at /demo/network.", "service")
+        if self._show.progress is not None:
+            raise HttpError(409, "Another deploy is running; wait for its end.", "service")
+        self._show.deploy(service)
+        return json_response({"accepted": True}, 202)
+
+    def _change(
+        self, request: Request, state: str, act: Callable[[DemoPeer], Awaitable[None]]
+    ) -> Response:
+        name, mesh = request.parameters["name"], self._show.mesh
+        place = next((each for each in mesh.places if each.name == name), None)
+        if place is None or place.state != state:
+            raise HttpError(409, f"{name} is not {state}; look at /demo/network.", "name")
+
+        async def change() -> None:
+            if place.state == state:  # a second click may have been faster
+                await act(place)
+
+        # Act after the answer: the peer that crashes may be the one that sends it.
+        then = partial(mesh.nursery.start_soon, change)
+        return Response(202, encode_json({"accepted": True}), then=then)
+
+
+class Dashboards:
+    """Serves the dashboard of each peer."""
+
+    def __init__(self, show: Show) -> None:
+        self._mount = partial(DemoMount, show, self.url)
+        self._addresses: dict[str, Address] = {}
+
+    def url(self, place: DemoPeer) -> str:
+        """Return the address of a peer's dashboard; empty before its first start."""
+        at = self._addresses.get(place.name)
+        return f"http://{format_address(at)}/" if at else ""
+
+    async def serve(
         self, place: DemoPeer, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
-        """Register the services of a peer, and serve its dashboard until cancelled."""
-        peer = place.peer
-        assert peer is not None
-        for service, names in SERVICES.items():
-            if place.name in names:
-                port = 8000 + self.mesh.places.index(place)
-                peer.register(service, port=port, id=f"{service}-{place.name}")
-        front = http_front(peer, demo=DemoMount(self))
+        """Serve the dashboard of a peer until cancelled."""
+        assert place.peer is not None
+        front = http_front(place.peer, demo=self._mount())
         # Use the same port after a restart, so that an open page reconnects.
-        at = self._urls.get(place.name, (HOST, 0))
+        at = self._addresses.get(place.name, (HOST, 0))
         async with trio.open_nursery() as nursery:
-            self._urls[place.name] = await nursery.start(front.serve, peer, at)
+            self._addresses[place.name] = await nursery.start(front.serve, place.peer, at)
             task_status.started()
-
-    async def _go_on(self) -> None:
-        """Register and deregister instances at one peer after the other."""
-        for number in count(1):
-            await trio.sleep(_PAUSE)
-            place = self.mesh.places[number % len(self.mesh.places)]
-            if place.peer is None or place.state != "running":
-                continue
-            job = place.peer.register("batch", port=9000 + number % 1000, id=f"job-{number}")
-            await trio.sleep(_PAUSE)
-            with suppress(GossamerError):  # the peer has crashed, or a user deregistered the job
-                place.peer.deregister("batch", job.id)
-
-
-def _url(at: Address) -> str:
-    return f"http://{format_address(at)}/"

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 LEAST = 3.0
 MOST = 3600.0
 USUAL = 20.0
+# The size of the mesh of --web.
+HOSTS, SERVICES = 12, 39
 
 
 @click.command(cls=Command, short_help="Watch a small mesh at work, live.")
@@ -36,22 +38,54 @@ USUAL = 20.0
     help="How long the demo runs.  [default: 20; with --web until Ctrl-C]",
 )
 @click.option("--web", is_flag=True, help="Open the mesh in your browser, and break it yourself.")
+@click.option(
+    "--hosts",
+    type=click.IntRange(3, 60),
+    metavar="N",
+    help=f"With --web: the number of hosts.  [default: {HOSTS}]",
+)
+@click.option(
+    "--services",
+    type=click.IntRange(1, 2000),
+    metavar="N",
+    help=f"With --web: the number of services.  [default: {SERVICES}]",
+)
+@click.option(
+    "--instances",
+    type=click.IntRange(1, 20_000),
+    metavar="N",
+    help="With --web: the number of instances.  [default: about 3 for each service]",
+)
 @click.option("--save-svg", metavar="PATH", hidden=True, help="Save a picture of the partition.")
 @json_option
-def demo(seconds: float | None, web: bool, save_svg: str | None, as_json: bool) -> None:
+def demo(
+    seconds: float | None,
+    web: bool,
+    hosts: int | None,
+    services: int | None,
+    instances: int | None,
+    save_svg: str | None,
+    as_json: bool,
+) -> None:
     """Watch eight real peers at work, in one process and on a network in memory.
 
     The peers register services. One crashes and comes back, the network splits in two and heals,
     and one peer leaves. Meanwhile, clients look up the services all the time.
     Every time that you see is measured as it happens.
 
-    With --web, each peer serves its dashboard, with buttons for partitions and crashes.
+    With --web, you get the dashboard of an online shop in three zones, with buttons to cut a
+    zone, crash a host and deploy.
 
     The exit code is 1 if a lookup found nothing, or the peers did not agree in the end.
     """
     lasts = USUAL if seconds is None else seconds
     if not LEAST <= lasts <= MOST:
         raise UserError(f"--for must be from {LEAST:g} to {MOST:g} seconds, not {lasts:g}.")
+    if not web and (hosts or services or instances):
+        raise UserError("--hosts, --services and --instances are for the dashboard; add --web.")
+    services = services or min(SERVICES, instances or SERVICES)
+    if instances is not None and instances < services:
+        raise UserError(f"--instances must be at least {services}, one for each service.")
     import trio
 
     from gossamer.cli.common.log import configure_logging
@@ -63,7 +97,7 @@ def demo(seconds: float | None, web: bool, save_svg: str | None, as_json: bool) 
         trio.run, strict_exception_groups=True, restrict_keyboard_interrupt_to_checkpoints=True
     )
     if web:
-        run(_serve, seconds)
+        run(_serve, seconds, hosts or HOSTS, services, instances)
         return
     summary, missed = run(_play, lasts, save_svg, as_json)
     if as_json:
@@ -75,14 +109,16 @@ def demo(seconds: float | None, web: bool, save_svg: str | None, as_json: bool) 
         )
 
 
-async def _serve(seconds: float | None) -> None:
+async def _serve(seconds: float | None, hosts: int, services: int, instances: int | None) -> None:
     import trio
 
-    from ._mesh import open_demo_mesh
-    from ._web import WebShow
+    from ._show import open_show
+    from ._web import Dashboards
 
-    async with open_demo_mesh() as mesh:
-        address = await WebShow(mesh).start_peers()
+    async with open_show(hosts, services, instances) as show:
+        dashboards = Dashboards(show)
+        await show.start(dashboards.serve)
+        address = dashboards.url(show.mesh.places[0])
         say(f"The dashboard is at {address} until you press Ctrl-C.")
         sys.stdout.flush()
         if terminal():

@@ -5,8 +5,11 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from real.browser import browser, demo, page
 from real.processes import Peers
 from vendors.eureka_programs import Programs, Spring, later_port
+
+__all__ = ["browser", "demo", "page"]
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -1,8 +1,6 @@
 """The dashboard of `gossamer demo --web`, in a real browser."""
 
-import json
 import os
-import shutil
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -11,74 +9,18 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
-from urllib.request import Request, urlopen
 
 import pytest
 from manual import manual_page
-from playwright.sync_api import Browser, Page, expect, sync_playwright
-from real.command_line import spawn
+from playwright.sync_api import Browser, Page, expect
+from real.browser import LIMIT, send, violations
 from real.needed import only_all
 from real.processes import eventually, peers_in
 from real.web_servers import free_port
-from vendors.eureka_programs import ROOT
 from vendors.gateway_programs import find_program
 
-# Long, because a busy machine renders slowly.
-LIMIT = 30_000
-AXE = ROOT / "build" / "interop" / "clients" / "node_modules" / "axe-core" / "axe.min.js"
-expect.set_options(timeout=LIMIT)
 RULES, CANARY = "gossamer/traffic/orders", 'canary = "v2 5%"'
 VIEWS = ("overview", "services", "services/orders", "members", "events", "keys", "keys/app%2Fhost")
-QUIET = [
-    *(
-        f"--disable-{each}"
-        for each in ("background-networking", "component-update", "quic", "sync", "default-apps")
-    ),
-    "--host-resolver-rules=MAP registry.example.com 127.0.0.1",
-]
-
-
-@pytest.fixture(scope="module")
-def demo() -> Iterator[str]:
-    """Yield the URL of the first dashboard."""
-    process = spawn("demo", "--web")
-    try:
-        assert process.stdout is not None
-        line = process.stdout.readline()
-        yield next(word for word in line.split() if word.startswith("http://")).rstrip("/")
-    finally:
-        process.terminate()
-        process.communicate()
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    """Yield the system's Chromium."""
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=QUIET)
-        yield browser
-        browser.close()
-
-
-@pytest.fixture
-def page(browser: Browser, demo: str) -> Iterator[Page]:
-    """Yield a page whose console must stay empty; policy violations appear there too."""
-    page = browser.new_page()
-    page.set_default_timeout(LIMIT)
-    said: list[str] = []
-    page.on("console", lambda message: said.append(message.text))
-    page.on("pageerror", lambda error: said.append(str(error)))
-    yield page
-    page.close()
-    assert not said
-
-
-def send(url: str, method: str, body: object = None) -> Any:
-    """Send a request to a peer, as another program would."""
-    data = None if body is None else json.dumps(body).encode()
-    request = Request(url, data, {"Content-Type": "application/json"}, method=method)
-    with urlopen(request) as response:
-        return json.loads(response.read() or "null")
 
 
 def test_a_registration_appears_by_itself(page: Page, demo: str) -> None:
@@ -313,9 +255,7 @@ def test_everybody_can_use_it(browser: Browser, demo: str, theme: Any, width: in
     for view in VIEWS:
         page.goto(f"{demo}/#/{view}")
         expect(page.locator("main h1")).to_be_visible()
-        page.evaluate(AXE.read_text())
-        found = page.evaluate("axe.run().then(({violations}) => violations)")
-        broken += [(view, each["id"], each["nodes"][0]["html"]) for each in found]
+        broken += [(view, *each) for each in violations(page)]
         assert page.evaluate("document.documentElement.scrollWidth") <= width
     page.close()
     assert not broken

@@ -1,19 +1,26 @@
 // The frame of the page: its head, and the choice of the view.
 
-import { html, render, useEffect, useRef, useState } from "./vendor/htm-preact.js";
+import { html, render, useEffect, useRef } from "./vendor/htm-preact.js";
 import { live, refresh } from "./state/mesh.js";
 import { setToken } from "./state/requests.js";
 import { forBrowser } from "./state/storage.js";
-import { Actions, duration, moment, useClock, useMesh } from "./parts/common.js";
+import { link, useAddress } from "./state/address.js";
+import { Actions } from "./parts/actions.js";
+import { duration, moment, useClock, useMesh } from "./parts/common.js";
 import { Overview } from "./views/overview.js";
 import { Service } from "./views/service.js";
+import * as instances from "./views/instances.js";
+import { Member } from "./views/member.js";
+import { Mesh } from "./views/mesh.js";
 import { Services } from "./views/services.js";
 import { Members } from "./views/members.js";
 import { Events } from "./views/events.js";
 import { Keys } from "./views/keys.js";
 import { Demo } from "./views/demo.js";
 
-const VIEWS = { overview: Overview, services: Services, members: Members, events: Events, keys: Keys };
+const VIEWS = { overview: Overview, services: Services, instances: instances.Instances ?? Services, members: Members, mesh: Mesh, events: Events, keys: Keys };
+// The page of one thing in a view; it gets the name as `about`.
+const PAGES = { services: Service, members: Member, keys: Keys };
 
 const theme = matchMedia("(prefers-color-scheme: dark)");
 
@@ -26,21 +33,6 @@ function changeTheme() {
   const next = document.documentElement.dataset.theme === "dark" ? "light" : "dark";
   forBrowser.setItem("gossamer-theme", next);
   paint();
-}
-
-/** Return the view in the address, and the name of its service or key. */
-function readAddress() {
-  const [view, ...rest] = location.hash.replace(/^#\/?/, "").split("/");
-  return { view: Object.hasOwn(VIEWS, view) ? view : "overview", about: decode(rest.join("/")) };
-}
-
-/** Return a name from the address; a typed one may have a percent sign that encodes nothing. */
-function decode(text) {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return text;
-  }
 }
 
 // In milliseconds: the page refreshes every ten seconds, even if nothing happens.
@@ -89,12 +81,12 @@ function Door({ refusal }) {
 
 function App() {
   const { info, refusal } = useMesh();
-  const [address, setAddress] = useState(readAddress());
+  const address = useAddress();
   const content = useRef(null);
   useEffect(() => {
     const turn = () => {
-      setAddress(readAddress());
-      content.current.focus();
+      content.current.focus({ preventScroll: true });
+      scrollTo(0, 0);
     };
     addEventListener("hashchange", turn);
     return () => removeEventListener("hashchange", turn);
@@ -102,20 +94,21 @@ function App() {
   useEffect(() => {
     document.title = info ? `${info.name} · Gossamer` : "Gossamer";
   }, [info?.name]);
-  const { view, about } = address;
-  const View = view === "services" && about ? Service : VIEWS[view];
+  const view = Object.hasOwn(VIEWS, address.view) ? address.view : "overview";
+  const about = address.name;
+  const View = (about && PAGES[view]) || VIEWS[view];
   return html`
     <a class="skip" href="#content" onClick=${(event) => {
       event.preventDefault();
       content.current.focus();
     }}>Skip to the content</a>
     <header class="top">
-      <div>
+      <div class="top-row">
         <a class="brand" href="#/"><img src="dashboard/icon.svg" alt="" />${info?.name ?? "Gossamer"}</a>
         <nav aria-label="Views">
           ${Object.keys(VIEWS).map(
             (name) =>
-              html`<a href=${`#/${name}`} aria-current=${name === view ? "page" : null}
+              html`<a href=${link(name)} aria-current=${name === view ? "page" : null}
                 >${name[0].toUpperCase() + name.slice(1)}</a
               >`,
           )}
@@ -123,8 +116,8 @@ function App() {
         <${Freshness} />
         <button class="small" onClick=${changeTheme}>Dark or light</button>
       </div>
+      <${Broken} />
     </header>
-    <${Broken} />
     ${"demo" in document.body.dataset && html`<${Demo} />`}
     <main id="content" tabindex="-1" ref=${content}>
       ${refusal

@@ -1,0 +1,3 @@
+// A member's page.
+
+export { Members as Member } from "./members.js";

@@ -1,0 +1,3 @@
+// The picture of the mesh, large.
+
+export { Members as Mesh } from "./members.js";

@@ -1,3 +1,9 @@
 // The picture of the mesh, large.
 
-export { Members as Mesh } from "./members.js";
+import { html } from "../vendor/htm-preact.js";
+import { MeshPicture } from "./mesh_picture.js";
+
+export function Mesh() {
+  return html`<h1>Mesh</h1>
+    <section class="card mesh-large" aria-label="Picture of the mesh"><${MeshPicture} /></section>`;
+}

@@ -1,0 +1,301 @@
+// The picture of the mesh: members by zone, the paths to them, and a partition as a rift.
+//
+// It draws only what this peer knows, so every line begins at this peer or at its zone.  Each standing
+// has a shape as well as a colour.  The members are links, and together they are one stop of the Tab key.
+
+import { html, useLayoutEffect, useRef, useState } from "../vendor/htm-preact.js";
+import { link } from "../state/address.js";
+import { beyondPartition, standing, STANDINGS } from "../state/members.js";
+import { duration, useMesh } from "../parts/common.js";
+import { arrange, NAMED } from "./mesh_layout.js";
+
+// With a radius of 1.
+const HEXAGON = "M0-1L.87-.5V.5L0 1L-.87.5V-.5Z";
+const SHAPES = {
+  synced: HEXAGON,
+  new: HEXAGON,
+  behind: "M0-1.05L1.05 0L0 1.05L-1.05 0Z",
+  suspect: "M0-.95L1 .8H-1Z",
+  dead: "M-.5-.85L0-.35L.5-.85L.85-.5L.35 0L.85.5L.5.85L0 .35L-.5.85L-.85.5L-.35 0L-.85-.5Z",
+  maintenance: "M-.75-.75H.75V.75H-.75Z",
+  left: "M-.7 0a.7.7 0 1 0 1.4 0a.7.7 0 1 0-1.4 0",
+};
+// More members than these jump to a new place, and do not glide.
+const GLIDING = 300;
+// More faulty paths than these have their rings, but no lines.
+const FAULT_LINES = 12;
+// In milliseconds: how long the picture says that a partition has healed.
+const HEALED = 60_000;
+
+/** The picture with its legend; it fills the box that it is given. */
+export function MeshPicture() {
+  const { info, members } = useMesh();
+  const stage = useRef(null);
+  const size = useSize(stage);
+  const beyond = new Set(beyondPartition(members, info));
+  const healing = followHealing(members, beyond);
+  const sides = [members.filter((member) => !beyond.has(member)), [...beyond]].filter((side) => side.length);
+  const plan = size?.width > 120 && sides.length > 0 && arrange(sides, size.width, size.height);
+  return html`<div class="mesh-picture">
+    <div class="mesh-stage" ref=${stage}>
+      ${plan && html`<${Drawing} plan=${plan} width=${size.width} info=${info} back=${healing.back} />`}
+    </div>
+    <${Legend} members=${members} info=${info} news=${healing.text} />
+  </div>`;
+}
+
+function useSize(element) {
+  const [size, setSize] = useState(null);
+  useLayoutEffect(() => {
+    const measure = () => setSize({ width: element.current.clientWidth, height: element.current.clientHeight });
+    const observer = new ResizeObserver(() => requestAnimationFrame(() => element.current && measure()));
+    observer.observe(element.current);
+    measure();
+    return () => observer.disconnect();
+  }, []);
+  return size;
+}
+
+let parted = { names: new Set(), seenAt: 0, isOpen: false };
+
+/** Return the names of the members that are back from the last partition, and a sentence about them. */
+function followHealing(members, beyond) {
+  const now = Date.now();
+  if (now - parted.seenAt > HEALED || (beyond.size && !parted.isOpen)) parted = { names: new Set(), seenAt: 0 };
+  parted.isOpen = beyond.size > 0;
+  if (parted.isOpen) parted.seenAt = now;
+  for (const { name } of beyond) parted.names.add(name);
+  const known = members.filter(({ name }) => parted.names.has(name));
+  const back = new Set(known.filter(({ status }) => status === "alive").map(({ name }) => name));
+  // While a partition begins, single members that were suspected by mistake come back too.
+  if (back.size <= beyond.size || !back.size) return { back: new Set() };
+  const text = back.size < known.length ? `Healing: ${count(back.size)} of ${count(known.length)} are back` : `Partition healed: ${count(back.size)} are back`;
+  return { back, text };
+}
+
+function Drawing({ plan, width, info, back }) {
+  const { pitch, cards, sides, height } = plan;
+  const [chosen, setChosen] = useState(null);
+  const point = useRef(null);
+  const isNamed = pitch >= NAMED;
+  const radius = isNamed ? Math.min(pitch * 0.27, 30) : pitch * (pitch > 14 ? 0.44 : 0.47);
+  const places = new Map();
+  for (const card of cards) {
+    for (const member of card.members) {
+      const { x, y } = card.cellOf(member.name);
+      places.set(member.name, { member, card, x, y: isNamed ? y - 6 : y });
+    }
+  }
+  const own = places.get(info.name);
+  const stop = places.has(chosen) ? chosen : own ? info.name : places.keys().next().value;
+  const nameAt = ({ target }) => target.closest("[data-member]")?.dataset.member;
+  const show = (event) => point.current(nameAt(event));
+  const hide = () => point.current(undefined);
+  const move = (event) => {
+    if (event.key === "Escape") hide();
+    const name = neighbour(places, nameAt(event), event);
+    if (name === undefined) return;
+    event.preventDefault();
+    setChosen(name);
+    event.currentTarget.querySelector(`[data-member="${CSS.escape(name)}"]`).focus();
+  };
+  const all = [...places.values()];
+  const faulty = all.filter(({ member }) => hasFault(member));
+  return html`
+    <svg width=${width} height=${height} class=${places.size <= GLIDING ? "gliding" : ""} role="group"
+      aria-label=${`The members as ${info.name} sees them. The arrow keys lead from one to the next.`}
+      onPointerOver=${show} onPointerLeave=${hide} onfocusin=${show} onfocusout=${hide} onKeyDown=${move}>
+      ${sides.length > 1 && html`<${Rift} sides=${sides} cards=${cards} />`}
+      ${own && html`<${RoundTrips} plan=${plan} home=${own.card} />`}
+      <g>${cards.map((card) => html`<${Zone} key=${`${card.side} ${card.zone}`} card=${card} isOnly=${cards.every(({ zone }) => !zone)} />`)}</g>
+      <g aria-hidden="true">
+        ${own && faulty.slice(0, FAULT_LINES).map((place) => html`<path class="mesh-fault" d=${bow(own, place)} />`)}
+        ${faulty.map(({ x, y }) => html`<circle class="mesh-fault ring" cx=${x} cy=${y} r=${radius * 1.2 + 1.5} />`)}
+      </g>
+      <g>
+        ${all.map(({ member, x, y }) => {
+          const { name, zone } = member;
+          const { state, text } = standing(member, info);
+          const isOwn = name === info.name;
+          const label = [name, isOwn && "this peer", text, zone && `zone ${zone}`, hasFault(member) && fault(member)];
+          return html`<a key=${name} href=${link("members", name)} data-member=${name} data-state=${state}
+            class=${back.has(name) ? "mesh-member back" : "mesh-member"} tabindex=${name === stop ? 0 : -1}
+            aria-label=${label.filter(Boolean).join(", ")} style=${{ transform: `translate(${x}px, ${y}px)` }}>
+            <circle r=${isNamed ? radius * 1.3 : pitch * 0.56} />
+            <path d=${SHAPES[state]} transform=${`scale(${radius})`} />
+            ${isNamed && html`<text class=${isOwn ? "own" : ""} y=${radius * 1.2 + 12}>${shorten(name, pitch / 6.2)}</text>`}
+          </a>`;
+        })}
+      </g>
+      ${own && html`<g class="mesh-own" aria-hidden="true" style=${{ transform: `translate(${own.x}px, ${own.y}px)` }}>
+        <circle r=${Math.max(7, radius * 1.12 + 2)} /><circle class="dot" r=${Math.max(2, radius * 0.28)} />
+      </g>`}
+    </svg>
+    <${Facts} point=${point} places=${places} radius=${radius} info=${info} />
+  `;
+}
+
+const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
+
+/** Return the name of the member to which a key leads; left and right go through all, zone by zone. */
+function neighbour(places, name, { key, altKey, ctrlKey, metaKey }) {
+  const from = places.get(name);
+  if (!from || altKey || ctrlKey || metaKey || !(key in ARROWS || key === "Home" || key === "End")) return undefined;
+  const cards = [...new Set([...places.values()].map(({ card }) => card))];
+  const all = [...places.values()].sort((one, other) => cards.indexOf(one.card) - cards.indexOf(other.card) || one.y - other.y || one.x - other.x);
+  if (!(key in ARROWS)) return all.at(key === "Home" ? 0 : -1).member.name;
+  const [across, down] = ARROWS[key];
+  if (across) return (all[all.indexOf(from) + across] ?? from).member.name;
+  const distance = ({ x, y }) => Math.hypot(x - from.x, y - from.y);
+  const ahead = all.filter(({ y }) => (y - from.y) * down > 1).sort((one, other) => distance(one) - distance(other));
+  return (ahead[0] ?? from).member.name;
+}
+
+function Zone({ card: { x, y, width, height, zone, members, side }, isOnly }) {
+  const total = count(members.length);
+  const name = zone || (isOnly ? "" : "no zone");
+  const isSmall = width < 130;
+  return html`<g class=${`mesh-zone ${side ? "beyond" : ""} ${isSmall ? "narrow" : ""}`}>
+    <rect x=${x} y=${y} width=${width} height=${height} rx="8" />
+    <text class="name" x=${x + (isSmall ? 6 : 10)} y=${y + 16}>
+      <title>${name}</title>${shorten(name, (width - 18 - total.length * 6) / (isSmall ? 5.8 : 7.4))}
+    </text>
+    <text class="total" x=${x + width - (isSmall ? 6 : 10)} y=${y + 16}>${total}</text>
+  </g>`;
+}
+
+/** The two sides of a partition, and the crack between them. */
+function Rift({ sides: [near, far], cards }) {
+  const isStacked = near.x === far.x;
+  const [middle, length] = isStacked ? [(near.height + far.y) / 2, far.width] : [(near.width + far.x) / 2, far.height];
+  const steps = Math.round(length / 20);
+  const crack = Array.from({ length: steps + 1 }, (_, step) => {
+    const point = [middle + [-6, 5, -3, 7, -7, 3][step % 6], (length * step) / steps];
+    return isStacked ? point.reverse() : point;
+  }).join(" ");
+  const [right, bottom] = [far.x + far.width, far.y + far.height];
+  const total = (side) => count(cards.flatMap((card) => (card.side === side ? card.members : [])).length);
+  return html`<g class="mesh-rift">
+    <polygon points=${`${crack} ${right},${bottom} ${isStacked ? `0,${bottom}` : `${right},0`}`} />
+    <polyline points=${crack} />
+    <text x=${near.x + 8} y=${near.y + 16}>This side: ${total(0)}</text>
+    <text class="beyond" x=${far.x + 8} y=${far.y + 16}>Partition: ${total(1)} cut off</text>
+  </g>`;
+}
+
+/** Lines from this peer's zone to each other one, with the median of the round trips to its members. */
+function RoundTrips({ plan: { cards, sides }, home }) {
+  const lines = cards.filter((card) => card !== home).flatMap((card) => {
+    const times = card.members.filter(({ status, rtt }) => status === "alive" && rtt != null).map(({ rtt }) => rtt);
+    const text = times.length ? milliseconds(times.sort((one, other) => one - other)[times.length >> 1]) : "";
+    const [from, to] = [home, card].map(({ x, width }) => x + width / 2);
+    if (sides[0].rows === 1 && Math.abs(card.y - home.y) < 1 && sides[card.side].rows === 1) {
+      // The farther the zone, the higher the arc, so that no two cross.
+      const reach = Math.abs(cards.indexOf(card) - cards.indexOf(home));
+      const room = home.y - sides[0].y - (sides.length > 1 ? 22 : 8);
+      const top = home.y - room * (1 - 0.45 / reach);
+      const start = from + (Math.sign(to - from) * home.width * 0.3) / reach;
+      const bend = Math.sign(to - from) * Math.min(40, Math.abs(to - start) / 2);
+      const d = `M${start} ${home.y}Q${start} ${top} ${start + bend} ${top}H${to - bend}Q${to} ${top} ${to} ${card.y}`;
+      return [{ card, d, text, x: reach > 1 ? to - bend * 1.6 : (start + to) / 2, y: top }];
+    }
+    if (card.side) return [];
+    const [trunk, lane, homeLane] = [cards[0].x - 7, card.y - 8, home.y - 8];
+    const d = `M${home.x + 10} ${home.y}V${homeLane}${lane === homeLane ? "" : `H${trunk}V${lane}`}H${card.x + 10}V${card.y}`;
+    return [{ card, d, text, x: card.x + 44, y: lane, isFlat: true }];
+  });
+  return html`<g class="mesh-trips">
+    ${lines.map(({ card, d }) => html`<path class=${card.side ? "cut" : ""} d=${d} />`)}
+    ${lines.map(({ card, text, x, y, isFlat }) => {
+      const [width, height] = [text.length * 6 + (isFlat ? 6 : 14), isFlat ? 12 : 18];
+      return text && html`<g role="img" class=${isFlat ? "flat" : ""} aria-label=${`Round trip to ${card.zone || "the members without a zone"}: ${text}`}>
+        <rect x=${x - width / 2} y=${y - height / 2} width=${width} height=${height} rx=${height / 2} />
+        <text x=${x} y=${y + 3.5}>${text}</text>
+      </g>`;
+    })}
+  </g>`;
+}
+
+/** The facts of the member under the pointer or the focus; it has its own state, so that the rest is not drawn again. */
+function Facts({ point, places, radius, info }) {
+  const [name, setName] = useState(undefined);
+  const box = useRef(null);
+  point.current = setName;
+  const place = places.get(name);
+  useLayoutEffect(() => {
+    if (!place) return;
+    const { style, offsetWidth, offsetHeight, previousElementSibling } = box.current;
+    const { left, top } = previousElementSibling.getBoundingClientRect();
+    const [x, y, away] = [left + place.x, top + place.y, radius + 10];
+    style.left = `${Math.max(4, Math.min(x - offsetWidth / 2, document.documentElement.clientWidth - offsetWidth - 4))}px`;
+    style.top = `${y - away - offsetHeight > 52 ? y - away - offsetHeight : y + away}px`;
+  });
+  if (!place) return null;
+  const { member } = place;
+  const { kind, text } = standing(member, info);
+  const facts = [
+    ["Zone", member.zone],
+    ["Address", member.address],
+    ["Instances", count(member.instances ?? 0)],
+    ["Round trip", member.status === "alive" && member.rtt != null && milliseconds(member.rtt)],
+    ["Path", hasFault(member) && fault(member)],
+    ["Release", member.release],
+  ];
+  const age = member.status !== "alive" && member.since && ` for ${duration((Date.now() - Date.parse(member.since)) / 1000)}`;
+  return html`<div class="mesh-facts" role="tooltip" ref=${box}>
+    <strong><bdi>${name}</bdi>${name === info.name && " (this peer)"}</strong>
+    <p data-kind=${kind}>${text}${age}</p>
+    <dl>${facts.map(([term, value]) => value && html`<dt>${term}</dt><dd>${value}</dd>`)}</dl>
+  </div>`;
+}
+
+function Legend({ members, info, news }) {
+  const totals = {};
+  for (const member of members) {
+    const { state } = standing(member, info);
+    totals[state] = (totals[state] ?? 0) + 1;
+  }
+  const faults = members.filter(hasFault).length;
+  const sign = (drawn) => html`<svg viewBox="-7 -7 14 14" aria-hidden="true">${drawn}</svg>`;
+  return html`<div class="mesh-legend">
+    <span class="news" role="status">${news}</span>
+    ${Object.values(STANDINGS).map(({ state, text }) => totals[state] && html`<span data-state=${state}>
+      ${sign(html`<path d=${SHAPES[state]} transform="scale(6)" />`)}${count(totals[state])} ${state === "new" ? "alive, not compared yet" : text}
+    </span>`)}
+    ${faults > 0 && html`<span>${sign(html`<circle class="mesh-fault ring" r="5.5" />`)}${count(faults)} faulty ${faults === 1 ? "path" : "paths"}</span>`}
+    <span class="whose">
+      ${sign(html`<g class="mesh-own"><circle r="5.5" /></g>`)}
+      <span>As <bdi>${shorten(info.name, 30)}</bdi> sees it${new Set(members.map(({ zone }) => zone)).size > 1 && ", with its round trips"}</span>
+    </span>
+  </div>`;
+}
+
+function hasFault({ status, path }) {
+  return status === "alive" && Boolean(path);
+}
+
+function fault({ path, path_way: way }) {
+  return way ? `${path}, only ${way} it` : path;
+}
+
+/** Return a curved line between two places. */
+function bow(from, to) {
+  const lift = Math.min(36, Math.abs(to.x - from.x) / 3 + 8);
+  return `M${from.x} ${from.y}Q${(from.x + to.x) / 2} ${(from.y + to.y) / 2 - lift} ${to.x} ${to.y}`;
+}
+
+function milliseconds(seconds) {
+  return `${(seconds * 1000).toFixed(seconds < 0.00995 ? 1 : 0)} ms`;
+}
+
+function count(number) {
+  return number.toLocaleString("en");
+}
+
+/** Cut out the middle of a long name: names of hosts mostly differ at their ends. */
+function shorten(name, room) {
+  const [letters, most] = [[...name], Math.max(3, Math.floor(room))];
+  if (letters.length <= most) return name;
+  const head = Math.floor((most - 1) / 2);
+  return `${letters.slice(0, head).join("")}…${letters.slice(head + 1 - most).join("")}`;
+}

@@ -30,6 +30,7 @@ from ._events import EventRoutes
 from ._instance_routes import InstanceRoutes
 from ._operator_routes import OperatorRoutes
 from ._read_routes import ReadRoutes
+from ._search_routes import SearchRoutes
 from ._shared import NativeLimits, as_http, error_document, in_namespace
 
 
@@ -58,6 +59,7 @@ class NativeMount:
         routes = [
             *self._description.routes(),
             *ReadRoutes(catalog, operator, self._limits).routes(),
+            *SearchRoutes(catalog, self._limits).routes(),
             *EventRoutes(catalog, self._limits).routes(),
             *InstanceRoutes(catalog).routes(),
             *Batch(catalog).routes(),

@@ -67,7 +67,7 @@ _FILTERS = (
 )
 _ALL = Parameter("all", "Whether to include instances that are not UP.", bool)
 _PORTLESS = Parameter("portless", "Whether to include instances without a port.", bool)
-_INDEX = Parameter(
+INDEX = Parameter(
     "index",
     "The X-Gossamer-Index of an earlier answer: wait until the state differs from it.",
     Annotated[int, ("minimum", 0), ("maximum", 10**19 - 1)],
@@ -134,7 +134,7 @@ class ReadRoutes:
                 "/v1/services",
                 self._services,
                 Contract(
-                    query=(wait_parameter(self._limits.wait), _INDEX, NAMESPACE),
+                    query=(wait_parameter(self._limits.wait), INDEX, NAMESPACE),
                     answer=ServicesJson,
                 ),
                 namespace=OF_LISTS,
@@ -144,7 +144,7 @@ class ReadRoutes:
                 "/v1/services/{service}",
                 self._lookup,
                 Contract(
-                    query=(*_FILTERS, _ALL, _PORTLESS, wait_parameter(self._limits.wait), _INDEX),
+                    query=(*_FILTERS, _ALL, _PORTLESS, wait_parameter(self._limits.wait), INDEX),
                     answer=LookupJson,
                     refusals={404: "The service has no instance."},
                 ),
@@ -196,7 +196,7 @@ class ReadRoutes:
 
         With `wait` and `index` it answers as soon as any instance has changed.
         """
-        index = _read_index(request.arguments)
+        index = read_index(request.arguments)
         wait = read_wait(request.arguments, self._limits.wait)
         namespace = request.namespace
         every = f"{namespace}/" if namespace else None
@@ -210,7 +210,7 @@ class ReadRoutes:
         async def encode() -> Response:
             is_enough = partial(is_new, self._catalog.index(every))
             make = partial(self._list, namespace, every)
-            return _respond(await self._lists.wait(key, is_enough, make))
+            return respond(await self._lists.wait(key, is_enough, make))
 
         async def poll() -> Response:
             with trio.move_on_after(wait):
@@ -221,7 +221,7 @@ class ReadRoutes:
         if wait and index is not None:
             return Pending(poll, abandoned=True)
         kept = self._lists.find(key, partial(is_new, self._catalog.index(every)))
-        return Pending(encode, abandoned=False) if kept is None else _respond(kept)
+        return Pending(encode, abandoned=False) if kept is None else respond(kept)
 
     def _list(self, namespace: str, every: str | None) -> Generator[None, None, EncodedList]:
         """Encode the services as they are now, in slices."""
@@ -253,14 +253,14 @@ class ReadRoutes:
         if portless := "portless" in query and read_flag(query, "portless"):
             filters["portless"] = True
         look_up = partial(self._catalog.lookup, service, all=every, **filters)
-        index = _read_index(query)
+        index = read_index(query)
         wait = read_wait(query, self._limits.wait)
         found = look_up()  # also before a wait: the registry checks the filters
         key = (service, found.filter, every, portless)
 
         async def encode() -> Response:
             self._check_known(look_up())
-            return _respond(await self._answers.wait(key, look_up))
+            return respond(await self._answers.wait(key, look_up))
 
         async def poll() -> Response:
             await wait_for_change(self._catalog, service, index, wait)
@@ -272,7 +272,7 @@ class ReadRoutes:
             return Pending(poll, abandoned=True)
         self._check_known(found)
         answer = self._answers.at_once(key, found)
-        return Pending(encode, abandoned=False) if answer is None else _respond(answer)
+        return Pending(encode, abandoned=False) if answer is None else respond(answer)
 
     def _check_known(self, found: Lookup) -> None:
         """Raise 404 for a service without any instance."""
@@ -329,7 +329,8 @@ def _read_filters(query: Query) -> LookupFields:
     return filters
 
 
-def _read_index(query: Mapping[str, str]) -> int | None:
+def read_index(query: Mapping[str, str]) -> int | None:
+    """Return the index that a long poll has seen."""
     given = query.get("index")
     if given is None:
         return None
@@ -338,7 +339,8 @@ def _read_index(query: Mapping[str, str]) -> int | None:
     return int(given)
 
 
-def _respond(answer: EncodedLookup | EncodedList) -> Response:
+def respond(answer: EncodedLookup | EncodedList) -> Response:
+    """Return an encoded answer, with its index."""
     return Response(200, answer.body, headers=_index_header(answer.index))
 
 

@@ -88,7 +88,8 @@ async def test_handlers_read_what_is_described_and_nothing_else(peer: Peer) -> N
         fields = set(getattr(contract.body, "__annotations__", ()))
         query, body = NotedQuery(), Noted()
         # Without a data directory, a true `durable` is refused before the rest is read.
-        query.update({name: {"durable": "false", "cas": "0"}.get(name, "1") for name in described})
+        valid = {"durable": "false", "cas": "0", "sort": "service"}
+        query.update({name: valid.get(name, "1") for name in described})
         body.update({name: samples.get(name) for name in fields})
         request = Request(
             *(route.method, (), "", []),

@@ -128,15 +128,20 @@ def _word(change: InstanceChange) -> str:
 
 
 def _name(shown: Instance, count: int) -> str:
-    return (
-        f"{shown.id} of {shown.service}" if count == 1 else f"{count} instances of {shown.service}"
-    )
+    if count > 1:
+        return f"{count} instances of {shown.service}"
+    return f"{shown.netloc if _is_named_by_address(shown) else shown.id} of {shown.service}"
+
+
+def _is_named_by_address(shown: Instance) -> bool:
+    """Whether the id says only the service and the address, as those do that a peer makes."""
+    return shown.id == f"{shown.service.rpartition('/')[2]}-{shown.address}-{shown.port}"
 
 
 def _sentence(change: InstanceChange, shown: Instance) -> str:
     why, is_one = change.why, change.number == 1
     if change.before is None:
-        where = f" with {shown.netloc}" if is_one else ""
+        where = f" with {shown.netloc}" if is_one and not _is_named_by_address(shown) else ""
         if why == "found":
             return f"{'was' if is_one else 'were'} received from {shown.owner}{where}"
         return f"{'was' if is_one else 'were'} registered at {shown.owner}{where}"

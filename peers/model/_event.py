@@ -26,6 +26,11 @@ _MEMBER_LENGTH = 255
 # Events have full names, such as `staging/orders`.
 _NAME_LENGTH = NAMESPACE_LENGTH + 1 + SERVICE_LENGTH
 _NOTHING: Mapping[str, tuple[str, str]] = MappingProxyType({})
+# The `change` or `why` of events that are important although their level is `info`.
+_IMPORTANT = frozenset({
+    "left", "returned", "maintenance", "path", "recovered", "mesh", "traffic", "lease-over",
+    "peer-died", "peer-left", "peer-restarted", "unverified", "verified",
+})  # fmt: skip
 
 
 class EventLine(NamedTuple):
@@ -99,6 +104,16 @@ class HistoryEvent(Copyable):
             return split_name((self.key or "").removeprefix(TRAFFIC_KEYS))[0]
         return None if self.service is None else split_name(self.service)[0]
 
+    @property
+    def is_important(self) -> bool:
+        """Whether it matters to someone on call: a fault, its end, or an operator's decision."""
+        if self.level != "info" or self.change in _IMPORTANT or self.why in _IMPORTANT:
+            return True
+        return self.change == "changed" and self.changed.get("status") not in {
+            None,
+            ("STARTING", "UP"),
+        }
+
     @classmethod
     def from_json(cls, shown: EventJson) -> Self:
         """Read the document that `to_json` returns."""
@@ -153,6 +168,7 @@ class EventFields(TypedDict, total=False):
     where: Annotated[
         Callable[[HistoryEvent], object] | None, "Events for which this function returns true."
     ]
+    important: Annotated[bool, "Only important events, which the peer keeps for longer."]
 
 
 class EventFilter(NamedTuple):
@@ -163,6 +179,7 @@ class EventFilter(NamedTuple):
     key: str | None = None
     kind: EventKind | None = None
     where: Callable[[HistoryEvent], object] | None = None
+    important: bool = False
 
     @classmethod
     def read(
@@ -173,6 +190,7 @@ class EventFilter(NamedTuple):
         key: object = None,
         kind: EventKind | None = None,
         where: Callable[[HistoryEvent], object] | None = None,
+        important: bool = False,
         **unknown: object,
     ) -> Self:
         """Return the filter of `EventFields`; raises `BadInput` that names the field."""
@@ -189,6 +207,7 @@ class EventFilter(NamedTuple):
             None if key is None else one_name(check_text("key", key, KV_KEY_BYTES)),
             kind,
             where,
+            bool(important),
         )
 
     def fits(self, event: HistoryEvent) -> bool:
@@ -201,5 +220,6 @@ class EventFilter(NamedTuple):
                 or (event.key is not None and one_name(event.key).startswith(self.key))
             )
             and (self.kind is None or event.kind == self.kind)
+            and (not self.important or event.is_important)
             and (self.where is None or bool(self.where(event)))
         )

@@ -31,6 +31,7 @@ from gossamer.peers.system.http import (
     encode_json,
     json_response,
     next_event,
+    read_flag,
     reading,
     reading_any,
 )
@@ -40,12 +41,13 @@ from ._shared import OF_LISTS, NativeLimits, read_wait, wait_parameter
 # Events that are encoded in one slice, which takes 1 to 2 ms.
 _TOGETHER = 100
 _WHOLE = re.compile(r"[0-9]{1,6}", re.ASCII)
-_FILTERS = (
+FILTERS = (
     Parameter("service", "Return only events of this service's instances."),
     Parameter("namespace", "Leave out the services of other namespaces."),
     Parameter("member", "Return only events of this member and its instances."),
     Parameter("key", "Return only events of keys that begin with this text."),
     Parameter("kind", "Return only events of this kind.", EventKind),
+    Parameter("important", "Return only events that matter to someone on call.", bool),
 )
 _PLACES = (
     Parameter("since", "The id of an event: return only later ones."),
@@ -80,10 +82,17 @@ class EventRoutes:
 
     def routes(self) -> list[Route]:
         """Return the routes."""
-        query = (*_FILTERS, *_PLACES, wait_parameter(self._limits.wait))
+        query = (*FILTERS, *_PLACES, wait_parameter(self._limits.wait))
         contract = Contract(query=query, headers=(_LAST_ID,), answer=EventsJson)
         return [
-            Route("GET", "/v1/events", self._events, contract, scope=_scope, namespace=OF_LISTS),
+            Route(
+                "GET",
+                "/v1/events",
+                self._events,
+                contract,
+                scope=scope_of_events,
+                namespace=OF_LISTS,
+            ),
             Route(
                 "GET",
                 "/v1/convergence",
@@ -110,11 +119,11 @@ class EventRoutes:
         since = query.get("since") or None
         if again := request.header(b"last-event-id"):
             since = again.decode("latin-1")
-        last = _read_last(query)
+        last = read_last(query)
         catalog = within(
             self._catalog, None if request.namespace == ALL_NAMESPACES else request.namespace
         )
-        watch = catalog.watch_events(since=since, last=last, **_read_filters(query))
+        watch = catalog.watch_events(since=since, last=last, **read_filters(query))
         if b"text/event-stream" in (request.header(b"accept") or b""):
             # Otherwise a proxy may hold the answer back until its end, which never comes.
             headers = ((b"Cache-Control", b"no-store"), (b"X-Accel-Buffering", b"no"))
@@ -123,7 +132,7 @@ class EventRoutes:
         return Pending(partial(_collect, watch, wait), abandoned=True)
 
 
-def _scope(request: Request) -> tuple[str, str]:
+def scope_of_events(request: Request) -> tuple[str, str]:
     """Without a namespace, the events are those of all that the caller may read."""
     return reading(request) if request.namespace else reading_any(request)
 
@@ -167,7 +176,8 @@ def _encode(event: HistoryEvent) -> bytes:
     return encode_json(event.to_json())
 
 
-def _read_last(query: Query) -> int | None:
+def read_last(query: Query) -> int | None:
+    """Return the parameter `last`."""
     given = query.get("last")
     if not given:
         return None
@@ -176,7 +186,7 @@ def _read_last(query: Query) -> int | None:
     return int(given)
 
 
-def _read_filters(query: Query) -> EventFields:
+def read_filters(query: Query) -> EventFields:
     """Return the filters of a query; forms in browsers send empty values for unused ones."""
     filters: EventFields = {}
     if service := query.get("service"):
@@ -187,4 +197,6 @@ def _read_filters(query: Query) -> EventFields:
         filters["key"] = key
     if kind := query.get("kind"):
         filters["kind"] = kind  # type: ignore[typeddict-item] # the registry checks it
+    if query.get("important") and read_flag(query, "important"):
+        filters["important"] = True
     return filters

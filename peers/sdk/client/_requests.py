@@ -154,6 +154,7 @@ def events(
 def events_line(since: str | None, last: int | None, wanted: EventFilter) -> routes.RequestLine:
     """Return the request line that asks for events."""
     asked = wanted._replace(where=None)._asdict()
+    asked["important"] = "true" if wanted.important else None
     return routes.events(**asked, since=since, last=last)
 
 

@@ -2,17 +2,24 @@
 
 An event's id consists of the peer's life and a number. So if a reader continues from an id of an
 earlier life, or of another peer, the log detects that events are missing in between.
+
+The latest important events are spared when the log drops them, so that a burst of registrations
+does not hide a fault. Only readers of important events get these.
 """
 
 import re
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
+from operator import itemgetter
 from typing import Any
 
 from gossamer.peers.model import BadInput, EventFilter, HistoryEvent, shorten
 
 EVENTS = 10_000
 EVENT_BYTES = 8 * 1024 * 1024
+SPARED = 500
+"""How many important events of instances are spared, and how many others."""
 
 # The memory of an event without its texts, including its entries in the log, in bytes.
 _OVERHEAD = 330
@@ -33,6 +40,11 @@ class EventLog:
         self._most = size
         self._kept: dict[int, HistoryEvent] = {}
         self._sizes = deque[int]()
+        # Those of instances are apart, so that effects do not push out their causes.
+        # Tuples, since other threads read them.
+        self._spared: list[tuple[tuple[int, HistoryEvent], ...]] = [(), ()]
+        self.lost = 0
+        """The number of the latest important event that is gone."""
         self._followers: dict[EventSubscription, None] = {}
         self.size = 0
         """The memory of all events in bytes, estimated to within a quarter."""
@@ -52,6 +64,15 @@ class EventLog:
         """Return one event, if the log still has it."""
         return self._kept.get(number)
 
+    def spared_after(self, number: int) -> tuple[int, HistoryEvent] | None:
+        """Return the next important event that was spared, with its number."""
+        found = [
+            each[at]
+            for each in self._spared
+            if (at := bisect_right(each, number, key=itemgetter(0))) < len(each)
+        ]
+        return min(found, key=itemgetter(0), default=None)
+
     def id_of(self, number: int) -> str:
         """Return the id of an event."""
         return f"{self.life}-{number}"
@@ -65,10 +86,19 @@ class EventLog:
         self.last += 1
         self.size += size
         while len(self._sizes) > self._events or self.size > self._most:
-            del self._kept[self.first]
+            first = self.first
+            if self._kept[first].is_important:
+                self._spare(first, self._kept[first])
+            del self._kept[first]
             self.size -= self._sizes.popleft()
         for each in list(self._followers):
             each.changed("")
+
+    def _spare(self, number: int, event: HistoryEvent) -> None:
+        spared = self._spared[event.kind == "instance"]
+        if len(spared) == SPARED:
+            self.lost = max(self.lost, spared[0][0])
+        self._spared[event.kind == "instance"] = (*spared[1 - SPARED :], (number, event))
 
     def subscribe(self, changed: Callable[[str], object]) -> "EventSubscription":
         """Call `changed` with an empty string after each new event."""
@@ -137,8 +167,10 @@ class Reader:
         """
         self._log = log
         self._wanted = wanted
-        self._at = log.first - 1
+        self._at = 0 if wanted.important else log.first - 1
         self._missed: str | None = None
+        # A reader without `since` has not missed what was gone before it began.
+        self._lost = log.lost if since is None else 0
         if since is not None:
             self._begin_after(since)
         elif last is not None:
@@ -152,7 +184,12 @@ class Reader:
     def next(self) -> HistoryEvent | None:
         """Return the next event; None if there is none yet."""
         log = self._log
-        if self._missed is None and self._at + 1 < log.first:
+        if self._missed is None and self._wanted.important:
+            if log.lost > max(self._at, self._lost):
+                self._lost, self._missed = log.lost, "too-old"
+            elif (spared := self._next_spared()) is not None:
+                return spared
+        elif self._missed is None and self._at + 1 < log.first:
             self._at, self._missed = log.first - 1, "too-old"
         if self._missed is not None:
             why, self._missed = self._missed, None
@@ -164,6 +201,18 @@ class Reader:
             self._at += 1
             if self._wanted.fits(event):
                 return event
+        return None
+
+    def _next_spared(self) -> HistoryEvent | None:
+        """Return the next spared event that fits, or move on to the start of the log."""
+        while self._at + 1 < (first := self._log.first):
+            found = self._log.spared_after(self._at)
+            if found is None:
+                self._at = first - 1
+            else:
+                self._at, event = found
+                if self._wanted.fits(event):
+                    return event
         return None
 
     def skip(self) -> None:
@@ -187,6 +236,11 @@ class Reader:
         while last > 0 and (event := self._log.get(at)) is not None:
             last -= self._wanted.fits(event)
             at -= 1
+        if last > 0 and self._wanted.important:
+            self._at, numbers = 0, []
+            while self._next_spared() is not None:
+                numbers.append(self._at)
+            at = numbers[-last:][0] - 1 if numbers else at
         self._at = at
 
     def _missed_event(self, why: str) -> HistoryEvent:

@@ -172,6 +172,7 @@ class _EventQuery(TypedDict, total=False):
     member: str | None
     key: str | None
     kind: str | None
+    important: str | None
     namespace: str | None
     since: str | None
     last: int | None

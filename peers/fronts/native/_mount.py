@@ -26,6 +26,7 @@ from gossamer.peers.system.http import (
 
 from ._batch import Batch
 from ._encryption_routes import KeyRoutes
+from ._event_summary import SummaryRoutes
 from ._events import EventRoutes
 from ._instance_routes import InstanceRoutes
 from ._operator_routes import OperatorRoutes
@@ -61,6 +62,7 @@ class NativeMount:
             *ReadRoutes(catalog, operator, self._limits).routes(),
             *SearchRoutes(catalog, self._limits).routes(),
             *EventRoutes(catalog, self._limits).routes(),
+            *SummaryRoutes(catalog).routes(),
             *InstanceRoutes(catalog).routes(),
             *Batch(catalog).routes(),
             *OperatorRoutes(catalog, operator).routes(),

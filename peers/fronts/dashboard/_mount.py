@@ -2,8 +2,13 @@
 
 The page reads and changes the mesh through /v1/, with the rights of its user. So the files have
 no secrets, and need no token.
+
+The files are many and small, and a browser finds a script only after it has read the one before.
+So the page is sent with its style sheets as one, and names all its scripts at once.
 """
 
+import posixpath
+import re
 from functools import cache
 from hashlib import sha256
 from pathlib import PurePosixPath
@@ -37,6 +42,9 @@ _GUARDS: Headers = (
     (b"Referrer-Policy", b"no-referrer"),
     (b"X-Content-Type-Options", b"nosniff"),
 )
+
+_SHEET = re.compile(r' *<link rel="stylesheet" href="dashboard/([^"]+)" />\n')
+_IMPORT = re.compile(r'^(?:import|export|}).* from "(\.[^"]+)";$', re.MULTILINE)
 
 
 class DashboardMount:
@@ -100,7 +108,30 @@ def _files() -> dict[str, tuple[bytes, bytes, bytes]]:
             name = f"{path}{each.name}"
             if each.is_dir():
                 waiting.append((f"{name}/", each))
-            elif kind := _TYPES.get(PurePosixPath(name).suffix):
-                content = each.read_bytes()
-                found[name] = content, kind, b'"%b"' % sha256(content).hexdigest()[:16].encode()
-    return found
+            elif PurePosixPath(name).suffix in _TYPES:
+                found[name] = each.read_bytes()
+    return {
+        name: (
+            content,
+            _TYPES[PurePosixPath(name).suffix],
+            b'"%b"' % sha256(content).hexdigest()[:16].encode(),
+        )
+        for name, content in (found | _quick_page(found)).items()
+    }
+
+
+def _quick_page(found: dict[str, bytes]) -> dict[str, bytes]:
+    """Return the page that loads all its files in one round, and its one style sheet."""
+    page = found["index.html"].decode()
+    scripts = ["main.js"]
+    for script in scripts:  # grows meanwhile
+        for path in _IMPORT.findall(found[script].decode()):
+            name = posixpath.normpath(posixpath.join(posixpath.dirname(script), path))
+            if name not in scripts:
+                scripts.append(name)
+    links = ['<link rel="stylesheet" href="dashboard/all.css" />']
+    links += [f'<link rel="modulepreload" href="dashboard/{name}" />' for name in scripts[1:]]
+    return {
+        "index.html": _SHEET.sub("", page).replace("</head>", "".join(links) + "</head>").encode(),
+        "all.css": b"\n".join(found[name] for name in _SHEET.findall(page)),
+    }

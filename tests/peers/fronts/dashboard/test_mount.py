@@ -1,6 +1,7 @@
 """The files of the dashboard, as a browser receives them."""
 
 import hashlib
+import re
 import tomllib
 from pathlib import Path
 
@@ -35,6 +36,17 @@ async def test_every_file_is_served_as_what_it_is(wire: Wire, autojump_clock: Mo
         assert reply.headers["content-type"].startswith(types[file.suffix])
 
 
+async def test_the_page_names_all_its_files_at_once(wire: Wire, autojump_clock: MockClock) -> None:
+    """All our style sheets come as one, and the page names each script: none is left unused."""
+    page = (await wire.get("/")).body.decode()
+    assert page.count('rel="stylesheet"') == 1
+    sheets = (await wire.get("/dashboard/all.css")).body
+    ours = [each for each in PAGES.rglob("*") if each.parent.name != "vendor"]
+    assert not [each for each in ours if each.suffix == ".css" and each.read_bytes() not in sheets]
+    scripts = {each.relative_to(PAGES).as_posix() for each in ours if each.suffix == ".js"}
+    assert scripts <= set(re.findall(r'"dashboard/([^"]+)"', page))
+
+
 async def test_a_file_that_did_not_change_is_not_sent_again(
     wire: Wire, autojump_clock: MockClock
 ) -> None:
@@ -62,5 +74,5 @@ def test_what_others_wrote_is_listed_with_its_hash() -> None:
         assert hashlib.sha256(content).hexdigest() == about["sha256"]
         for licence in about["licences"]:
             assert (PAGES / "vendor" / licence).is_file()
-    scripts = {each.name for each in (PAGES / "vendor").glob("*.js")}
-    assert scripts == listed.keys()
+    files = {each.name for each in (PAGES / "vendor").iterdir() if each.suffix in {".js", ".css"}}
+    assert files == listed.keys()

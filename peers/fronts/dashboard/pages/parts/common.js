@@ -1,6 +1,6 @@
 // Parts that several views share.
 
-import { html, useEffect, useReducer, useState } from "../vendor/htm-preact.js";
+import { html, useEffect, useLayoutEffect, useReducer, useState } from "../vendor/htm-preact.js";
 import { mesh, subscribe } from "../state/mesh.js";
 
 export { confirm } from "./actions.js";
@@ -9,7 +9,7 @@ export { Table } from "./table.js";
 /** Render the caller again whenever the mesh changes. */
 export function useMesh() {
   const [, update] = useReducer((count) => count + 1, 0);
-  useEffect(() => subscribe(update), []);
+  useLayoutEffect(() => subscribe(update), []);
   return mesh;
 }
 

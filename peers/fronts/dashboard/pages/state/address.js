@@ -6,13 +6,14 @@
 import { useLayoutEffect, useReducer } from "../vendor/htm-preact.js";
 
 const listeners = new Set();
+let visits = 0;
 let address = read();
 
 function read() {
   const [path, ...search] = location.hash.replace(/^#\/?/, "").split("?");
   const [view, ...rest] = path.split("/");
   const query = Object.fromEntries(new URLSearchParams(search.join("?")));
-  return { view, name: decode(rest.join("/")), query };
+  return { view, name: decode(rest.join("/")), query, visit: visits++ };
 }
 
 /** Return a name from the address; a typed one may have a percent sign that encodes nothing. */
@@ -42,7 +43,7 @@ function filled(query) {
   return Object.fromEntries(entries.map(([key, value]) => [key, String(value)]));
 }
 
-/** Return `{view, name, query}`, and render the caller again when they change. */
+/** Return `{view, name, query, visit}`, and render the caller again when they change; a link begins a new visit. */
 export function useAddress() {
   const [, update] = useReducer((count) => count + 1, 0);
   useLayoutEffect(() => {

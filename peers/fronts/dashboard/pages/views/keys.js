@@ -1,9 +1,13 @@
 // Keys and values, with their earlier values and conflicts.
 
-import { html, useEffect, useState } from "../vendor/htm-preact.js";
+import { html, useEffect, useMemo, useState } from "../vendor/htm-preact.js";
 import { ask, send } from "../state/requests.js";
 import { diff } from "../parts/diff.js";
-import { confirm, dated, Table } from "../parts/common.js";
+import { confirm } from "../parts/actions.js";
+import { dated } from "../parts/common.js";
+import { Choice, Filters, Search } from "../parts/filters.js";
+import { Table } from "../parts/table.js";
+import { link, useQuery } from "../state/address.js";
 import { pause } from "../state/mesh.js";
 
 const WAIT = 25;
@@ -40,39 +44,57 @@ export function useKeys(path, question) {
   return found;
 }
 
-export function Keys({ about }) {
-  return about ? html`<${Key} name=${about} />` : html`<${AllKeys} />`;
+/** Return the first part of a key with its slash, or "" if it has only one part. */
+function folderOf(key) {
+  return key.slice(0, key.indexOf("/") + 1);
 }
 
-function AllKeys() {
+const COLUMNS = [{ name: "Key", sortBy: (key) => key, cell: (key) => html`<a href=${link("keys", key)}>${key}</a>` }];
+
+export function Keys() {
   const { document, error } = useKeys("v1/kv/", "keys&recurse");
-  const [text, setText] = useState("");
-  const keys = (document?.keys ?? []).filter((key) => key.toLowerCase().includes(text.trim().toLowerCase()));
-  const columns = [{ name: "Key", cell: (key) => html`<a href=${`#/keys/${encodeURIComponent(key)}`}>${key}</a>` }];
+  const [{ q = "", folder = "" }] = useQuery();
+  const all = document?.keys;
+  const folders = useMemo(() => [...new Set(all?.map(folderOf))].filter(Boolean), [all]);
+  const keys = useMemo(() => {
+    const words = q.toLowerCase().split(/\s+/);
+    return (all ?? []).filter((key) => key.startsWith(folder) && words.every((word) => key.toLowerCase().includes(word)));
+  }, [all, q, folder]);
   return html`
-    <h1>Keys</h1>
+    <div class="title">
+      <h1>Keys</h1>
+      <p class="quiet" role="status">
+        ${all && `${keys.length < all.length ? `${keys.length.toLocaleString("en")} of ` : ""}${all.length.toLocaleString("en")}`}
+      </p>
+    </div>
     <section class="card">
-      <div class="filters">
-        <label>Search <input type="search" value=${text} onInput=${(event) => setText(event.target.value)} /></label>
-        <p class="quiet small" role="status">${keys.length.toLocaleString("en")} keys</p>
-      </div>
+      <${Filters}>
+        <${Search} label="Search keys" />
+        <${Choice} name="folder" label="Folder" options=${folders} />
+      <//>
       ${error && html`<p class="notice">${error}</p>`}
-      ${document && !keys.length
-        ? html`<p class="quiet">No such key. <code>gossamer kv put KEY VALUE</code> writes one.</p>`
-        : html`<${Table} caption="Keys" columns=${columns} rows=${keys} keyOf=${(key) => key} />`}
+      ${keys.length > 0 && html`<${Table} caption="Keys" columns=${COLUMNS} rows=${keys} keyOf=${(key) => key} />`}
+      ${all?.length > 0 && !keys.length && html`<p class="empty">No key matches.</p>`}
+      ${all?.length === 0 && html`<p class="empty">There are no keys yet. <code>gossamer kv put KEY VALUE</code> writes one.</p>`}
     </section>
   `;
 }
 
-function Key({ name }) {
+export function Key({ about: name }) {
   const { document, error } = useKeys(pathOfKey(name), "history");
   const conflicts = useKeys(pathOfKey(name), "conflicts").document?.items ?? [];
   const writes = document?.items ?? [];
   const [latest] = writes;
   const lost = conflicts.filter((each) => each.key === name);
   return html`
-    <p class="small"><a href="#/keys">All keys</a></p>
-    <h1>${name}</h1>
+    <div class="title">
+      <a href=${link("keys")}>Keys</a><span class="quiet" aria-hidden="true">/</span>
+      <h1>${name}</h1>
+      <div class="actions">
+        <button onClick=${() => change(name, latest)}>Write another value</button>
+        ${latest && latest.value !== null && html`<button onClick=${() => remove(name, latest)}>Delete</button>`}
+      </div>
+    </div>
     ${error && html`<p class="notice">${error}</p>`}
     ${lost.length > 0 &&
     html`<section class="card" aria-labelledby="lost-title">
@@ -80,14 +102,8 @@ function Key({ name }) {
       ${lost.map((each) => html`<${Write} write=${each} against=${latest} name=${name} latest=${latest} />`)}
     </section>`}
     <section class="card" aria-labelledby="writes-title">
-      <header>
-        <h2 id="writes-title">Last writes</h2>
-        <div class="actions">
-          <button onClick=${() => change(name, latest)}>Write another value</button>
-          ${latest && latest.value !== null && html`<button onClick=${() => remove(name, latest)}>Delete</button>`}
-        </div>
-      </header>
-      ${document && !writes.length && html`<p class="quiet">The key has no value.</p>`}
+      <h2 id="writes-title">Last writes</h2>
+      ${document && !writes.length && html`<p class="empty">The key has no value.</p>`}
       ${writes.map(
         (each, place) => html`<${Write} write=${each} against=${writes[place + 1]} name=${name} latest=${latest} />`,
       )}
@@ -104,10 +120,12 @@ function Write({ write, against, name, latest }) {
       verb: "Write it",
       act: () => put(name, write, latest),
     });
-  return html`<article key=${write.stamp}>
-    <p class="small">
-      ${dated(write.written_at)} by <strong>${write.by}</strong> · ${write.content_type}
-      ${" "}${write !== latest && write.value !== null && html`<button class="small" onClick=${restore}>Write it again</button>`}
+  return html`<article class="write" key=${write.stamp}>
+    <p class="title small">
+      <span>${dated(write.written_at)} by <strong>${write.by}</strong></span>
+      <span class="quiet">${write.content_type}</span>
+      ${write === latest && html`<span class="tag">current</span>`}
+      ${write !== latest && write.value !== null && html`<button class="small" onClick=${restore}>Write it again</button>`}
     </p>
     ${write.value === null ? html`<p class="quiet">deleted</p>` : html`<${Value} write=${write} against=${against} />`}
   </article>`;
@@ -117,7 +135,7 @@ function Value({ write, against }) {
   if (write.encoding !== "utf-8") return html`<p class="quiet">${bytesOf(write).length.toLocaleString("en")} bytes that are not text</p>`;
   const before = against?.encoding === "utf-8" ? (against.value ?? "") : "";
   const lines = against ? diff(before, write.value) : write.value.split("\n").map((line) => ({ kind: "same", line }));
-  return html`<pre tabindex="0" aria-label="Value">${lines.map(
+  return html`<pre tabindex="0">${lines.map(
     ({ kind, line, differs }) => html`<span class=${kind}>${SIGNS[kind]}${differs ? mark(line, differs) : line}</span>`,
   )}</pre>`;
 }

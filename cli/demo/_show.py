@@ -25,8 +25,8 @@ _PROTOCOL = {"probe_interval": 0.5, "probe_timeout": 0.25, "suspicion_max_multip
 _STEPS, _STARTING = 10, 2.0
 # Seconds between two instances that restart by themselves, which gives the charts something to
 # show; and the seconds for which each one is away.
-_PAUSE, _AWAY = 14.0, 6.0
-_RESTLESS = ("images", "cart", "tracking", "mobile-api")
+_PAUSE, _AWAY = 7.0, 3.0
+_RESTLESS = ("images", "tracking", "mobile-api", "sessions")
 # All peers share one thread: a host registers this many instances, and then lets the others read.
 _BATCH = 20
 
@@ -118,7 +118,7 @@ class Show:
 
     async def _live(self) -> None:
         restless = [each for name in _RESTLESS for each in self.instances_of(name)[:2]]
-        for each in cycle(restless[::2] + restless[1::2]):
+        for each in cycle(restless[::2] + restless[1::2] or self._programs[-1:]):
             await trio.sleep(_PAUSE)
             await self._restart([each], _AWAY)
 

@@ -54,8 +54,9 @@ class PlaceJson(TypedDict):
 
 
 class NetworkJson(TypedDict):
-    """The network of the demo."""
+    """The network of the demo; `name` is the peer that answers."""
 
+    name: str
     cut: bool
     peers: list[PlaceJson]
     deployable: list[str]
@@ -76,7 +77,8 @@ class DemoMount:
     skips_empty = False
     remedies = Remedies()
 
-    def __init__(self, show: Show, url: Callable[[DemoPeer], str]) -> None:
+    def __init__(self, show: Show, url: Callable[[DemoPeer], str], place: DemoPeer) -> None:
+        self._place = place
         self._show = show
         self._url = url
 
@@ -102,6 +104,7 @@ class DemoMount:
         """List the peers with their digests."""
         mesh = self._show.mesh
         network: NetworkJson = {
+            "name": self._place.name,
             "cut": mesh.is_partitioned,
             "peers": [
                 {
@@ -184,7 +187,7 @@ class Dashboards:
     ) -> None:
         """Serve the dashboard of a peer until cancelled."""
         assert place.peer is not None
-        front = http_front(place.peer, demo=self._mount())
+        front = http_front(place.peer, demo=self._mount(place))
         # Use the same port after a restart, so that an open page reconnects.
         at = self._addresses.get(place.name, (HOST, 0))
         async with trio.open_nursery() as nursery:

@@ -112,8 +112,12 @@ def demo(
 async def _serve(seconds: float | None, hosts: int, services: int, instances: int | None) -> None:
     import trio
 
+    from gossamer.peers.system.process import collect_rarely
+
     from ._show import open_show
     from ._web import Dashboards
+
+    collect_rarely()
 
     async with open_show(hosts, services, instances) as show:
         dashboards = Dashboards(show)

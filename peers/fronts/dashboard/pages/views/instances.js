@@ -1,27 +1,82 @@
-// The table of instances, with the actions on them.
+// The list of all instances, and the table of instances with the actions on them.
 
 import { html } from "../vendor/htm-preact.js";
+import { link, useQuery } from "../state/address.js";
 import { pathOf, send } from "../state/requests.js";
-import { Age, confirm, moment, Status, Table, tags, useClock } from "../parts/common.js";
+import { PAGE, searchOf, useSearch } from "../state/search.js";
+import { confirm } from "../parts/actions.js";
+import { Age, moment, Status, useClock } from "../parts/common.js";
+import { FoundList, labels, marked, patternOf, useColumns } from "../parts/found.js";
+import { Table } from "../parts/table.js";
 
-/** `instances` are as /v1 gives them; `hide` names columns in lower case, such as `["service", "member"]`. */
-export function InstanceTable({ instances, hide = [], caption = "Instances" }) {
+export const SORTS = ["instance", "service", "status", "address", "zone", "member", "weight", "age"];
+// The worst first, as the peer sorts.
+const RANKS = ["down", "unverified", "unknown", "starting", "out_of_service", "warn", "up"];
+
+export function Instances() {
+  const [query] = useQuery();
+  const search = useSearch("v1/instances", searchOf(query, SORTS));
+  const { found, asked } = search;
+  return html`<${FoundList} title="Instances" other="services" search=${search}>
+    <${InstanceTable} instances=${found?.instances} total=${found?.found} size=${PAGE} words=${asked.q ?? ""} hide=${["weight"]} />
+  <//>`;
+}
+
+/**
+ * `instances` are as /v1 gives them; `hide` names columns in lower case, such as `["service", "member"]`.
+ *
+ * `words` are marked; without them, those of the address.  Other properties are those of `Table`.
+ */
+export function InstanceTable({ instances, hide = [], words, caption = "Instances", ...more }) {
   const now = useClock(5000);
-  const columns = [
-    { name: "Instance", cell: (row) => html`<strong>${row.id}</strong>` },
-    { name: "Service", cell: (row) => html`<a href=${`#/services/${encodeURIComponent(row.service)}`}>${row.service}</a>` },
-    { name: "Address", cell: (row) => html`<code>${addressOf(row)}</code>` },
-    { name: "Status", cell: (row) => html`<${Status} ...${statusOf(row)} />` },
+  const [query] = useQuery();
+  const text = words ?? query.q;
+  const columns = useColumns(
+    () => columnsOf(patternOf(text), now).filter(({ name }) => !hide.includes(name.toLowerCase())),
+    [text, now, instances, String(hide)],
+  );
+  return html`<div class="instances">
+    <${Table} caption=${caption} columns=${columns} rows=${instances} sort="status" keyOf=${(row) => `${row.service} ${row.id}`} ...${more} />
+  </div>`;
+}
+
+function columnsOf(pattern, now) {
+  const linked = (view, name) => html`<a href=${link(view, name)}>${marked(name, pattern)}</a>`;
+  return [
+    { name: "Instance", main: true, sortBy: (row) => row.id, cell: (row) => html`<strong>${marked(row.id, pattern)}</strong>` },
+    { name: "Service", sortBy: (row) => row.service, cell: (row) => linked("services", row.service) },
+    {
+      name: "Status",
+      main: true,
+      sortBy: (row) => RANKS.indexOf(statusOf(row).kind),
+      cell: (row) => html`<${Status} kind=${statusOf(row).kind} value=${marked(statusOf(row).value, pattern)} />`,
+    },
+    { name: "Address", sortBy: addressOf, cell: (row) => addresses(row, pattern) },
+    { name: "Zone", rare: true, sortBy: (row) => row.zone, cell: (row) => row.zone && html`<span class="zone">${marked(row.zone, pattern)}</span>` },
+    { name: "Member", sortBy: (row) => row.owner, cell: (row) => linked("members", row.owner) },
+    { name: "Tags", rare: true, cell: (row) => labels([...row.tags, ...pairs(row.metadata)], pattern, 2) },
+    { name: "Weight", number: true, sortBy: (row) => row.weight, cell: (row) => row.weight },
+    { name: "Age", sortBy: (row) => -Date.parse(row.registered_at), cell: (row) => html`<${Age} at=${row.registered_at} now=${now} />` },
+    { name: "Actions", main: true, cell: (row) => html`<${InstanceActions} instance=${row} />` },
+    { name: "At", below: true, cell: (row) => whereabouts(row, pattern) },
     { name: "Why", below: true, cell: why },
-    { name: "Zone", rare: true, cell: (row) => row.zone },
-    { name: "Weight", number: true, cell: (row) => row.weight },
-    { name: "Tags", below: true, cell: (row) => tags([...row.tags, ...pairs(row.metadata)]) },
-    { name: "Member", cell: (row) => row.owner },
-    { name: "Age", cell: (row) => html`<${Age} at=${row.registered_at} now=${now} />` },
-    { name: "Actions", cell: (row) => html`<${InstanceActions} instance=${row} />` },
   ];
-  const shown = columns.filter(({ name }) => !hide.includes(name.toLowerCase()));
-  return html`<${Table} caption=${caption} columns=${shown} rows=${instances} keyOf=${(row) => `${row.service} ${row.id}`} />`;
+}
+
+/** The address of an instance, and its other ones if the search has found them. */
+function addresses(row, pattern) {
+  const main = addressOf(row);
+  const hosts = [row.address, row.ip ?? row.address];
+  const all = hosts.flatMap((address) => [row.port, ...Object.values(row.ports)].map((port) => addressOf({ address, port })));
+  const others = pattern && !pattern.test(main) ? [...new Set(all)].filter((each) => pattern.test(each)) : [];
+  return [main, ...others].map((each) => html`<div><code>${marked(each, pattern)}</code></div>`);
+}
+
+/** For phones: what the columns say that they leave out. */
+function whereabouts(row, pattern) {
+  const places = [row.service, addressOf(row), row.zone, row.owner].filter(Boolean).join(" · ");
+  const hits = [...row.tags, ...pairs(row.metadata)].filter((each) => pattern?.test(each));
+  return html`<span class="whereabouts">${marked(places, pattern)} ${labels(hits, pattern, 0)}</span>`;
 }
 
 export function addressOf({ address, port }) {
@@ -30,8 +85,10 @@ export function addressOf({ address, port }) {
 }
 
 /** An instance that was `UP` may be gone if its peer does not answer. */
-function statusOf({ status, verified }) {
-  return verified || status !== "UP" ? { value: status } : { value: "UP, unverified", kind: "unverified" };
+function statusOf({ status, verified, checks = [] }) {
+  if (status === "UP" && !verified) return { value: "UP, unverified", kind: "unverified" };
+  if (status === "UP" && checks.some((check) => check.status === "warning")) return { value: "UP, warning", kind: "warn" };
+  return { value: status, kind: status.toLowerCase() };
 }
 
 export function pairs(metadata) {

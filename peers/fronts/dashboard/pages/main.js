@@ -9,7 +9,7 @@ import { useMesh } from "./parts/common.js";
 import { Header } from "./parts/header.js";
 import { Demo } from "./views/demo.js";
 import { Events } from "./views/events.js";
-import * as instances from "./views/instances.js";
+import { Instances } from "./views/instances.js";
 import { Key, Keys } from "./views/keys.js";
 import { Member } from "./views/member.js";
 import { Members } from "./views/members.js";
@@ -23,7 +23,7 @@ import { SignIn } from "./views/sign_in.js";
 const VIEWS = [
   { view: "", title: "Overview", All: Overview },
   { view: "services", title: "Services", All: Services, One: Service },
-  { view: "instances", title: "Instances", All: instances.Instances ?? Services },
+  { view: "instances", title: "Instances", All: Instances },
   { view: "members", title: "Members", All: Members, One: Member },
   { view: "mesh", title: "Mesh", All: Mesh },
   { view: "events", title: "Events", All: Events },

@@ -29,7 +29,7 @@ _NOTHING: Mapping[str, tuple[str, str]] = MappingProxyType({})
 # The `change` or `why` of events that are important although their level is `info`.
 _IMPORTANT = frozenset({
     "left", "returned", "maintenance", "path", "recovered", "mesh", "traffic", "lease-over",
-    "peer-died", "peer-left", "peer-restarted", "unverified", "verified",
+    "peer-died", "peer-left", "peer-restarted", "unverified", "verified", "suspected",
 })  # fmt: skip
 
 
@@ -109,10 +109,8 @@ class HistoryEvent(Copyable):
         """Whether it matters to someone on call: a fault, its end, or an operator's decision."""
         if self.level != "info" or self.change in _IMPORTANT or self.why in _IMPORTANT:
             return True
-        return self.change == "changed" and self.changed.get("status") not in {
-            None,
-            ("STARTING", "UP"),
-        }
+        # A restart is no news.
+        return "status" in self.changed and set(self.changed["status"]) != {"STARTING", "UP"}
 
     @classmethod
     def from_json(cls, shown: EventJson) -> Self:

@@ -1,7 +1,7 @@
 """Groups events for people: one cause with many effects is one line.
 
 - Events of members that follow each other closely share a line if the same happened to them. What
-  that does to their instances goes into this line too.
+  that does to their instances goes into this line too, unless it happens much later.
 - Other events of instances share a line for each service. If many services have such a line at
   once, these lines become one.
 - A line stands at the time of its latest event, so the last word about a thing is on top.
@@ -79,7 +79,7 @@ def severity_of(event: HistoryEvent) -> Severity:
     if event.kind == "instance" and word in _OF_STATUS:
         if event.status == "DOWN":
             return "error"
-        if "status" not in event.changed or event.status == "STARTING":
+        if "status" not in event.changed or event.status == "STARTING" or _restarts(event):
             return "info"
         return "ok" if event.status == "UP" else "warning"
     if word in {"returned", "verified", "recovered"} or event.why in {"whole", "ended"}:
@@ -90,6 +90,8 @@ def severity_of(event: HistoryEvent) -> Severity:
 
 
 def _word(event: HistoryEvent) -> str:
+    if event.why == "replaced" and "status" in event.changed and not _restarts(event):
+        return "reported"  # some programs report by registering again
     return (event.kind == "instance" and event.why) or event.change
 
 
@@ -113,7 +115,9 @@ class Line:
         self.count += 1
         self.at = event.at
         self.events.append(event)
-        if not _has_started(event) or _thing(event) not in self.things:
+        before = self.things.get(_thing(event))
+        # That a new instance has started is no news beside its registration.
+        if before is None or not _restarts(event) or _word(before) not in _OF_DEPLOYS:
             self.things[_thing(event)] = event
         self._shown = self._severity = None
 
@@ -139,7 +143,7 @@ class Line:
         """Return its document; `zone_of` returns the zone of a member."""
         if self._shown is None:
             latest = list(self.things.values())
-            parts = _say_one(latest[0]) if len(latest) == 1 else _say_many(latest, zone_of)
+            parts = _say_one(self.events[-1]) if len(latest) == 1 else _say_many(latest, zone_of)
             self._shown = _document(self.id, self.at, self.severity, self.count, parts)
         return self._shown
 
@@ -165,7 +169,13 @@ class EventGroups:
 
     def _line_for(self, event: HistoryEvent) -> Line:
         word = _word(event)
+        topic, cause = self._of_member.get(event.member, ("", None))
+        if cause is not None and not cause.is_open(event.at):
+            cause = None
         if event.kind == "member" and word in _OF_MEMBERS:
+            before = None if cause is None else cause.things.get(_thing(event))
+            if cause and before and (before.change, word) == ("suspected", "returned"):
+                return cause  # a false alarm
             line = self._continue(_OF_MEMBERS[word], None, event)
             self._of_member[event.member] = _OF_MEMBERS[word], line
             return line
@@ -173,16 +183,15 @@ class EventGroups:
             return self._continue(f"key {word}", None, event)
         if event.kind != "instance" or word == "conflict":
             return self._continue("repeated", event.text, event)
-        topic, cause = self._of_member.get(event.member, ("", None))
         if cause is not None and (
             _OF_MEMBERS.get(word) == topic
-            or (word == "found" and topic in {"back", "joined"} and cause.is_open(event.at))
+            or (word == "found" and topic in {"back", "joined"})
             or (word == "registered" and topic == "back" and event.at - cause.at <= _AT_ONCE)
         ):
             return cause
         if word in _OF_MEMBERS:
-            return self._continue(_OF_MEMBERS[word], None, event)
-        if word in _OF_DEPLOYS or _has_started(event):
+            return self._continue(word, None, event)
+        if word in _OF_DEPLOYS or _restarts(event):
             return self._of_service("deploy", event)
         return self._of_service(f"{word} {event.status if word in _OF_STATUS else ''}", event)
 
@@ -242,13 +251,17 @@ def _thing(event: HistoryEvent) -> tuple[str | None, ...]:
     return event.service, event.instance, event.member, event.key
 
 
-def _has_started(event: HistoryEvent) -> bool:
-    return event.why == "reported" and event.changed.get("status") == ("STARTING", "UP")
+def _restarts(event: HistoryEvent) -> bool:
+    return set(event.changed.get("status", ())) == {"STARTING", "UP"}
 
 
 def _say_one(event: HistoryEvent) -> Iterator[PartJson]:
     """Yield the event's own sentence, with its names as parts."""
     rest = event.text
+    if event.kind == "peer":
+        rest = rest.partition("; see the field ")[0]  # a hint for programmers
+    elif event.why == "replaced" and "status" in event.changed:
+        rest += f"; it is {event.status}"
     if event.service is not None:
         name, found, after = rest.partition(f" of {event.service} ")
         if found:
@@ -311,6 +324,8 @@ def _say_many(
             yield {"text": " at "}
             yield {"text": owner, "member": owner}
         yield {"text": f" {_conjugate(verb, count)}"}
+    if not members and counts.keys() == {_VERBS["peer-died"]}:
+        yield {"text": " with their peer"}
 
 
 def _name_members(names: list[str], zone_of: Callable[[str], str | None]) -> Iterator[PartJson]:

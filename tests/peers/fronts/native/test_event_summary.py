@@ -39,11 +39,36 @@ def instance(service: str, name: object, change: str, **more: Any) -> dict[str, 
     return {**fields, "change": change, "status": status, **more}
 
 
-def test_a_host_that_dies_is_one_line_also_if_its_instances_end_later() -> None:
+def test_a_host_that_dies_is_one_line() -> None:
     """The suspicion, the death and the ends of the instances have one cause."""
-    ended = [instance(f"s{n % 8}", n, "ended", why="peer-died", at=60) for n in range(80)]
+    ended = [instance(f"s{n % 8}", n, "ended", why="peer-died", at=6) for n in range(80)]
     assert lines_of(member("h1", "suspected"), member("h1", "died", at=5), *ended) == [
         ("error", "h1 was declared dead: 80 instances of 8 services ended")
+    ]
+
+
+def test_a_later_effect_does_not_move_the_time_of_a_death() -> None:
+    """It has a line of its own."""
+    ended = [instance("web", n, "ended", why="peer-died", at=60) for n in range(2)]
+    assert lines_of(member("h1", "died"), *ended) == [
+        ("error", "x"),
+        ("error", "2 instances of web at h1 ended with their peer"),
+    ]
+
+
+def test_a_false_alarm_is_one_line() -> None:
+    """It shows how it ended."""
+    assert lines_of(member("h1", "suspected"), member("h1", "returned", text="back")) == [
+        ("ok", "back")
+    ]
+
+
+def test_an_instance_that_registers_again_as_down_is_a_failure() -> None:
+    """It does not hide in the line of its registration."""
+    down = {"why": "replaced", "status": "DOWN", "changed": {"status": ("UP", "DOWN")}}
+    assert lines_of(instance("web", 1, "registered"), instance("web", 1, "changed", **down)) == [
+        ("info", "x"),
+        ("error", "x; it is DOWN"),
     ]
 
 

@@ -264,6 +264,14 @@ async def test_events_are_those_of_a_namespace(
     }
 
 
+async def test_a_summary_of_events_is_not_shared_with_other_scopes(
+    site: Guarded, autojump_clock: MockClock
+) -> None:
+    for who, service in (("red", "red/orders"), ("default", "orders"), ("red", "red/orders")):
+        lines = (await site.read(who, "/v1/events/summary?kind=instance"))["lines"]
+        assert {part.get("service") for each in lines for part in each["parts"]} == {None, service}
+
+
 @pytest.mark.parametrize(
     "path", ["info", "members", "members?namespace=red", "convergence", "openapi.json"]
 )

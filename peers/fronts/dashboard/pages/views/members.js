@@ -1,108 +1,119 @@
-// The members of the mesh, as this peer sees them.
+// The list of members, as this peer sees them.
 
-import { html, useState } from "../vendor/htm-preact.js";
-import { pathOf, send } from "../state/requests.js";
-import { GONE, groupByDigest } from "../state/mesh.js";
-import { Age, confirm, Status, Table, useClock, useMesh } from "../parts/common.js";
+import { html, useMemo } from "../vendor/htm-preact.js";
+import { link, useQuery } from "../state/address.js";
+import { standing, STANDINGS } from "../state/members.js";
+import { inOrder } from "../state/mesh.js";
+import { Age, Status, useClock, useMesh } from "../parts/common.js";
+import { Choice, Filters, Search } from "../parts/filters.js";
+import { Table } from "../parts/table.js";
+import { Forget, isGone, Maintenance, milliseconds, releaseOf, remarks } from "./member_facts.js";
 
-const SIGNS = { dead: "✕", left: "○" };
+const WORST_FIRST = ["dead", "suspect", "behind", "maintenance", "new", "synced", "left"];
 
-/** The colour and the letter of members with the same records; members that died or left have a sign. */
-export function DigestMark({ place, root }) {
-  if (GONE.includes(root)) return html`<span class="root-mark">${SIGNS[root]}</span>`;
-  return html`<span class=${`root-mark root-${place % 6}`}>◆ ${String.fromCharCode(65 + (place % 26))}</span>`;
+/** Return a member with what the list shows of it; this is done once, and not for each typed letter. */
+function toRow(member, info) {
+  const { state, kind, text } = standing(member, info);
+  const release = releaseOf(member);
+  const said = remarks(member);
+  const states = new Set([member.status, state === "new" ? "alive" : state, member.maintenance && "maintenance"]);
+  const words = [member.name, member.address, member.zone, release, member.status, text, said].join("\n").toLowerCase();
+  // Among those in sync, one with a remark comes first.
+  const rank = WORST_FIRST.indexOf(kind === "good" ? "synced" : state) - (said ? 0.5 : 0);
+  return { member, kind, text, release, said, states, words, rank };
+}
+
+function matching(rows, { q = "", status, zone, release }) {
+  const words = q.toLowerCase().split(/\s+/);
+  return rows.filter(
+    (row) =>
+      (!status || row.states.has(status)) &&
+      (!zone || row.member.zone === zone) &&
+      (!release || row.release === release) &&
+      words.every((word) => row.words.includes(word)),
+  );
+}
+
+/** Return the options of the filters, each with its number of members. */
+function optionsOf(rows) {
+  const counted = (values) => {
+    const counts = new Map();
+    for (const value of values) if (value) counts.set(value, (counts.get(value) ?? 0) + 1);
+    return [...counts]
+      .map(([value, count]) => [value, count.toLocaleString("en")])
+      .sort(([one], [other]) => inOrder(one, other));
+  };
+  const plain = (values) => counted(values).map(([value, count]) => [value, `${value} (${count})`]);
+  const states = new Map(counted(rows.flatMap((row) => [...row.states])));
+  return {
+    status: WORST_FIRST.map((state) => [state === "new" ? "alive" : state, STANDINGS[state].text]).map(
+      ([value, text]) => [value, `${text} (${states.get(value) ?? 0})`],
+    ),
+    zone: plain(rows.map((row) => row.member.zone)),
+    release: plain(rows.map((row) => row.release)),
+  };
 }
 
 export function Members() {
   const { info, members } = useMesh();
+  const [query] = useQuery();
   const now = useClock(5000);
-  const [wanted, setWanted] = useState("");
-  const places = new Map();
-  groupByDigest(members, info.root).forEach(([, group], place) => {
-    for (const member of group) places.set(member.name, place);
-  });
-  const rows = members.filter((member) => !wanted || member.status === wanted);
+  const all = useMemo(() => members.map((member) => toRow(member, info)), [members, info]);
+  const options = useMemo(() => optionsOf(all), [all]);
+  const rows = useMemo(() => matching(all, query), [all, query]);
   const columns = [
-    { name: "Digest", cell: (row) => html`<${DigestMark} root=${row.status} place=${places.get(row.name)} />` },
-    { name: "Name", cell: (row) => html`<strong>${row.name}</strong>${row.name === info.name && " (this peer)"}` },
-    { name: "Status", cell: (row) => html`<${Status} value=${row.status} />` },
-    { name: "For", cell: (row) => html`<${Age} at=${row.since} now=${now} />` },
-    { name: "Address", cell: (row) => html`<code>${row.address}</code>` },
-    { name: "Zone", rare: true, cell: (row) => row.zone },
-    { name: "Round trip", number: true, cell: (row) => row.rtt !== null && `${(row.rtt * 1000).toFixed(1)} ms` },
-    { name: "Instances", number: true, cell: (row) => row.instances },
-    { name: "Release", cell: (row) => row.version },
-    { name: "Remarks", rare: true, cell: remarks },
-    { name: "Actions", rare: true, cell: forget },
+    {
+      name: "Name",
+      main: true,
+      sortBy: ({ member }) => member.name,
+      cell: ({ member: { name } }) =>
+        html`<a href=${link("members", name)}><bdi>${name}</bdi></a>
+          ${name === info.name && html` <span class="tag">this peer</span>`}`,
+    },
+    { name: "Status", main: true, sortBy: (row) => row.rank, cell: (row) => html`<${Status} value=${row.text} kind=${row.kind} />` },
+    { name: "Zone", rare: true, sortBy: ({ member }) => member.zone, cell: ({ member }) => member.zone },
+    { name: "Address", sortBy: ({ member }) => member.address, cell: ({ member }) => html`<code>${member.address}</code>` },
+    { name: "Release", sortBy: ({ member }) => member.release, cell: (row) => row.release },
+    { name: "Instances", main: true, number: true, sortBy: ({ member }) => member.instances, cell: ({ member }) => member.instances.toLocaleString("en") },
+    { name: "Round trip", number: true, rare: true, sortBy: roundTrip, cell: (row) => milliseconds(roundTrip(row)) },
+    {
+      name: "Alive or gone for",
+      key: "age",
+      number: true,
+      sortBy: ({ member }) => member.since && -Date.parse(member.since),
+      cell: ({ member }) => html`<${Age} at=${member.since} now=${now} />`,
+    },
+    { name: "Remarks", below: true, cell: (row) => row.said },
+    { name: "Actions", rare: true, cell: ({ member }) => isGone(member) && html`<${Forget} member=${member} small />` },
   ];
   return html`
-    <h1>Members</h1>
+    <div class="title">
+      <h1>Members</h1>
+      <p class="quiet" role="status">
+        ${rows.length < all.length && `${rows.length.toLocaleString("en")} of `}${all.length.toLocaleString("en")}
+      </p>
+      <div class="actions"><${Maintenance} info=${info} /></div>
+    </div>
     <section class="card">
-      <div class="filters">
-        <label
-          >Status
-          <select value=${wanted} onChange=${(event) => setWanted(event.target.value)}>
-            <option value="">all</option>
-            ${["alive", "suspect", "dead", "left"].map((status) => html`<option>${status}</option>`)}
-          </select>
-        </label>
-        <${Maintenance} info=${info} />
-        <p class="quiet small">Members with the same letter have the same records.</p>
-      </div>
-      <${Table} caption="Members" columns=${columns} rows=${rows} keyOf=${(row) => row.name} />
+      <${Filters}>
+        <${Search} label="Search members" placeholder="Search names and addresses" />
+        <${Choice} name="status" label="Status" options=${options.status} />
+        <${Choice} name="zone" label="Zone" options=${options.zone} />
+        <${Choice} name="release" label="Release" options=${options.release} />
+      <//>
+      ${rows.length
+        ? html`<${Table} caption="Members" columns=${columns} rows=${rows} keyOf=${(row) => row.member.name} sort="status" />`
+        : html`<p class="empty">No member matches.</p>`}
     </section>
   `;
 }
 
-/** Take all instances of this peer out of service, or back. */
-function Maintenance({ info }) {
-  const begin = (reason) => send("PUT", "v1/maintenance", { body: reason ? { reason } : {} });
-  const end = () => send("DELETE", "v1/maintenance");
-  const { maintenance } = info;
-  const change = maintenance
-    ? {
-        title: `End the maintenance of ${info.name}`,
-        text: "Its instances are what their services say again.",
-        verb: "End it",
-        act: async () => {
-          await end();
-          return () => begin(maintenance.reason);
-        },
-      }
-    : {
-        title: `Take ${info.name} out of service`,
-        text: "Consumers find none of its instances, until you end the maintenance. The peer goes on.",
-        verb: "Take it out",
-        fields: [{ name: "reason", label: "Reason, for the others", maxlength: 200 }],
-        act: async ({ reason }) => {
-          await begin(reason);
-          return end;
-        },
-      };
-  return html`<button onClick=${() => confirm(change)}>
-    ${maintenance ? "End the maintenance of this peer" : "Take this peer out of service"}
-  </button>`;
+/** The last round trip to a member that is gone says nothing about today. */
+function roundTrip({ member }) {
+  return isGone(member) ? null : member.rtt;
 }
 
-function remarks(member) {
-  const said = [
-    member.maintenance && `out of service${member.maintenance.reason ? `: ${member.maintenance.reason}` : ""}`,
-    member.path && `${member.path}${member.path_way ? ` (${member.path_way} it)` : ""}`,
-    member.conflict && `another process at ${member.conflict} wants its name`,
-    Math.abs(member.clock_offset ?? 0) > 5 &&
-      `its clock is ${Math.abs(member.clock_offset).toFixed(0)} s ${member.clock_offset > 0 ? "ahead" : "behind"}`,
-  ];
-  return said.filter(Boolean).join("; ");
-}
-
-function forget(member) {
-  if (member.status !== "dead" && member.status !== "left") return null;
-  const ask = () =>
-    confirm({
-      title: `Forget ${member.name}`,
-      text: "All peers drop it and the instances that were registered at it. If it lives, it comes back.",
-      verb: "Forget it",
-      finish: (how) => send("DELETE", pathOf("members", member.name), how),
-    });
-  return html`<button class="small" onClick=${ask}>Forget</button>`;
+/** The overview and the demo still import this. */
+export function DigestMark() {
+  return html`<span class="root-mark">◆</span>`;
 }

@@ -9,7 +9,7 @@ import { Age, moment, Status, useClock } from "../parts/common.js";
 import { FoundList, labels, marked, patternOf, useColumns } from "../parts/found.js";
 import { Table } from "../parts/table.js";
 
-export const SORTS = ["instance", "service", "status", "address", "zone", "member", "weight", "age"];
+const SORTS = ["instance", "service", "status", "address", "zone", "member", "weight", "age"];
 // The worst first, as the peer sorts.
 const RANKS = ["down", "unverified", "unknown", "starting", "out_of_service", "warn", "up"];
 
@@ -41,9 +41,9 @@ export function InstanceTable({ instances, hide = [], words, caption = "Instance
 }
 
 function columnsOf(pattern, now) {
-  const linked = (view, name) => html`<a href=${link(view, name)}>${marked(name, pattern)}</a>`;
+  const linked = (view, name) => html`<a class="name" href=${link(view, name)}>${marked(name, pattern)}</a>`;
   return [
-    { name: "Instance", main: true, sortBy: (row) => row.id, cell: (row) => html`<strong>${marked(row.id, pattern)}</strong>` },
+    { name: "Instance", main: true, sortBy: (row) => row.id, cell: (row) => html`<strong class="name">${marked(row.id, pattern)}</strong>` },
     { name: "Service", sortBy: (row) => row.service, cell: (row) => linked("services", row.service) },
     {
       name: "Status",

@@ -27,7 +27,7 @@ function columnsOf(asked, traffic) {
   // The peer sorts.
   const sortBy = true;
   return [
-    { name: "Service", main: true, sortBy, cell: ({ name }) => html`<a href=${link("services", name)}>${marked(name, pattern)}</a>` },
+    { name: "Service", main: true, sortBy, cell: ({ name }) => html`<a class="name" href=${link("services", name)}>${marked(name, pattern)}</a>` },
     { name: "Health", main: true, sortBy, cell: health },
     {
       name: "Instances",
@@ -36,7 +36,7 @@ function columnsOf(asked, traffic) {
       sortBy,
       cell: (row) => html`<div class="share"><span>${row.up} of ${row.instances} UP</span><${StatusBar} service=${row} /></div>`,
     },
-    { name: "Zones", rare: true, sortBy, cell: (row) => labels(row.zones, pattern, 3, row.zone_count) },
+    { name: "Zones", rare: true, sortBy, cell: (row) => row.zone_count > 0 && html`<div class="zones">${labels(row.zones, pattern, 3, row.zone_count)}</div>` },
     { name: "Tags", rare: true, cell: (row) => labels(row.tags, pattern, 4, row.tag_count) },
     { name: "Traffic rules", rare: true, cell: ({ name }) => traffic.has(name) && html`<code>${brief(traffic.get(name))}</code>` },
     { name: "Found in", below: true, cell: (row) => reason(row, asked, pattern) },

@@ -30,6 +30,7 @@ from ._event_summary import SummaryRoutes
 from ._events import EventRoutes
 from ._instance_routes import InstanceRoutes
 from ._operator_routes import OperatorRoutes
+from ._overview import OverviewRoutes
 from ._read_routes import ReadRoutes
 from ._search_routes import SearchRoutes
 from ._shared import NativeLimits, as_http, error_document, in_namespace
@@ -62,6 +63,7 @@ class NativeMount:
             *ReadRoutes(catalog, operator, self._limits).routes(),
             *SearchRoutes(catalog, self._limits).routes(),
             *EventRoutes(catalog, self._limits).routes(),
+            *OverviewRoutes(catalog, operator).routes(),
             *SummaryRoutes(catalog).routes(),
             *InstanceRoutes(catalog).routes(),
             *Batch(catalog).routes(),

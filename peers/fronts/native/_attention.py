@@ -1,0 +1,436 @@
+"""What needs attention in the mesh, worst first, each with its cause and its beginning.
+
+One cause is one problem: a partition includes its silent members and their instances, a dead member
+the services that vanished with it, and a failing host its services.
+
+There is a `critical` problem or a `warning` exactly if `gossamer info` names one
+(cli/common/mesh_problems.py), except that the maintenance of this peer is `planned`.
+"""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Annotated, Literal, NamedTuple, TypedDict, get_args
+
+from gossamer.gossip import BoundedMap
+from gossamer.peers.model import (
+    HistoryEvent,
+    Instance,
+    MemberInfo,
+    PeerInfo,
+    ServiceSummary,
+    format_address,
+    show_moment,
+)
+
+Level = Literal["critical", "warning", "notice", "planned"]
+# Within a level, the worst kind comes first.
+Kind = Literal[
+    "partition", "peer", "gone", "nothing-up", "dead", "conflict", "suspect", "path", "degraded",
+    "failing", "clock", "maintenance", "drain",
+]  # fmt: skip
+
+_NAMED = 4
+"""The most names of members, and of services, in one problem."""
+_MANY = 4
+"""From this number on, services that fail in the same way are one problem."""
+_TOGETHER = 60.0
+"""Members that die within so many seconds of each other are one problem."""
+_SHARE = 0.2
+"""If this share of the members is lost together, that is a partition."""
+_CLOCK_TOLERATED = 5.0
+_REMEMBERED = 10_000
+_NUMBERS = re.compile(r"[0-9]+")
+_DATING = ("suspected", "path", "clock", "conflict")
+_OF_PARTITION = ("isolated", "loss")
+# The reasons for degraded answers that a problem of each kind explains.
+_EXPLAINS = {
+    "partition": (*_OF_PARTITION, "unverified"),
+    "gone": ("unverified",),
+    "dead": ("unverified",),
+    "suspect": ("unverified",),
+    "path": ("path",),
+}
+# The reasons that mean that this peer does not do its work, each with its title.
+_GRAVE = {
+    "not-joined": "has not joined its mesh yet",
+    "conflict": "has lost its name to another process",
+    "clock": "is refused because of its clock",
+    "unreachable": "is unreachable for the others",
+    "isolated": "is probably cut off",
+    "disk": "cannot write to its disk",
+}
+
+
+class ProblemJson(TypedDict):
+    """Something that needs attention, or that is planned."""
+
+    level: Level
+    kind: Kind
+    title: str
+    cause: str
+    output: Annotated[str, "What a failing check or instance said."]
+    since: Annotated[str | None, "Null if the peer does not know it.", ("format", "date-time")]
+    members: Annotated[list[str], "The first few of the members that it concerns."]
+    member_count: int
+    services: Annotated[list[str], "The first few of the services that it concerns."]
+    service_count: int
+
+
+class Problem(NamedTuple):
+    """As `ProblemJson`, with all names."""
+
+    level: Level
+    kind: Kind
+    title: str
+    cause: str
+    since: float | None = None
+    members: Sequence[str] = ()
+    services: Sequence[str] = ()
+    output: str = ""
+
+    def to_json(self) -> ProblemJson:
+        """Return the document, whose size is bounded."""
+        return {
+            "level": self.level,
+            "kind": self.kind,
+            "title": self.title,
+            "cause": self.cause,
+            "output": self.output,
+            "since": show_moment(self.since) if self.since else None,
+            "members": [*self.members[:_NAMED]],
+            "member_count": len(self.members),
+            "services": [*self.services[:_NAMED]],
+            "service_count": len(self.services),
+        }
+
+
+class Past:
+    """The latest events that explain or date a problem."""
+
+    def __init__(self) -> None:
+        self.ends = BoundedMap[str, HistoryEvent](_REMEMBERED)
+        """The latest end of an instance, by service."""
+        self._times = BoundedMap[tuple[str, str | None], float](_REMEMBERED)
+
+    def note(self, event: HistoryEvent) -> None:
+        """Remember an event, if a problem may need it."""
+        if event.change == "ended" and event.service:
+            self.ends.keep(event.service, event)
+        elif event.why == "overridden":
+            self._times.keep(("overridden", event.service), event.at)
+        elif event.change == "degraded":
+            self._times.keep(("degraded", event.why), event.at)
+        elif event.change in _DATING and event.kind in {"member", "peer"}:
+            self._times.keep((event.change, event.member), event.at)
+
+    def first(self, change: str, subjects: Iterable[str | None]) -> float | None:
+        """Return the earliest time among the latest such events of these subjects."""
+        return _earliest(self._times.get((change, each)) for each in subjects)
+
+
+class Lack(NamedTuple):
+    """Why some instances of a service are not `UP`."""
+
+    service: ServiceSummary
+    instances: Sequence[Instance]
+    """Those that fail; if none does, those that start or were taken out."""
+    is_planned: bool
+    cause: str
+    output: str
+    since: float
+
+
+def find_lack(service: ServiceSummary, instances: Iterable[Instance], past: Past) -> Lack | None:
+    """Return why a service lacks instances; None if all are `UP`."""
+    absent = [each for each in instances if each.status != "UP"]
+    if not absent:
+        return None
+    failing = [each for each in absent if each.status in {"DOWN", "UNKNOWN"} and not each.override]
+    first = (failing or absent)[0]
+    cause, output = f"{first.id} on {first.owner} is {first.status}", first.output
+    if first.override:
+        cause = f"{first.id} was set to {first.status} by {first.override.by}"
+        output = first.override.reason or ""
+    elif check := next((each for each in first.checks if each.status == "critical"), None):
+        which = "its check" if len(first.checks) == 1 else f"the check {check.name}"
+        cause, output = f"{first.id} on {first.owner} fails {which}", check.output
+
+    def began(each: Instance) -> float:
+        if each.override:
+            return past.first("overridden", [each.service]) or each.updated_at
+        checks = (check.since for check in each.checks if check.status == "critical")
+        return _earliest(checks) or each.updated_at
+
+    since = min(map(began, failing or absent))
+    if not service.up:  # since the last one went
+        end = past.ends.get(service.name)
+        since = max(*map(began, absent), end.at if end else 0.0)
+    return Lack(service, failing or absent, not failing, cause, output, since)
+
+
+def find_problems(
+    info: PeerInfo,
+    members: Sequence[MemberInfo],
+    services: Sequence[ServiceSummary],
+    lacks: Iterable[Lack],
+    past: Past,
+) -> list[Problem]:
+    """Return all problems, the worst first."""
+    found = [
+        *_silent_members(info, members, services, past),
+        *_living_members([each for each in members if each.status == "alive"], info.name, past),
+        *_lacking_services(lacks, {each.name: each for each in members}),
+    ]
+    said = {code for each in found for code in _EXPLAINS.get(each.kind, ())}
+    found += _this_peer(info, said, past)
+    levels, kinds = get_args(Level), get_args(Kind)
+    found.sort(key=lambda p: (levels.index(p.level), kinds.index(p.kind), -len(p.services)))
+    return found
+
+
+def _silent_members(
+    info: PeerInfo, members: Sequence[MemberInfo], services: Sequence[ServiceSummary], past: Past
+) -> Iterator[Problem]:
+    """Yield a partition, and the dead and suspect members outside it, with their effects."""
+    silent = [each for each in members if each.status in {"dead", "suspect"}]
+    silent.sort(key=lambda each: each.since or 0)
+    dead = {each.name for each in silent if each.status == "dead"}
+    present = {each.name for each in services}
+    gone = defaultdict[str | None, list[str]](list)
+    for service, end in past.ends.items() if dead else ():
+        if end.member in dead and end.why in {"peer-died", "lease-over"} and service not in present:
+            gone[end.member].append(service)
+
+    groups: list[list[MemberInfo]] = []
+    for each in silent:
+        if not groups or (each.since or 0) - (groups[-1][-1].since or 0) > _TOGETHER:
+            groups.append([])
+        groups[-1].append(each)
+    suspects: list[MemberInfo] = []
+    for together in reversed(groups):
+        lost = sorted(service for each in together for service in gone.get(each.name, ()))
+        if _is_partition(together, members, info):
+            title = f"Partition: {_who(together, 'is', 'are')} unreachable"
+            cause = f"The network is cut, or these hosts died together.{_unverified(together)}"
+            if lost:
+                cause += f" {_count(len(lost), 'service', 'is', 'are')} gone."
+            if any(each.code == "isolated" for each in info.reasons):
+                cause += f" Most probes fail, so {info.name} is probably the one that is cut off."
+            elif info.reasons:
+                cause += " Answers may be out of date."
+            since = _earliest([past.first("suspected", _names(together)), together[0].since])
+            affected = lost + [each.name for each in services if each.unverified]
+            yield Problem("critical", "partition", title, cause, since, _names(together), affected)
+            continue
+        suspects += (each for each in together if each.status == "suspect")
+        if group := [each for each in together if each.status == "dead"]:
+            title = f"{_who(group, 'is', 'are')} dead"
+            if lost:
+                what = f"{lost[0]} is" if len(lost) == 1 else f"{len(lost):,} services are"
+                title += f", and {what} gone with {'it' if len(group) == 1 else 'them'}"
+            cause = (
+                f"Stopped answering without leaving: a crash, or no network.{_unverified(group)}"
+            )
+            kind: Kind = "gone" if lost else "dead"
+            yield Problem("critical", kind, title, cause, group[0].since, _names(group), lost)
+    if suspects:
+        title = f"{_who(suspects, 'is', 'are')} suspect"
+        cause = "Probes get no answer. A member that stays silent is declared dead."
+        since = _earliest(each.since for each in suspects)
+        yield Problem("warning", "suspect", title, cause, since, _names(suspects))
+
+
+def _is_partition(
+    lost: Sequence[MemberInfo], members: Sequence[MemberInfo], info: PeerInfo
+) -> bool:
+    """Whether members that were lost together look like a partition.
+
+    The picture of the mesh has the same rule (`beyondPartition` in the dashboard's members.js).
+    """
+    hosts = {each.address[0] for each in lost}
+    # Peers that share this peer's host, as in a test, count as hosts of their own.
+    is_here = any(each.name == info.name and each.address[0] in hosts for each in members)
+    if len(lost if is_here else hosts) < 2:
+        return False
+    zones = {each.zone for each in members if each.status == "alive"}
+    return (
+        any(each.code in _OF_PARTITION for each in info.reasons)
+        or len(lost) >= _SHARE * sum(each.status != "left" for each in members)
+        or sum(each.zone not in zones for each in lost) > 1
+    )
+
+
+def _unverified(dead: Iterable[MemberInfo]) -> str:
+    count = sum(each.instances for each in dead)
+    return f" {_count(count, 'instance', 'is', 'are')} still listed, unverified." if count else ""
+
+
+def _living_members(members: Sequence[MemberInfo], own: str, past: Past) -> Iterator[Problem]:
+    """Yield faulty paths, name conflicts, wrong clocks and maintenance."""
+    paths = defaultdict[str, list[MemberInfo]](list)
+    reasons = defaultdict[tuple[str, str | None], list[MemberInfo]](list)
+    for each in members:
+        if each.path:
+            paths[each.path].append(each)
+        if each.maintenance:
+            reasons[each.maintenance.by, each.maintenance.reason].append(each)
+    for fault, group in paths.items():
+        names = _names(group)
+        way = group[0].path_way if len(group) == 1 else None
+        cause = f"Seen from {own}: {fault}{f', only on the way {way} {names[0]}' if way else ''}."
+        title = f"Faulty path to {_who(group)}"
+        yield Problem("warning", "path", title, cause, past.first("path", names), names)
+
+    def first(change: str, names: Sequence[str]) -> float | None:
+        return past.first(change, [*names, None] if own in names else names)
+
+    if rivals := {each.name: each.conflict for each in members if each.conflict}:
+        names = [*rivals]
+        title = f"Two processes claim the name {names[0]}"
+        if len(names) > 1:
+            title = f"{len(names):,} names are claimed by two processes each"
+        other = format_address(rivals[names[0]])
+        cause = f"The second {names[0]} is at {other}. Give each peer a name of its own."
+        yield Problem("warning", "conflict", title, cause, first("conflict", names), names)
+
+    if group := [each for each in members if abs(each.clock_offset or 0) > _CLOCK_TOLERATED]:
+        group.sort(key=lambda each: -abs(each.clock_offset or 0))
+        names, ahead = _names(group), group[0].clock_offset or 0
+        title = f"{_who(group, 'has', 'have')} a wrong clock"
+        cause = (
+            f"{names[0]} is {abs(ahead):,.0f} s {'ahead of' if ahead > 0 else 'behind'} the mesh."
+        )
+        yield Problem("notice", "clock", title, cause, first("clock", names), names)
+
+    for (by, reason), group in reasons.items():
+        title = f"{_who(group, 'is', 'are')} in maintenance"
+        since = _earliest(each.maintenance.since for each in group if each.maintenance)
+        cause = f"Taken out of service by {by}."
+        yield Problem(
+            "planned", "maintenance", title, cause, since, _names(group), (), reason or ""
+        )
+
+
+def _lacking_services(
+    lacks: Iterable[Lack], members: Mapping[str, MemberInfo]
+) -> Iterator[Problem]:
+    """Yield the services that lack instances; those with a common cause together."""
+    resting = {name for name, each in members.items() if each.maintenance}
+    left = []
+    for lack in lacks:
+        if not lack.is_planned or any(each.owner not in resting for each in lack.instances):
+            left.append(lack)
+        elif not lack.service.up:  # otherwise the maintenance says it all
+            owner = lack.instances[0].owner
+            found = members[owner].maintenance
+            assert found is not None
+            left.append(lack._replace(cause=f"{owner} is in maintenance", since=found.since))
+
+    failing = Counter(i.owner for lack in left if not lack.is_planned for i in lack.instances)
+    # Hosts on which most instances fail, and several.
+    ill = {
+        name
+        for name, count in failing.items()
+        if name in members and count >= _MANY and 2 * count > members[name].instances
+    }
+    groups = defaultdict[object, list[Lack]](list)
+    for lack in left:
+        if not lack.is_planned and all(each.owner in ill for each in lack.instances):
+            groups["host"].append(lack)
+        else:
+            # Outputs of one cause differ in addresses and times.
+            said = _NUMBERS.sub("", lack.output)
+            groups[lack.is_planned, lack.instances[0].status, said].append(lack)
+    for key, group in groups.items():
+        if len(group) >= _MANY:
+            yield _lacking(group, on_hosts=key == "host")
+        else:
+            yield from (_lacking([each], on_hosts=False) for each in group)
+
+
+def _lacking(group: list[Lack], *, on_hosts: bool) -> Problem:
+    group.sort(key=lambda each: bool(each.service.up))
+    first = group[0]
+    empty = sum(not each.service.up for each in group)
+    owners = Counter(each.owner for lack in group for each in lack.instances)
+    count, status = owners.total(), first.instances[0].status
+    if len(group) == 1:
+        service = first.service
+        title = f"{service.name} has {service.up:,} of {service.instances:,} instances UP"
+        title = f"{service.name} has nothing UP" if empty else title
+    elif empty:
+        title = _count(empty, "service", "has nothing UP", "have nothing UP")
+        if more := len(group) - empty:
+            title += f", and {more:,} more {'lacks' if more == 1 else 'lack'} instances"
+    else:
+        title = f"{len(group):,} services have instances that are {status}"
+    cause = f"{first.cause}."
+    if on_hosts:
+        where = next(iter(owners)) if len(owners) == 1 else f"{len(owners):,} members"
+        cause = f"Most instances on {where} fail, {count:,} in all. For example, {cause}"
+    elif count > 1:
+        cause = f"{count:,} instances are not UP. For example, {cause}"
+    level: Level
+    kind: Kind
+    if empty:
+        level, kind = "warning" if first.is_planned else "critical", "nothing-up"
+    else:
+        level, kind = ("planned", "drain") if first.is_planned else ("notice", "failing")
+    since = min(each.since for each in group)
+    hosts, names = [name for name, _ in owners.most_common()], [each.service.name for each in group]
+    return Problem(level, kind, title, cause, since, hosts, names, first.output)
+
+
+def _this_peer(info: PeerInfo, said: Collection[str], past: Past) -> Iterator[Problem]:
+    """Yield the troubles of the peer itself, without the reasons in `said`."""
+    own = info.name
+    for reason in info.reasons:
+        if reason.code in said:
+            continue
+        since, cause = past.first("degraded", [reason.code]), _sentence(reason.text)
+        if reason.code in _GRAVE:
+            yield Problem("critical", "peer", f"{own} {_GRAVE[reason.code]}", cause, since)
+        else:
+            title = f"Answers may be out of date ({reason.code})"
+            yield Problem("warning", "degraded", title, cause, since)
+    if info.leaving:
+        yield Problem("warning", "peer", f"{own} is leaving the mesh", "It was told to stop.")
+    for each in info.failing:
+        title = f"{each.name} of {own} {'has failed' if each.running else 'does not run'}"
+        yield Problem("warning", "peer", title, _sentence(each.reason), each.since)
+    for text in info.nearly_full:
+        yield Problem("warning", "peer", f"{own} is near a limit", _sentence(text))
+    if info.seeds_unresolved:
+        cause = f"No address was found for {', '.join(info.seeds_unresolved)}."
+        yield Problem("warning", "peer", f"Seeds of {own} do not resolve", cause)
+    codes = {each.code for each in info.reasons}
+    if info.set_aside and "set-aside" not in codes:
+        cause = _sentence(info.set_aside[0].reason)
+        yield Problem("warning", "peer", f"{own} leaves out data that it fails on", cause)
+
+
+def _who(members: Sequence[MemberInfo], of_one: str = "", of_several: str = "") -> str:
+    """Return the name of one member, or the number of several with their zone; then a verb."""
+    if len(members) == 1:
+        return f"{members[0].name} {of_one}".rstrip()
+    zone, *others = {each.zone for each in members}
+    where = f" in {zone}" if zone and not others else ""
+    return f"{len(members):,} members{where} {of_several}".rstrip()
+
+
+def _count(count: int, noun: str, of_one: str, of_several: str) -> str:
+    return f"1 {noun} {of_one}" if count == 1 else f"{count:,} {noun}s {of_several}"
+
+
+def _names(members: Iterable[MemberInfo]) -> list[str]:
+    return [each.name for each in members]
+
+
+def _earliest(times: Iterable[float | None]) -> float | None:
+    return min(filter(None, times), default=None)
+
+
+def _sentence(text: str) -> str:
+    # Other texts may begin with a name, which must keep its case.
+    return f"{text[0].upper()}{text[1:]}." if text.startswith(("this ", "the ")) else f"{text}."

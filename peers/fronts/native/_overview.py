@@ -1,0 +1,262 @@
+"""All that an open dashboard keeps, in one answer: the peer, its problems, members and services.
+
+The state is read once for all callers with the same scopes, only when one asks, and at most twice
+a second. A caller that gives the `version` that it has gets only the rows that differ, from a state
+that was read after its request; so it sees its own changes. A first request never waits for that.
+"""
+
+import os
+from collections import deque
+from collections.abc import Callable, Hashable, Iterator
+from contextlib import closing
+from functools import partial
+from math import inf
+from typing import Annotated, TypedDict
+
+import trio
+
+from gossamer.gossip import BoundedMap
+from gossamer.peers.model import (
+    ALL_NAMESPACES,
+    InfoJson,
+    MemberInfo,
+    MemberJson,
+    ServiceSummary,
+    SummaryJson,
+)
+from gossamer.peers.model.api import Catalog, Operator
+from gossamer.peers.system.http import (
+    Answer,
+    Contract,
+    Parameter,
+    Pending,
+    Request,
+    Response,
+    Route,
+    current_caller,
+    encode_json,
+    reading_any,
+)
+
+from ._attention import Lack, Past, ProblemJson, find_lack, find_problems
+
+PAUSE = 0.5
+"""The least time between two readings of the state."""
+PROBLEMS = 50
+REMOVED = 2000
+"""The removed names that are remembered; a caller that has missed more gets all rows."""
+_VIEWS = 16
+_ANSWERS = 4
+# Rows or events in one slice, which takes a few milliseconds.
+_SLICE = 200
+
+
+class OverviewMemberJson(MemberJson):
+    """A member; its `root` is null while it is that of this peer."""
+
+    in_sync: Annotated[bool, "Whether its digest is that of this peer."]
+
+
+class OverviewServiceJson(SummaryJson):
+    """A service."""
+
+    unverified: Annotated[int, "How many of the `UP` instances are unverified."]
+
+
+class MemberChangesJson(TypedDict):
+    """The members that differ from those of the given version."""
+
+    whole: Annotated[bool, "Whether these are all: then drop what you have."]
+    removed: list[str]
+    changed: list[OverviewMemberJson]
+
+
+class ServiceChangesJson(TypedDict):
+    """The same for the services of all namespaces that you may read."""
+
+    whole: bool
+    removed: list[str]
+    changed: list[OverviewServiceJson]
+
+
+class OverviewJson(TypedDict):
+    """The peer, what needs attention, and the members and services."""
+
+    version: Annotated[str, "Give it as `since` to get only what has changed."]
+    info: InfoJson
+    problems: Annotated[list[ProblemJson], "The worst ones, the worst first."]
+    problem_count: int
+    members: MemberChangesJson
+    services: ServiceChangesJson
+
+
+class Rows:
+    """Encoded rows by name, each with the version in which it changed last."""
+
+    def __init__(self) -> None:
+        self._rows: dict[str, tuple[object, int, bytes]] = {}
+        self._removed = deque[tuple[int, str]]()
+        self._oldest = 1  # the first version from which all removals are known
+
+    def put(self, name: str, state: object, version: int, show: Callable[[], object]) -> None:
+        """Encode a row, unless its `state` is as before."""
+        if (kept := self._rows.get(name)) is None or kept[0] != state:
+            self._rows[name] = state, version, encode_json(show())
+
+    def keep_only(self, names: set[str], version: int) -> None:
+        """Remove all other rows."""
+        for name in sorted(self._rows.keys() - names):
+            del self._rows[name]
+            self._removed.append((version, name))
+        while len(self._removed) > REMOVED:
+            self._oldest = self._removed.popleft()[0]
+
+    def encode(self, since: int) -> bytes:
+        """Return what has changed after a version."""
+        whole = since < self._oldest
+        removed = [] if whole else [name for version, name in self._removed if version > since]
+        rows = (row for _, version, row in self._rows.values() if whole or version > since)
+        head = encode_json({"whole": whole, "removed": removed})
+        return b'%b,"changed":[%b]}' % (head[:-1], b",".join(rows))
+
+
+class View:
+    """The state as callers with the same scopes see it."""
+
+    def __init__(self, catalog: Catalog, operator: Operator) -> None:
+        self._catalog = catalog
+        self._operator = operator
+        self._lock = trio.Lock()
+        # Versions of another view, or of an earlier run of the peer, mean nothing here.
+        self._life = os.urandom(6).hex()
+        self._version = 0
+        # When the latest reading began, and the latest one that is complete.
+        self._began_at = self._read_at = -inf
+        self._members, self._services = Rows(), Rows()
+        self._past = Past()
+        self._place: str | None = None
+        self._lacks: dict[str, tuple[int, Lack | None]] = {}
+        self._head = b""
+        self._answers = BoundedMap[int, bytes](_ANSWERS)
+
+    async def answer(self, given: str) -> Response:
+        """Return what has changed since the `given` version."""
+        life, _, number = given.partition("-")
+        is_known = life == self._life and number.isdecimal() and len(number) < 19
+        since = int(number) if is_known and int(number) <= self._version else 0
+        asked_at = trio.current_time()
+        if since:
+            await trio.sleep_until(self._began_at + PAUSE)
+        async with self._lock:
+            if self._read_at <= (asked_at - PAUSE) or (since and self._read_at <= asked_at):
+                self._began_at = trio.current_time()
+                for _ in self._read():
+                    await trio.lowlevel.checkpoint()
+                self._read_at = self._began_at
+            if (body := self._answers.get(since)) is None:
+                rows = self._members.encode(since), self._services.encode(since)
+                body = b'%b,"members":%b,"services":%b}' % (self._head, *rows)
+                self._answers.keep(since, body)
+            return Response(200, body)
+
+    def _read(self) -> Iterator[None]:
+        """Read the state as the next version, in slices."""
+        self._version += 1
+        self._answers = BoundedMap(_ANSWERS)
+        yield from self._read_events()
+        members: list[MemberInfo] = []
+        yield from self._read_members(members)
+        services: list[ServiceSummary] = []
+        yield from self._read_services(services)
+        info = self._operator.info()
+        lacks = [lack for _, lack in self._lacks.values() if lack]
+        problems = find_problems(info, members, services, lacks, self._past)
+        head = {
+            "version": f"{self._life}-{self._version}",
+            "info": info.to_json(),
+            "problems": [each.to_json() for each in problems[:PROBLEMS]],
+            "problem_count": len(problems),
+        }
+        self._head = encode_json(head)[:-1]
+
+    def _read_events(self) -> Iterator[None]:
+        since = self._place
+        for important in (True, False):  # the history keeps important events for longer
+            with closing(self._catalog.watch_events(since=since, important=important)) as watch:
+                for number, event in enumerate(iter(watch.take, None), 1):
+                    self._past.note(event)
+                    if number % _SLICE == 0:
+                        yield
+                self._place = watch.place
+
+    def _read_members(self, members: list[MemberInfo]) -> Iterator[None]:
+        # Each change anywhere changes the digest of all members that are in sync. The peer's own
+        # is read with theirs, in each slice.
+        info = self._operator.info()
+        for each in self._catalog.each_member():
+            members.append(each)
+            in_sync = each.root == info.root or each.name == info.name
+            # Times are converted from a monotonic clock, so their last digits wander.
+            state = (
+                each.address, each.status, each.incarnation, each.epoch, each.zone, each.instances,
+                each.path, each.path_way, each.conflict, each.rtt, each.version,
+                each.maintenance, in_sync or each.root, round(each.since or 0),
+                each.clock_offset is None or round(each.clock_offset, 1),
+            )  # fmt: skip
+            try:
+                self._members.put(each.name, state, self._version, partial(_member, each, in_sync))
+            except Exception as error:  # noqa: BLE001 - one member must not hide the others
+                self._catalog.set_aside(each, error, by="http")
+            if len(members) % _SLICE == 0:
+                yield
+                info = self._operator.info()
+        self._members.keep_only({each.name for each in members}, self._version)
+
+    def _read_services(self, services: list[ServiceSummary]) -> Iterator[None]:
+        lacks, work = {}, 0
+        for each in self._catalog.each_service(ALL_NAMESPACES):
+            services.append(each)
+            state = each.statuses, each.unverified
+            self._services.put(each.name, state, self._version, partial(_service, each))
+            work += 1
+            if each.up < each.instances:
+                index, kept = self._catalog.index(each.name), self._lacks.get(each.name)
+                if kept is None or kept[0] != index:
+                    found = self._catalog.lookup(each.name, all=True, portless=True)
+                    kept = index, find_lack(each, found, self._past)
+                    work += each.instances // 4
+                lacks[each.name] = kept
+            if work >= _SLICE:
+                work = 0
+                yield
+        self._lacks = lacks
+        self._services.keep_only({each.name for each in services}, self._version)
+
+
+def _member(member: MemberInfo, in_sync: bool) -> object:
+    return {**member.to_json(), "root": None if in_sync else member.root, "in_sync": in_sync}
+
+
+def _service(service: ServiceSummary) -> object:
+    return {**service.to_json(), "unverified": service.unverified}
+
+
+class OverviewRoutes:
+    """The route of the dashboard's state."""
+
+    def __init__(self, catalog: Catalog, operator: Operator) -> None:
+        self._new_view = partial(View, catalog, operator)
+        self._views = BoundedMap[Hashable, View](_VIEWS)
+
+    def routes(self) -> list[Route]:
+        """Return the routes."""
+        since = Parameter("since", "The `version` of an earlier answer: return only what differs.")
+        contract = Contract(query=(since,), answer=OverviewJson)
+        return [Route("GET", "/v1/overview", self._overview, contract, scope=reading_any)]
+
+    def _overview(self, request: Request) -> Answer:
+        """Return the peer, what needs attention, and all members and services, or their changes."""
+        scopes = current_caller().scopes
+        view = self._views.get(scopes) or self._new_view()
+        self._views.keep(scopes, view)
+        return Pending(partial(view.answer, request.arguments.get("since") or ""), abandoned=False)

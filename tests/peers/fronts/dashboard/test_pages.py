@@ -56,6 +56,8 @@ def show(browser: Browser) -> Iterator[Opener]:
             if path == "v1/events":  # a stream; the page requests it again when it ends
                 is_first = "last-event-id" not in route.request.headers
                 route.fulfill(body=answers.get(path, "") if is_first else "")
+            elif path == "v1/overview":
+                route.fulfill(json=overview(answers))
             elif path in answers:
                 route.fulfill(json=answers[path])
             elif path.startswith("v1/"):
@@ -93,6 +95,20 @@ def mesh(**more: Any) -> dict[str, Any]:
         "v1/convergence": {"samples": []},
     }
     return answers | {f"v1/{name}": answer for name, answer in more.items()}
+
+
+def overview(answers: dict[str, Any]) -> dict[str, Any]:
+    """Return the state of the page that agrees with these answers."""
+    services = answers["v1/services"]
+    rows = {
+        "members": answers["v1/members"]["members"],
+        "services": [
+            each | {"unverified": services["unverified"].get(each["name"], 0)}
+            for each in services["services"]
+        ],
+    }
+    lists = {name: {"whole": True, "removed": [], "changed": each} for name, each in rows.items()}
+    return {"version": "1", "info": answers["v1/info"], "problems": [], "problem_count": 0, **lists}
 
 
 def events(*moments: str) -> str:

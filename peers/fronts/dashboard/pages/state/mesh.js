@@ -1,12 +1,15 @@
 // The state of the mesh that the page shows, kept up to date.
 //
-// After each event of the peer the page loads the state again, at most twice a second.  While the
-// stream is broken, the old state stays, and the page shows its age.
+// After each event of the peer the page asks what has changed, at most once a second.  While the
+// stream is broken, the old state stays, and the page shows its age.  In a hidden tab the page asks
+// for nothing and closes its stream; it catches up when it is shown again.
+//
+// benchmarks/dashboards.py sends the same requests.
 
 import { ask, follow, Refused } from "./requests.js";
 
 export const EVENTS = 500;
-const PAUSE = 500;
+const PAUSE = 1000;
 const REGULAR = 10_000;
 const RETRY = [500, 1000, 2000, 5000];
 // Changes within this time are drawn together.
@@ -17,6 +20,9 @@ export const mesh = {
   members: [],
   services: [],
   events: [],
+  /** What needs attention, the worst first; of many, only the first are here. */
+  problems: [],
+  problemCount: 0,
   /** Since when the peer's answers are degraded, by the code of each reason. */
   doubts: {},
   /** "live", "connecting" or "broken" */
@@ -49,35 +55,55 @@ function change(changes) {
 
 let wanted = false;
 let asking = false;
+let endPause = () => {};
+// The peer's name for the state that the page has.
+let version = "";
 
-/** Load the whole state again, as soon as the pause after the last time is over. */
-export async function refresh() {
+/** Load what has changed now, such as after an action of the user. */
+export function refresh() {
+  endPause();
+  refreshSoon();
+}
+
+/** The same, as soon as the pause after the last time is over. */
+async function refreshSoon() {
   wanted = true;
   if (asking) return;
   asking = true;
   while (wanted) {
     wanted = false;
-    await askAll();
-    await pause(PAUSE);
+    const urged = new Promise((resume) => (endPause = resume));
+    await askChanges();
+    await Promise.race([pause(PAUSE), urged]);
   }
   asking = false;
 }
 
-async function askAll() {
+async function askChanges() {
   const askedAt = Date.now();
   try {
-    const [info, { members }, { services, unverified }] = await Promise.all([
-      ask("v1/info"),
-      ask("v1/members"),
-      ask("v1/services?namespace=*"),
-    ]);
-    members.sort(byName);
-    services.sort(byName);
-    for (const service of services) service.unverified = unverified[service.name] ?? 0;
-    change({ info, members, services, askedAt, refusal: null, doubts: await dateDoubts(info.reasons) });
+    const found = await ask(`v1/overview?since=${version}`);
+    const { info, problems, problem_count: problemCount } = found;
+    let members = merge(mesh.members, found.members);
+    if (members.some((each) => each.in_sync && each.root !== info.root)) {
+      members = members.map((each) => (each.in_sync ? { ...each, root: info.root } : each));
+    }
+    const services = merge(mesh.services, found.services);
+    version = found.version;
+    change({ info, members, services, problems, problemCount, askedAt, refusal: null });
+    if (info.reasons.length || Object.keys(mesh.doubts).length) change({ doubts: await dateDoubts(info.reasons) });
   } catch (error) {
     noteRefusal(error);
   }
+}
+
+/** Return the rows after these changes, by name; the same list if there are none. */
+function merge(rows, { whole, removed, changed }) {
+  if (!whole && !removed.length && !changed.length) return rows;
+  const named = new Map(whole ? [] : rows.map((row) => [row.name, row]));
+  for (const name of removed) named.delete(name);
+  for (const row of changed) named.set(row.name, row);
+  return [...named.values()].sort(byName);
 }
 
 const { compare } = new Intl.Collator("en", { numeric: true });
@@ -109,30 +135,46 @@ function noteRefusal(error) {
   if (error instanceof Refused && [401, 403].includes(error.status)) change({ refusal: error.message });
 }
 
-/** Follow the peer as long as the page is open. */
+/** Follow the peer as long as the page is open and shown. */
 export async function live() {
+  let shown = new AbortController();
+  document.addEventListener("visibilitychange", () => {
+    if (document.hidden) return shown.abort();
+    shown = new AbortController();
+    refresh();
+  });
   refresh();
-  setInterval(refresh, REGULAR);
+  setInterval(() => document.hidden || refreshSoon(), REGULAR);
   let lastId;
   let failures = 0;
+  const opened = () => {
+    failures = 0;
+    change({ stream: "live" });
+    refreshSoon();
+  };
   for (;;) {
+    if (document.hidden) {
+      // After a long rest, the latest events cost less than all that were missed.
+      lastId = undefined;
+      change({ stream: "connecting" });
+      await new Promise((resume) => document.addEventListener("visibilitychange", resume, { once: true }));
+      continue;
+    }
+    const { signal } = shown;
     try {
-      const opened = () => {
-        failures = 0;
-        change({ stream: "live" });
-        refresh();
-      };
-      for await (const found of follow(`v1/events?last=${EVENTS}`, { lastId, opened })) {
+      for await (const found of follow(`v1/events?last=${EVENTS}`, { lastId, opened, signal })) {
         if (!found.length) continue;
+        const earlier = lastId ? mesh.events : [];
         lastId = found.at(-1).id ?? lastId;
         const events = found.map(({ data }) => JSON.parse(data)).reverse();
         const doubts = events.some((event) => event.change === "degraded") ? {} : mesh.doubts;
-        change({ events: [...events, ...mesh.events].slice(0, EVENTS), doubts });
-        refresh();
+        change({ events: [...events, ...earlier].slice(0, EVENTS), doubts });
+        refreshSoon();
       }
     } catch (error) {
       noteRefusal(error);
     }
+    if (signal.aborted) continue;
     change({ stream: "broken" });
     await pause(RETRY[Math.min(failures++, RETRY.length - 1)]);
   }

@@ -73,7 +73,7 @@ export function pathOf(...segments) {
 }
 
 /** Yield the events of a stream as they arrive, as lists of `{id, event, data}`, until it breaks. */
-export async function* follow(path, { lastId, opened }) {
+export async function* follow(path, { lastId, opened, signal }) {
   const headers = headersOf({ Accept: "text/event-stream", ...(lastId ? { "Last-Event-ID": lastId } : {}) });
   const ended = new AbortController();
   let timer;
@@ -83,7 +83,8 @@ export async function* follow(path, { lastId, opened }) {
   };
   try {
     listen();
-    const response = await fetch(path, { headers, cache: "no-store", signal: ended.signal });
+    const either = signal ? AbortSignal.any([signal, ended.signal]) : ended.signal;
+    const response = await fetch(path, { headers, cache: "no-store", signal: either });
     if (!response.ok) throw new Refused(response.status, await sentenceOf(response));
     opened?.();
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();

@@ -1,126 +1,267 @@
-// The first view, for an engineer on call: is the mesh healthy, and if not, where is the problem?
+// The first view, for an engineer on call: is anything wrong, and where?
+//
+// The peer finds the problems (peers/fronts/native/_attention.py).  The verdict is red or amber when
+// `gossamer info` names a problem; instances that fail beside others that are UP are listed, but
+// leave it green.
 
 import { html } from "../vendor/htm-preact.js";
+import { link } from "../state/address.js";
+import { standing } from "../state/members.js";
+import { usePolled } from "../state/polled.js";
 import { send } from "../state/requests.js";
-import { confirm, CountUp, duration, Reasons, StatusBar, useMesh } from "../parts/common.js";
-import { Timeline } from "./events.js";
+import { amount } from "../parts/chart.js";
+import { confirm, dated, duration, moment, StatusBar, useClock, useMesh } from "../parts/common.js";
 import { Convergence } from "./convergence.js";
-import { DigestMark } from "./members.js";
-import { GONE, groupByDigest } from "../state/mesh.js";
+import { EventList } from "./events.js";
+import { MeshPicture } from "./mesh_picture.js";
+
+const LEVELS = {
+  critical: { kind: "bad", sign: "✕", word: "Critical" },
+  warning: { kind: "warn", sign: "!", word: "Warning" },
+  notice: { kind: "warn", sign: "◐", word: "Notice" },
+  planned: { kind: "off", sign: "○", word: "Planned" },
+};
+const WELL = { kind: "good", sign: "✓" };
+// With fewer problems than this, the card has room for the largest services.
+const FEW = 2;
+
+const figure = (count) => count.toLocaleString("en");
+const counted = (count, noun) => `${figure(count)} ${noun}${count === 1 ? "" : "s"}`;
+const sum = (rows, valueOf) => rows.reduce((all, row) => all + valueOf(row), 0);
+const isAlarm = ({ level }) => level === "critical" || level === "warning";
 
 export function Overview() {
-  const { info, members, services, events } = useMesh();
-  const ill = services.filter((service) => service.up - service.unverified < service.instances);
-  const shown = [...ill, ...services.filter((service) => !ill.includes(service))].slice(0, 20);
-  return html`
-    <h1>${sentence(info, services)}</h1>
-    <${Reasons}
-      reasons=${info.reasons}
-      title="Answers of this peer may be out of date or incomplete:"
-    />
-    <${Preserved} preserved=${info.preserved} />
-    <div class="grid">
-      <section class="card" aria-labelledby="mesh-title">
+  const { info, members, services, problems, problemCount } = useMesh();
+  return html`<div class="overview">
+    <${Verdict} info=${info} services=${services} problems=${problems} count=${problemCount} />
+    <div class="figures">
+      <${MemberFigure} info=${info} />
+      <${ServiceFigure} services=${services} />
+      <${InstanceFigure} services=${services} />
+      <${SyncFigure} info=${info} members=${members} />
+    </div>
+    <div class="overview-side">
+      <section class="card attention" aria-labelledby="attention-title">
         <header>
-          <h2 id="mesh-title">Members</h2>
-          <a href="#/members">all ${members.length}</a>
+          <h2 id="attention-title">${problems.length ? "Needs attention" : "Nothing needs attention"}</h2>
+          ${problemCount > 1 && html`<span class="quiet small">${figure(problemCount)}, worst first</span>`}
         </header>
-        <${Groups} members=${members} own=${info.root} />
+        <div class="overview-scroll" tabindex="0" role="group" aria-labelledby="attention-title">
+          <${Preserved} preserved=${info.preserved} />
+          ${problems.length ? html`<${Problems} problems=${problems} count=${problemCount} />` : html`<${Checked} />`}
+          ${problems.length < FEW && !problems.some(isAlarm) && html`<${Largest} services=${services} />`}
+        </div>
       </section>
-      <section class="card" aria-labelledby="services-title">
-        <header>
-          <h2 id="services-title">Services</h2>
-          <a href="#/services">all ${services.length}</a>
-        </header>
-        ${!services.length && html`<p class="quiet">No service is registered yet.</p>`}
-        <table>
-          <tbody>
-            ${shown.map(
-              (service) => html`<tr key=${service.name}>
-                <td><a href=${`#/services/${encodeURIComponent(service.name)}`}>${service.name}</a></td>
-                <td class="number"><${CountUp} service=${service} /></td>
-                <td><${StatusBar} service=${service} /></td>
-              </tr>`,
-            )}
-          </tbody>
-        </table>
-      </section>
-      <section class="card wide" aria-labelledby="convergence-title">
-        <header><h2 id="convergence-title">Convergence in the last hour</h2></header>
-        <${Convergence} />
-      </section>
-      <section class="card wide" aria-labelledby="events-title">
+      <section class="card latest" aria-labelledby="events-title">
         <header>
           <h2 id="events-title">Latest events</h2>
-          <a href="#/events">more</a>
+          <a href=${link("events")}>All events</a>
         </header>
-        <${Timeline} events=${events.slice(0, 12)} />
+        <div class="overview-scroll" tabindex="0" role="group" aria-labelledby="events-title">
+          <${EventList} important most=${20} />
+        </div>
       </section>
     </div>
-    <p class="quiet small">
-      Gossamer ${info.version} · cluster ${info.cluster} · ${info.address}${info.zone && ` · zone ${info.zone}`} ·
-      runs for ${duration(info.uptime)} · digest <code>${info.root.slice(0, 8)}</code>
+    <div class="overview-mesh">
+      <section class="card drawing" aria-labelledby="mesh-title">
+        <header>
+          <h2 id="mesh-title">Mesh</h2>
+          <a href=${link("mesh")}>Enlarge</a>
+        </header>
+        <div class="drawing-box"><${MeshPicture} /></div>
+      </section>
+      <section class="card" aria-label="Convergence in the last hour">
+        <${Convergence} height=${96} />
+      </section>
+    </div>
+  </div>`;
+}
+
+function Verdict({ info, services, problems, count }) {
+  const { kind, sign, title, detail } = verdict(info, services, problems, count);
+  return html`<section class=${`verdict ${kind}`} aria-label="Verdict">
+    <span class="verdict-sign" aria-hidden="true">${sign}</span>
+    <div>
+      <h1 aria-live="polite">${title}</h1>
+      <p>${detail}</p>
+    </div>
+    <p class="verdict-peer small">
+      Seen from <a href=${link("members", info.name)}>${info.name}</a>${info.zone && ` in ${info.zone}`}<br />
+      cluster ${info.cluster} · Gossamer ${info.version} · up ${duration(info.uptime)}
     </p>
-  `;
+  </section>`;
+}
+
+function verdict(info, services, problems, count) {
+  const alarms = problems.filter(isAlarm);
+  if (alarms.length) {
+    const [{ level, title, since }, next] = alarms;
+    // The peer sends only the worst ones.
+    const more = `${alarms.length - 2}${alarms.length === problems.length && count > alarms.length ? " or" : ""} more`;
+    const others = next ? `Also: ${next.title}${alarms.length > 2 ? `, and ${more}` : ""}.` : "There is no other alarm.";
+    return { ...LEVELS[level], title, detail: `${since ? `Since ${moment(since)}. ` : ""}${others}` };
+  }
+  const { alive = 0 } = info.members;
+  const mesh = alive > 1 ? `${figure(alive)} members are alive` : `${info.name} is alone in its mesh`;
+  const lacking = services.filter(({ statuses }) => statuses.DOWN || statuses.UNKNOWN).length;
+  const said = services.length ? `${mesh}, and every service has an instance UP.` : `${mesh}. No service is registered yet.`;
+  const detail = lacking ? `${said} ${counted(lacking, "service")} also ${lacking === 1 ? "has" : "have"} instances that are not.` : said;
+  if (info.maintenance) return { ...LEVELS.planned, title: `${info.name} is out of service for maintenance`, detail };
+  return { ...WELL, title: lacking ? "All services are available" : "All is well", detail };
+}
+
+/** A large number that leads to its list; `notes` are `[count, words, kind]`, and `calm` stands in for none. */
+function Figure({ name, href, value, of, notes, calm }) {
+  const shown = notes.filter(([count]) => count > 0);
+  return html`<a class="card figure" href=${href}>
+    <span class="figure-name">${name}</span>
+    <span class="figure-value"><strong>${figure(value)}</strong> ${of}</span>
+    <span class="figure-notes">
+      ${shown.map(([count, words, kind]) => html`<span class=${`status ${kind}`}>${figure(count)} ${words}</span> `)}
+      ${!shown.length && html`<span class="quiet small">${calm}</span>`}
+    </span>
+  </a>`;
+}
+
+function MemberFigure({ info }) {
+  const { members } = useMesh();
+  const { alive = 0, suspect = 0, dead = 0 } = info.members;
+  const present = members.filter(({ status }) => status !== "left");
+  const zones = new Set(present.map(({ zone }) => zone).filter(Boolean)).size;
+  const resting = present.filter(({ maintenance }) => maintenance).length;
+  return html`<${Figure}
+    name="Members"
+    href=${link("members")}
+    value=${alive}
+    of=${`of ${figure(alive + suspect + dead)} alive`}
+    notes=${[[dead, "unreachable", "bad"], [suspect, "suspect", "warn"], [resting, "out of service", "off"]]}
+    calm=${zones ? `in ${counted(zones, "zone")}` : "all answer"}
+  />`;
+}
+
+function ServiceFigure({ services }) {
+  const empty = services.filter(({ up }) => !up).length;
+  const partly = services.filter(({ up, instances }) => up && up < instances).length;
+  const doubted = services.filter(({ up, unverified }) => up && up === unverified).length;
+  return html`<${Figure}
+    name="Services"
+    href=${link("services")}
+    value=${services.length - empty}
+    of=${`of ${figure(services.length)} available`}
+    notes=${[[empty, "with nothing UP", "bad"], [doubted, "unverified", "warn"], [partly, "partly UP", "warn"]]}
+    calm=${services.length ? "all fully UP" : "none is registered yet"}
+  />`;
+}
+
+function InstanceFigure({ services }) {
+  const having = (status) => sum(services, ({ statuses }) => statuses[status] ?? 0);
+  return html`<${Figure}
+    name="Instances"
+    href=${link("instances")}
+    value=${sum(services, ({ up }) => up)}
+    of=${`of ${figure(sum(services, ({ instances }) => instances))} UP`}
+    notes=${[
+      [having("DOWN"), "DOWN", "bad"],
+      [sum(services, ({ unverified }) => unverified), "unverified", "warn"],
+      [having("STARTING"), "starting", "warn"],
+      [having("OUT_OF_SERVICE"), "out of service", "off"],
+      [having("UNKNOWN"), "UNKNOWN", "off"],
+    ]}
+    calm=${services.length ? "none fails" : "none is registered yet"}
+  />`;
+}
+
+function SyncFigure({ info, members }) {
+  const samples = usePolled("v1/convergence", 10_000)?.samples ?? [];
+  const delay = samples.findLast((sample) => sample.delay_p50 !== null)?.delay_p50;
+  const present = members.filter(({ status }) => status !== "left");
+  const silent = present.filter(({ status }) => status !== "alive").length;
+  const behind = present.filter((member) => standing(member, info).state === "behind").length;
+  return html`<${Figure}
+    name="Convergence"
+    href=${link("mesh")}
+    value=${present.length - silent - behind}
+    of=${`of ${figure(present.length)} in sync`}
+    notes=${[[behind, "out of sync", "warn"], [silent, "not heard", "off"]]}
+    calm=${delay === undefined ? "no change is under way" : `changes arrive in ${amount(delay * 1000, "ms")} (median)`}
+  />`;
+}
+
+function Problems({ problems, count }) {
+  const now = useClock();
+  return html`<ol class="problems">
+      ${problems.map((problem) => html`<${Problem} key=${problem.kind + problem.title} problem=${problem} now=${now} />`)}
+    </ol>
+    ${count > problems.length &&
+    html`<p class="small"><a href=${link("services")}>${figure(count - problems.length)} more: see all services</a></p>`}`;
+}
+
+function Problem({ problem, now }) {
+  const { level, title, cause, output, since } = problem;
+  const { kind, sign, word } = LEVELS[level];
+  return html`<li class=${`problem ${kind} level-${level}`}>
+    <span class="problem-sign" role="img" aria-label=${word} title=${word}>${sign}</span>
+    <h3>${title}${level === "planned" && html` <span class="tag">planned</span>`}</h3>
+    ${since &&
+    html`<time class="quiet small" datetime=${since} title=${`since ${dated(since)}`}
+      >for ${duration((now - Date.parse(since)) / 1000)}</time
+    >`}
+    <p class="small">${cause}${output && html` <code dir="auto">${output}</code>`}</p>
+    <p class="problem-links small">
+      <${Names} view="services" noun="service" names=${problem.services} count=${problem.service_count} />
+      <${Names} view="members" noun="member" names=${problem.members} count=${problem.member_count} />
+    </p>
+  </li>`;
+}
+
+function Names({ view, noun, names, count }) {
+  if (!count) return null;
+  return html`<span>
+    <span class="quiet">${count === 1 ? noun : view}</span>
+    ${names.map((name) => html` <a href=${link(view, name)}><bdi>${name}</bdi></a>`)}
+    ${count > names.length && html` <a href=${link(view)}>and ${figure(count - names.length)} more</a>`}
+  </span>`;
+}
+
+/** What the peer has looked at, when it found nothing. */
+function Checked() {
+  const checked = ["All members answer", "No partition, no faulty path", "No wrong clock or name conflict", "No instance fails"];
+  return html`<ul class="checked small">
+    ${checked.map((text) => html`<li><span aria-hidden="true">✓</span> ${text}</li>`)}
+  </ul>`;
+}
+
+function Largest({ services }) {
+  if (!services.length) {
+    return html`<p class="quiet small">Register your first service: <code>gossamer register orders --port 8080</code></p>`;
+  }
+  const largest = services.toSorted((one, other) => other.instances - one.instances).slice(0, 6);
+  return html`<h3 class="largest-title quiet">${largest.length < services.length ? "Largest services" : "Services"}</h3>
+    <ul class="largest small">
+      ${largest.map(
+        (service) => html`<li key=${service.name}>
+          <a href=${link("services", service.name)}><bdi>${service.name}</bdi></a>
+          <${StatusBar} service=${service} />
+          <span>${figure(service.up)} of ${figure(service.instances)} UP</span>
+        </li>`,
+      )}
+    </ul>`;
 }
 
 /** Instances that are preserved although their peers are gone, with a button to drop them. */
 function Preserved({ preserved }) {
   if (!preserved.length) return null;
-  const all = preserved.reduce((sum, each) => sum + each.instances, 0);
+  const all = counted(sum(preserved, ({ instances }) => instances), "instance");
   const accept = () =>
     confirm({
       title: "Accept the loss",
-      text: `All peers drop the ${all} instances whose peers are gone. If these peers return, their instances return too.`,
+      text: `All peers drop the ${all} whose peers are gone. If these peers return, their instances return too.`,
       verb: "Drop them",
       finish: (how) => send("POST", "v1/accept-loss", how),
     });
-  return html`<div class="notice">
-    <p>
-      Many members vanished at once, so the last known instances of
-      ${" "}${preserved.map((each) => each.service).join(", ")} are still shown.
-    </p>
-    <div class="actions"><button onClick=${accept}>Accept the loss</button></div>
+  const whose = preserved.length === 1 ? preserved[0].service : counted(preserved.length, "service");
+  return html`<div class="preserved small">
+    <p>Many members vanished at once, so lookups still show ${all} of ${whose}.</p>
+    <button class="small" onClick=${accept}>Accept the loss</button>
   </div>`;
-}
-
-function sentence(info, services) {
-  if (!info.joined) return `${info.name} has not joined a mesh yet.`;
-  const { alive = 0, suspect = 0, dead = 0 } = info.members;
-  const gone = [suspect && `${suspect} suspected`, dead && `${dead} dead`].filter(Boolean);
-  const members = `${alive} ${alive === 1 ? "member is" : "members are"} alive`;
-  const empty = services.filter((service) => !service.up).length;
-  const trouble = empty ? `, and ${empty} ${empty === 1 ? "service has" : "services have"} no instance UP` : "";
-  return `${members}${gone.length ? ` (${gone.join(", ")})` : ""}${trouble}.`;
-}
-
-/** The members as tiles; members with the same records have one colour and one letter. */
-function Groups({ members, own }) {
-  const groups = groupByDigest(members, own);
-  return groups.map(
-    ([root, group], place) => html`<div key=${root}>
-      <p class="small">
-        <${DigestMark} root=${root} place=${place} /> ${explain(root, own, group.length)}
-      </p>
-      <ul class="tiles">
-        ${group.map(
-          (member) => html`<li
-            key=${member.name}
-            class=${`tile ${GONE.includes(root) ? "gone" : `root-${place % 6}`}`}
-            title=${`${member.name}: ${member.status}`}
-          >
-            ${member.name}${member.status === "suspect" && " (suspect)"}
-          </li>`,
-        )}
-      </ul>
-    </div>`,
-  );
-}
-
-export function explain(root, own, count) {
-  if (root === own) return count === 1 ? "This peer" : `These ${count}, with this peer, have the same records`;
-  if (root === "dead") return `${count} ${count === 1 ? "does" : "do"} not answer any more`;
-  if (root === "left") return `${count} left the mesh`;
-  if (root === "others") return `${count} each had other records when they last reported`;
-  return `${count} had other records when ${count === 1 ? "it" : "they"} last reported`;
 }

@@ -39,8 +39,8 @@ async def problems(lab: HttpLab) -> list[tuple[str, str]]:
 async def test_services_with_nothing_up_come_first(autojump_clock) -> None:
     """Then those that lack an instance; a drain comes last, and is no alarm."""
     async with mesh(1) as (_, (peer,), lab):
-        for service, id in ("a1", "a2", "b1", "b2", "c1"):
-            peer.register(service, port=80, id=id)
+        for service, name in ("a1", "a2", "b1", "b2", "c1"):
+            peer.register(service, port=80, id=name)
         assert await problems(lab) == []
         peer.set_status("a", "1", "OUT_OF_SERVICE")
         peer.report("b", "1", "DOWN")
@@ -94,7 +94,7 @@ async def test_maintenance_is_one_planned_entry_until_a_service_is_empty(autojum
 @pytest.mark.long
 async def test_a_dead_member_names_the_service_that_vanished(autojump_clock) -> None:
     """The service is in no list any more."""
-    async with mesh(4) as (town, peers, lab):
+    async with mesh(4) as (_, peers, lab):
         peers[3].register("mail", port=25)
         await until(lambda: peers[0].knows("mail"), 10)
         peers[3].crash()
@@ -130,7 +130,8 @@ async def test_faults_of_living_members(autojump_clock) -> None:
         ]
         found = find_problems(peer.info(), members, [], [], Past())
     assert [(each.title, each.cause) for each in found] == [
-        ("Two processes claim the name c", "The second c is at 10.0.0.9:7. Give each peer a name of its own."),
+        ("Two processes claim the name c",
+         "The second c is at 10.0.0.9:7. Give each peer a name of its own."),
         ("Faulty path to 2 members", "Seen from p1: udp blocked."),
         ("a has a wrong clock", "a is 90 s behind the mesh."),
     ]  # fmt: skip

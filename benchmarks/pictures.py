@@ -39,7 +39,7 @@ SCREENS: dict[str, ViewportSize] = {
 }
 SCENES = {
     "3-services": ["--services", "3", "--hosts", "3"],
-    "500-services": ["--services", "500", "--instances", "10000", "--hosts", "6"],
+    "500-services": ["--services", "500", "--instances", "10000"],
     "partition": [],
 }
 VIEWS = {

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from itertools import cycle
 from typing import TypedDict
 
@@ -16,11 +17,11 @@ import trio
 from gossamer.peers.model import GossamerError
 from gossamer.simulations import UniformLatency, ZoneLatency
 
-from ._mesh import DemoMesh, DemoPeer, all_equal, open_demo_mesh
+from ._mesh import DemoMesh, DemoPeer, open_demo_mesh
 from ._shop import KEYS, ROUND_TRIPS, Program, hosts_of, programs_of, rules_of
 
 # Twice as fast as by default, so that you see a fault within seconds.
-_PROTOCOL = {"probe_interval": 0.5, "probe_timeout": 0.25, "suspicion_max_multiplier": 2}
+_PROTOCOL = {"probe_interval": 0.5, "probe_timeout": 0.4, "suspicion_max_multiplier": 2}
 # A deploy has at most this many steps, and each new instance starts for this many seconds.
 _STEPS, _STARTING = 10, 2.0
 # Seconds between two instances that restart by themselves, which gives the charts something to
@@ -28,7 +29,9 @@ _STEPS, _STARTING = 10, 2.0
 _PAUSE, _AWAY = 7.0, 3.0
 _RESTLESS = ("images", "tracking", "mobile-api", "sessions")
 # All peers share one thread: a host registers this many instances, and then lets the others read.
-_BATCH = 20
+_BATCH = 60
+# Seconds between two comparisons of the peers.
+_GLANCE = 0.04
 
 
 class DeployJson(TypedDict):
@@ -73,25 +76,25 @@ class Show:
 
     async def start(self, beside: Callable[..., Awaitable[None]] | None = None) -> None:
         """Start all hosts, with `beside` next to each peer; return when they are in sync."""
-        mesh, turn = self.mesh, trio.Lock()
+        mesh = self.mesh
 
-        async def boot(place: DemoPeer, *, task_status: trio.TaskStatus[None]) -> None:
-            async with turn:
-                await self._register_all(place)
+        async def boot_again(place: DemoPeer, *, task_status: trio.TaskStatus[None]) -> None:
+            await self._register_all(place, partial(trio.sleep, _GLANCE))
             if beside is None:
                 task_status.started()
             else:
                 await beside(place, task_status=task_status)
 
-        mesh.beside = boot
+        mesh.beside = beside
         await mesh.start_all()
+        mesh.beside = boot_again
         first = mesh.places[0].peer
         assert first is not None
         for key, value in {**KEYS, **rules_of(self._programs)}.items():
             first.kv.put(key, value)
-        # There is no event for a state of all peers, so compare them.
-        while not self._is_in_sync():  # noqa: ASYNC110
-            await trio.sleep(0.1)
+        for place in mesh.places:
+            await self._register_all(place, self._in_sync)
+        await self._in_sync()
         mesh.nursery.start_soon(self._live)
 
     def deploy(self, service: str) -> None:
@@ -100,11 +103,14 @@ class Show:
         self.progress = {"service": service, "done": 0, "instances": len(programs)}
         self.mesh.nursery.start_soon(self._roll, programs, self.progress)
 
-    def _is_in_sync(self) -> bool:
-        peers = [place.peer for place in self.mesh.running if place.peer]
-        return all_equal(self.mesh.running) and not any(
-            peer.info().counters["unread_records"] for peer in peers
-        )
+    async def _in_sync(self) -> None:
+        # There is no event for a state of all peers, so compare them.
+        while True:
+            await trio.sleep(_GLANCE)
+            reports = [place.peer.info() for place in self.mesh.running if place.peer]
+            is_read = not any(each.counters["unread_records"] for each in reports)
+            if is_read and len({each.root for each in reports}) == 1:
+                return
 
     async def _roll(self, programs: list[Program], progress: DeployJson) -> None:
         size = -(-len(programs) // _STEPS)
@@ -131,12 +137,12 @@ class Show:
             self._register(each)
             await trio.lowlevel.checkpoint()
 
-    async def _register_all(self, place: DemoPeer) -> None:
+    async def _register_all(self, place: DemoPeer, pause: Callable[[], Awaitable[None]]) -> None:
         own = [each for each in self._programs if each.host == place.name]
         for number, each in enumerate(own, 1):
             self._register(each)
             if number % _BATCH == 0:
-                await trio.sleep(0.02)
+                await pause()
 
     def _register(self, program: Program, *, is_starting: bool = False) -> None:
         peer = self.mesh.place(program.host).peer

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from functools import partial
 from statistics import median
@@ -27,6 +28,8 @@ MOST = 3600.0
 USUAL = 20.0
 # The size of the mesh of --web.
 HOSTS, SERVICES = 12, 39
+# Each host reads all instances, and all hosts share one core: so a large mesh has fewer.
+LARGE, HOSTS_IF_LARGE = 2000, 6
 
 
 @click.command(cls=Command, short_help="Watch a small mesh at work, live.")
@@ -42,7 +45,8 @@ HOSTS, SERVICES = 12, 39
     "--hosts",
     type=click.IntRange(3, 60),
     metavar="N",
-    help=f"With --web: the number of hosts.  [default: {HOSTS}]",
+    help=f"With --web: the number of hosts.  [default: {HOSTS};"
+    f" {HOSTS_IF_LARGE} above {LARGE:,} instances]",
 )
 @click.option(
     "--services",
@@ -97,7 +101,8 @@ def demo(
         trio.run, strict_exception_groups=True, restrict_keyboard_interrupt_to_checkpoints=True
     )
     if web:
-        run(_serve, seconds, hosts or HOSTS, services, instances)
+        usual = HOSTS_IF_LARGE if (instances or services * 3) > LARGE else HOSTS
+        run(_serve, seconds, hosts or usual, services, instances)
         return
     summary, missed = run(_play, lasts, save_svg, as_json)
     if as_json:
@@ -117,11 +122,16 @@ async def _serve(seconds: float | None, hosts: int, services: int, instances: in
     from ._show import open_show
     from ._web import Dashboards
 
-    collect_rarely()
+    if terminal():  # a script reads the address from the first line
+        say(f"Starting {hosts} hosts and their services …")
+    # A search for garbage would stop all peers at once, and a start leaves hardly any.
+    gc.disable()
 
     async with open_show(hosts, services, instances) as show:
         dashboards = Dashboards(show)
         await show.start(dashboards.serve)
+        collect_rarely()
+        gc.enable()
         address = dashboards.url(show.mesh.places[0])
         say(f"The dashboard is at {address} until you press Ctrl-C.")
         sys.stdout.flush()

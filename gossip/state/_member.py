@@ -93,11 +93,13 @@ class Member:
     rtt: float | None = None
     """The round-trip time of its last direct answer to a probe, in seconds."""
     digest: bytes = b""
-    """The last digest that it sent while no changes were on their way; empty if none."""
+    """The last digest that it sent and that was equal, or differed for long; empty if none."""
     agrees: bool = False
     """Whether this peer's own digest was the same at that time."""
     hearsay: bool = False
     """Whether this peer knows the member only from others, and received nothing from it."""
+    differences: int = 0
+    """How many of its digests in a row differed from this peer's, up to a limit."""
 
     @property
     def told(self) -> Address:

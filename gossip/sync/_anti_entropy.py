@@ -103,6 +103,9 @@ _TRAVEL_ROUNDS = 10
 # Syncs that change nothing are repeated with backoff, up to this: they cannot
 # remove every difference.
 _FRUITLESS_WAIT = 60.0
+# A member disagrees after this many differences in a row. A single one is mostly a change that
+# has reached the member and not yet this peer, and would stand until the next probe of the member.
+_LASTING = 3
 # How often to exchange state with a member that no datagram reaches, in probe intervals.
 _BY_STREAM_PERIODS = 4
 # After a member returned, digests are compared in addition to probes, which poor local
@@ -201,7 +204,7 @@ class AntiEntropy(Component):
     def on_digest(self, row: Member, digest: bytes, now: float) -> None:
         """Compare a living member's digest with this peer's; sync if a difference lasts."""
         if digest == self._digest.value:
-            row.digest, row.agrees = digest, True
+            row.digest, row.agrees, row.differences = digest, True, 0
             self._counters.add("roots_equal")
             self._patient_since = now
             # A peer without room for all records keeps another digest, which no sync can change.
@@ -221,7 +224,9 @@ class AntiEntropy(Component):
             if not quiet:
                 self._compare_when_quiet(now)
         if quiet:
-            row.digest, row.agrees = digest, False
+            row.differences = min(row.differences + 1, _LASTING)
+            if row.differences == _LASTING:
+                row.digest, row.agrees = digest, False
         overdue = now - self._patient_since >= _UNSETTLED * settle
         if (
             (quiet or overdue)

@@ -78,7 +78,8 @@ class MemberInfo:
     """How many seconds its last direct answer to a probe took."""
     root: str | None = None
     """The digest that it reported last; for a living member that agreed at that time, this peer's
-    present digest. Members with the same digest have the same records."""
+    present digest. Members with the same digest have the same records. A difference counts once
+    three comparisons in a row have found one."""
     version: str | None = None
     """Its version of Gossamer; None if it is unknown."""
 

@@ -93,7 +93,7 @@ def each_member(
                 clock_offset=gossip.clock.offset_of(member.name),
                 since=wall(member.since) / 1000,
                 rtt=member.rtt,
-                root=_digest(gossip, member),
+                root=_digest(member, own.root),
                 version=member.about.version,
             )
         except Exception as error:  # noqa: BLE001 - one member must not hide the others
@@ -102,10 +102,10 @@ def each_member(
             yield other
 
 
-def _digest(gossip: Gossip, member: Member) -> str | None:
+def _digest(member: Member, own: str | None) -> str | None:
     """Return the digest of a member's records, if this peer knows it."""
     if member.agrees and member.status.living:
-        return gossip.root.hex()  # `member.digest` may be older
+        return own  # `member.digest` may be older
     return member.digest.hex() or None
 
 

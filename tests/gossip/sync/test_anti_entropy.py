@@ -121,5 +121,18 @@ def test_a_member_agrees_or_not_as_it_told_last() -> None:
     assert row.agrees
 
     bench.now += 0.51
-    _compared(bench, OTHER_ROOT)
+    for _ in range(3):
+        _compared(bench, OTHER_ROOT)
     assert (row.digest, row.agrees) == (OTHER_ROOT, False)
+
+
+def test_a_change_that_reaches_a_member_first_is_no_disagreement() -> None:
+    """Differences that end by themselves do not add up, so views of the mesh do not flicker."""
+    bench = Bench()
+    bench.meet("a", "b")
+    _settled(bench)
+    row = bench.core.members["a"]
+    bench.now += 0.51
+    for digest in (OTHER_ROOT, OTHER_ROOT, bench.core.root) * 2:
+        _compared(bench, digest)
+        assert row.agrees

@@ -37,7 +37,12 @@ function ownDigest(info) {
 
 // In milliseconds: members that are lost with no longer pause between them are lost together.
 const TOGETHER = 60_000;
-const SHARE = 0.2;
+// A partition takes a whole zone, or this many hosts and this share of the members.
+const ENOUGH = [
+  [2, 0.4],
+  [3, 0.2],
+  [10, 0.02],
+];
 
 /** Return the members on the other side of a partition; none if there is no partition. */
 export function beyondPartition(members, info) {
@@ -50,7 +55,9 @@ export function beyondPartition(members, info) {
     // Peers that all share this peer's host, as in a test, count as hosts of their own.
     const count = hosts.has(hostOf(info.address)) ? group.length : hosts.size;
     if (count < 2) return false;
-    return doubts || group.length >= SHARE * present.length || group.filter(({ zone }) => !zones.has(zone)).length > 1;
+    const silentZones = group.map(({ zone }) => zone).filter((zone) => !zones.has(zone));
+    const share = group.length / present.length;
+    return doubts || new Set(silentZones).size < silentZones.length || ENOUGH.some(([hosts, least]) => count >= hosts && share >= least);
   };
   return lostTogether(lost).filter(isPartition).flat();
 }

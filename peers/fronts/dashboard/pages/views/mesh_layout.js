@@ -8,15 +8,15 @@
 import { inOrder } from "../state/mesh.js";
 
 // All sizes are in pixels.
-const CARD = { width: 84, height: 46, head: 22, pad: 5 };
+const CARD = { width: 68, height: 36, head: 20, pad: 4 };
 const RIFT = 44;
 const TITLE = 22;
 // The room above the cards for the lines between zones: above a single row, and between several.
 const ARCS = 44;
-const LANE = 16;
+const LANE = 15;
 const WIDEST = 132;
 /** From this distance between members, their names fit below them. */
-export const NAMED = 50;
+export const NAMED = 44;
 // The distance between the rows of a honeycomb, as a share of that between its cells.
 const ROW = 0.88;
 const PLANS = 8;
@@ -67,7 +67,7 @@ function makePlan(groups, width, least) {
     const sides = boxes.map((box, side) => ({ ...box, ...bestRows(groups[side], groups.length > 1 ? inside(box) : box) }));
     const pitch = Math.min(...sides.map((side) => side.pitch));
     // A picture that is too small for its zones grows.
-    if (pitch < 4 && height < 4000) continue;
+    if (pitch < 3 && height < 4000) continue;
     const cards = sides.flatMap(({ cards }, side) => cards.map((card) => ({ ...card, side, cells: honeycomb(card, pitch), seats: new Map() })));
     return { height, pitch, sides, cards };
   }

@@ -22,6 +22,10 @@ const SHAPES = {
 };
 // More members than these jump to a new place, and do not glide.
 const GLIDING = 300;
+// Up to this many members have a thread from this peer, once they have answered it.
+const THREADS = 40;
+// In a dense picture, up to this many members in trouble keep this radius, so that you see each.
+const STRIKING = { members: 100, radius: 5.5 };
 // More faulty paths than these have their rings, but no lines.
 const FAULT_LINES = 12;
 // In milliseconds: how long the picture says that a partition has healed.
@@ -78,7 +82,7 @@ function Drawing({ plan, width, info, back }) {
   const [chosen, setChosen] = useState(null);
   const point = useRef(null);
   const isNamed = pitch >= NAMED;
-  const radius = isNamed ? Math.min(pitch * 0.27, 30) : pitch * (pitch > 14 ? 0.44 : 0.47);
+  const radius = isNamed ? Math.min(pitch * 0.27, 30) : Math.min(13, pitch * 0.45);
   const places = new Map();
   for (const card of cards) {
     for (const member of card.members) {
@@ -101,6 +105,10 @@ function Drawing({ plan, width, info, back }) {
   };
   const all = [...places.values()];
   const faulty = all.filter(({ member }) => hasFault(member));
+  const isIll = ({ member }) => ["warn", "bad"].includes(standing(member, info).kind);
+  const ill = radius < STRIKING.radius ? all.filter((place) => isIll(place) && !place.card.side) : [];
+  const striking = new Set(ill.length <= STRIKING.members ? ill : []);
+  const reached = own && all.length <= THREADS ? all.filter(({ member }) => member.status === "alive" && member.rtt != null && !member.path) : [];
   return html`
     <svg width=${width} height=${height} class=${places.size <= GLIDING ? "gliding" : ""} role="group"
       aria-label=${`The members as ${info.name} sees them. The arrow keys lead from one to the next.`}
@@ -109,24 +117,26 @@ function Drawing({ plan, width, info, back }) {
       ${own && html`<${RoundTrips} plan=${plan} home=${own.card} />`}
       <g>${cards.map((card) => html`<${Zone} key=${`${card.side} ${card.zone}`} card=${card} isOnly=${cards.every(({ zone }) => !zone)} />`)}</g>
       <g aria-hidden="true">
+        ${reached.map((place) => html`<path class="mesh-thread" d=${bow(own, place)} />`)}
         ${own && faulty.slice(0, FAULT_LINES).map((place) => html`<path class="mesh-fault" d=${bow(own, place)} />`)}
-        ${faulty.map(({ x, y }) => html`<circle class="mesh-fault ring" cx=${x} cy=${y} r=${radius * 1.2 + 1.5} />`)}
       </g>
       <g>
-        ${all.map(({ member, x, y }) => {
+        ${[...all.filter((place) => !striking.has(place)), ...striking].map((place) => {
+          const { member, x, y } = place;
           const { name, zone } = member;
           const { state, text } = standing(member, info);
           const isOwn = name === info.name;
           const label = [name, isOwn && "this peer", text, zone && `zone ${zone}`, hasFault(member) && fault(member)];
           return html`<a key=${name} href=${link("members", name)} data-member=${name} data-state=${state}
-            class=${back.has(name) ? "mesh-member back" : "mesh-member"} tabindex=${name === stop ? 0 : -1}
+            class=${`mesh-member ${back.has(name) ? "back" : ""} ${striking.has(place) ? "striking" : ""}`} tabindex=${name === stop ? 0 : -1}
             aria-label=${label.filter(Boolean).join(", ")} style=${{ transform: `translate(${x}px, ${y}px)` }}>
-            <circle r=${isNamed ? radius * 1.3 : pitch * 0.56} />
-            <path d=${SHAPES[state]} transform=${`scale(${radius})`} />
+            <circle r=${striking.has(place) ? STRIKING.radius + 2 : radius * 1.3} />
+            <path d=${SHAPES[state]} transform=${`scale(${striking.has(place) ? STRIKING.radius : radius})`} />
             ${isNamed && html`<text class=${isOwn ? "own" : ""} y=${radius * 1.2 + 12}>${shorten(name, pitch / 6.2)}</text>`}
           </a>`;
         })}
       </g>
+      <g aria-hidden="true">${faulty.map(({ x, y }) => html`<circle class="mesh-fault ring" cx=${x} cy=${y} r=${Math.max(5, radius * 1.2 + 1.5)} />`)}</g>
       ${own && html`<g class="mesh-own" aria-hidden="true" style=${{ transform: `translate(${own.x}px, ${own.y}px)` }}>
         <circle r=${Math.max(7, radius * 1.12 + 2)} /><circle class="dot" r=${Math.max(2, radius * 0.28)} />
       </g>`}
@@ -152,15 +162,15 @@ function neighbour(places, name, { key, altKey, ctrlKey, metaKey }) {
 }
 
 function Zone({ card: { x, y, width, height, zone, members, side }, isOnly }) {
-  const total = count(members.length);
+  const total = width < 84 ? "" : count(members.length);
   const name = zone || (isOnly ? "" : "no zone");
   const isSmall = width < 130;
   return html`<g class=${`mesh-zone ${side ? "beyond" : ""} ${isSmall ? "narrow" : ""}`}>
     <rect x=${x} y=${y} width=${width} height=${height} rx="8" />
-    <text class="name" x=${x + (isSmall ? 6 : 10)} y=${y + 16}>
-      <title>${name}</title>${shorten(name, (width - 18 - total.length * 6) / (isSmall ? 5.8 : 7.4))}
+    <text class="name" x=${x + (isSmall ? 6 : 10)} y=${y + (isSmall ? 13 : 17)}>
+      <title>${name}</title>${shorten(name, (width - (isSmall ? 10 : 24) - total.length * 7) / (isSmall ? 5.4 : 7.4))}
     </text>
-    <text class="total" x=${x + width - (isSmall ? 6 : 10)} y=${y + 16}>${total}</text>
+    <text class="total" x=${x + width - (isSmall ? 6 : 10)} y=${y + (isSmall ? 13 : 17)}>${total}</text>
   </g>`;
 }
 
@@ -202,7 +212,7 @@ function RoundTrips({ plan: { cards, sides }, home }) {
     if (card.side) return [];
     const [trunk, lane, homeLane] = [cards[0].x - 7, card.y - 8, home.y - 8];
     const d = `M${home.x + 10} ${home.y}V${homeLane}${lane === homeLane ? "" : `H${trunk}V${lane}`}H${card.x + 10}V${card.y}`;
-    return [{ card, d, text, x: card.x + 44, y: lane, isFlat: true }];
+    return [{ card, d, text, x: card.x + 40, y: lane, isFlat: true }];
   });
   return html`<g class="mesh-trips">
     ${lines.map(({ card, d }) => html`<path class=${card.side ? "cut" : ""} d=${d} />`)}
@@ -260,12 +270,12 @@ function Legend({ members, info, news }) {
   return html`<div class="mesh-legend">
     <span class="news" role="status">${news}</span>
     ${Object.values(STANDINGS).map(({ state, text }) => totals[state] && html`<span data-state=${state}>
-      ${sign(html`<path d=${SHAPES[state]} transform="scale(6)" />`)}${count(totals[state])} ${state === "new" ? "alive, not compared yet" : text}
+      ${sign(html`<path d=${SHAPES[state]} transform="scale(6)" />`)}${count(totals[state])} ${state === "new" ? "not compared yet" : text}
     </span>`)}
     ${faults > 0 && html`<span>${sign(html`<circle class="mesh-fault ring" r="5.5" />`)}${count(faults)} faulty ${faults === 1 ? "path" : "paths"}</span>`}
     <span class="whose">
       ${sign(html`<g class="mesh-own"><circle r="5.5" /></g>`)}
-      <span>As <bdi>${shorten(info.name, 30)}</bdi> sees it${new Set(members.map(({ zone }) => zone)).size > 1 && ", with its round trips"}</span>
+      <span>View ${new Set(members.map(({ zone }) => zone)).size > 1 && "and round trips "}of <bdi>${shorten(info.name, 24)}</bdi></span>
     </span>
   </div>`;
 }

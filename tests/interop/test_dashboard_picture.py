@@ -1,0 +1,137 @@
+"""The picture of the mesh, in a real browser; large meshes are made from a real peer's answer."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from playwright.sync_api import Page, expect
+from real.browser import send, violations
+from real.needed import only_all
+
+Members = list[dict[str, Any]]
+Show = Callable[[Members], None]
+ODD = '<b>"a/b" 100% שלום'
+
+
+@pytest.fixture
+def show(page: Page, demo: str) -> Show:
+    """Return a function that gives the page these members, of which the first is its peer."""
+    own = send(f"{demo}/v1/info", "GET")["name"]
+    real = send(f"{demo}/v1/members", "GET")["members"][0] | {"root": "aa", "path": None}
+    answer: dict[str, Members] = {"members": []}
+    page.route("**/v1/members*", lambda route: route.fulfill(json=answer))
+    page.emulate_media(reduced_motion="reduce")
+    page.goto(f"{demo}/#/mesh")
+
+    def change(members: Members) -> None:
+        answer["members"] = [real | each for each in members]
+        answer["members"][0]["name"] = own
+        page.evaluate("import('./dashboard/state/mesh.js').then((mesh) => void mesh.refresh())")
+        expect(page.locator(".mesh-member")).to_have_count(len(members))
+        dead = sum(each["status"] == "dead" for each in members)
+        expect(page.locator(".mesh-member[data-state=dead]")).to_have_count(dead)
+
+    return change
+
+
+def mesh(size: int, zones: int = 3, lost: Callable[[int], bool] = lambda _: False) -> Members:
+    """Return members on hosts of their own, in the zones by turns."""
+    return [
+        {
+            "name": f"m{n}",
+            "zone": f"z{n % zones}" if zones else None,
+            "address": f"10.9.{n // 250}.{n % 250}:7940",
+            "status": "dead" if lost(n) else "alive",
+            "rtt": 0.012,
+        }
+        for n in range(size)
+    ]
+
+
+def places(page: Page) -> dict[str, str]:
+    """Return where each member is drawn."""
+    read = "all => all.map(each => [each.dataset.member, each.style.transform])"
+    return dict(page.eval_on_selector_all(".mesh-member", read))
+
+
+@only_all
+def test_a_real_partition_and_its_healing(page: Page, demo: str) -> None:
+    """A zone that is cut off lies beyond the rift, and returns to its place."""
+    page.goto(f"{demo}/#/mesh")
+    expect(page.locator(".mesh-member")).to_have_count(12)
+    before = places(page)
+    send(f"{demo}/demo/cut/eu-west", "POST", {})
+    try:
+        expect(page.locator(".mesh-rift")).to_contain_text("Partition: 4 cut off")
+        expect(page.locator(".mesh-zone.beyond")).to_contain_text("eu-west")
+    finally:
+        send(f"{demo}/demo/heal", "POST", {})
+    expect(page.locator(".mesh-legend")).to_contain_text("Partition healed: 4 are back")
+    assert places(page) == before
+
+
+def test_a_partition_through_zones_has_two_sides(page: Page, show: Show) -> None:
+    """Each zone is drawn on both sides, and the healing is announced."""
+    show(mesh(12, lost=lambda n: n >= 6))
+    expect(page.locator(".mesh-zone.beyond")).to_have_count(3)
+    expect(page.locator(".mesh-rift")).to_contain_text("Partition: 6 cut off")
+    show(mesh(12))
+    expect(page.locator(".mesh-legend")).to_contain_text("Partition healed: 6 are back")
+    expect(page.locator(".mesh-rift")).to_have_count(0)
+
+
+@only_all
+@pytest.mark.parametrize(("size", "peers"), [(3, 1), (12, 1), (6, 3)])
+def test_one_crashed_host_is_no_partition(page: Page, show: Show, size: int, peers: int) -> None:
+    """Also if it was all of its zone, or ran several peers."""
+    members = mesh(size, lost=lambda n: n >= size - peers)
+    for port, member in enumerate(members[-peers:]):
+        member["address"] = f"10.8.0.1:{port + 1}"
+    show(members)
+    expect(page.locator(".mesh-rift")).to_have_count(0)
+
+
+@only_all
+def test_members_keep_their_places(page: Page, show: Show) -> None:
+    """Nobody moves when one member goes and two come."""
+    members = mesh(32)
+    show(members[:30])
+    before = places(page)
+    del before["m4"], members[4]
+    show(members)
+    assert before.items() <= places(page).items()
+
+
+@only_all
+def test_paths_and_facts(page: Page, show: Show) -> None:
+    """Round trips, faults and disagreement are drawn; a name is text, also in its link."""
+    members = mesh(6)
+    members[1] |= {"name": ODD, "path": "udp blocked", "path_way": "to", "root": "bb"}
+    show(members)
+    expect(page.get_by_role("img", name="Round trip to z2: 12 ms")).to_be_visible()
+    expect(page.locator("path.mesh-fault")).to_have_count(1)
+    odd = page.get_by_role("link", name=f"{ODD}, out of sync")
+    odd.hover()
+    expect(page.get_by_role("tooltip")).to_contain_text("udp blocked, only to it")
+    assert not violations(page)
+    odd.click()
+    expect(page.locator("main h1")).to_contain_text(ODD)
+
+
+@only_all
+@pytest.mark.parametrize(("zones", "width"), [(0, 1366), (30, 1366), (30, 390)])
+def test_two_thousand_members_are_one_tab_stop(
+    page: Page, show: Show, zones: int, width: int
+) -> None:
+    """Each has a place of its own, and the keyboard opens it."""
+    page.set_viewport_size({"width": width, "height": 768})
+    show(mesh(2000, zones))
+    assert len(set(places(page).values())) == 2000
+    assert page.evaluate("document.documentElement.scrollWidth") <= width
+    page.locator(".mesh-member[tabindex='0']").focus()  # fails if there are several
+    page.keyboard.press("End")
+    page.keyboard.press("ArrowLeft")
+    name = page.locator(".mesh-member:focus").get_attribute("data-member")
+    expect(page.get_by_role("tooltip").locator("strong")).to_have_text(str(name))
+    page.keyboard.press("Enter")
+    page.wait_for_url(f"**/#/members/{name}")

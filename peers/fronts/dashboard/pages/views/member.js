@@ -4,15 +4,19 @@
 
 import { html, useEffect, useState } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
-import { standing } from "../state/members.js";
-import { inOrder, pause } from "../state/mesh.js";
-import { ask, send } from "../state/requests.js";
+import { beyondPartition, standing } from "../state/members.js";
+import { inOrder } from "../state/mesh.js";
+import { ask } from "../state/requests.js";
+import { useSearch } from "../state/search.js";
 import { Age, duration, moment, Status, useClock, useMesh } from "../parts/common.js";
 import { Table } from "../parts/table.js";
 import { EventList } from "./events.js";
 import { InstanceTable } from "./instances.js";
 import { clockFault, Forget, isGone, Maintenance, releaseOf } from "./member_facts.js";
 import { Paths } from "./member_paths.js";
+
+// The most that the peer gives at once; failing instances come first.
+const MOST = 500;
 
 export function Member({ about: name }) {
   const { info, members } = useMesh();
@@ -25,7 +29,7 @@ export function Member({ about: name }) {
 
 function Known({ member, info, members }) {
   const { name } = member;
-  const page = useInstances(name);
+  const { found: page, error } = useSearch("v1/instances", { member: name, limit: MOST });
   const isOwn = name === info.name;
   const { kind, text } = standing(member, info);
   return html`
@@ -37,10 +41,10 @@ function Known({ member, info, members }) {
         ${isOwn && html`<${Maintenance} info=${info} />`} ${isGone(member) && html`<${Forget} member=${member} />`}
       </div>
     </div>
-    <${Verdict} findings=${findings(member, info, page)} />
+    <${Verdict} findings=${findings(member, info, members, page)} />
     <div class="member-columns">
       <div>
-        ${(!isGone(member) || page?.found > 0) && html`<${Instances} name=${name} page=${page} />`}
+        ${(!isGone(member) || page?.found > 0) && html`<${Instances} name=${name} page=${page} error=${error} />`}
         ${isGone(member) && page && html`<${Ended} member=${member} shown=${page.found} />`}
         ${page?.found > 0 && html`<${Checks} member=${member} page=${page} />`}
         <${LatestEvents} name=${name} />
@@ -67,41 +71,6 @@ function Unknown({ name, members }) {
   `;
 }
 
-// The most that the peer gives at once; failing instances come first.
-const MOST = 500;
-// A member with many instances is loaded less often.
-const BYTES_A_SECOND = 100_000;
-const WAIT = 25;
-
-/** Follow the instances of a member; return `{found, instances}`, `{error}`, or null at first. */
-function useInstances(member) {
-  const [page, setPage] = useState(null);
-  useEffect(() => {
-    const ended = new AbortController();
-    const { signal } = ended;
-    (async () => {
-      let poll = {};
-      while (!signal.aborted) {
-        try {
-          const query = new URLSearchParams({ member, namespace: "*", limit: MOST, ...poll });
-          const response = await send("GET", `v1/instances?${query}`, { signal, waits: WAIT * 1000 });
-          const text = await response.text();
-          setPage(JSON.parse(text));
-          poll = { wait: WAIT, index: response.headers.get("X-Gossamer-Index") };
-          await pause(Math.max(300, (text.length / BYTES_A_SECOND) * 1000));
-        } catch (error) {
-          if (signal.aborted) return;
-          setPage((before) => (before?.instances ? before : { error: error.message }));
-          poll = {};
-          await pause(2000);
-        }
-      }
-    })();
-    return () => ended.abort();
-  }, [member]);
-  return page;
-}
-
 // The verdict
 
 const KINDS = ["bad", "warn", "off", "good"];
@@ -111,22 +80,26 @@ function counted(count, noun) {
 }
 
 /** Return all that is to say about a member as pairs of a colour and a sentence, the worst first. */
-function findings(member, info, page) {
+function findings(member, info, members, page) {
   const { status, since, maintenance, conflict } = member;
   const when = since ? ` since ${moment(since)}` : "";
   const isOwn = member.name === info.name;
+  const cutOff = status === "dead" ? beyondPartition(members, info) : [];
+  const cause = cutOff.includes(member)
+    ? `, together with ${counted(cutOff.length - 1, "other member")}: this looks like a partition, so it may still be running`
+    : ": it has stopped, or the network to it is cut";
   const found = [
-    status === "dead" && ["bad", `It is unreachable${when}: it has stopped, or the network to it is cut.`],
-    status === "suspect" && ["warn", `It is suspect${when}: it does not answer, and may soon be declared dead.`],
+    status === "dead" && ["bad", `It has been unreachable${when}${cause}.`],
+    status === "suspect" && ["warn", `It has been suspect${when}: it does not answer, and may soon be declared dead.`],
     status === "left" && ["off", `It left the mesh${since ? ` at ${moment(since)}` : ""}.`],
     conflict && ["bad", `Another process, at ${conflict}, wants its name. Give each peer a name of its own.`],
     maintenance && [
       "off",
-      html`It is in maintenance since ${moment(maintenance.since)}, set by ${maintenance.by}${maintenance.reason && html`: <bdi>${maintenance.reason}</bdi>`}.
+      html`It has been in maintenance since ${moment(maintenance.since)}, set by ${maintenance.by}${maintenance.reason && html`: <bdi>${maintenance.reason}</bdi>`}.
       ${" "}Lookups return none of its instances.
-      ${!isOwn && html` To end this, run <code>gossamer maintenance off</code> on its host.`}`,
+      ${!isOwn && !isGone(member) && html` To end this, run <code>gossamer maintenance off</code> on its host.`}`,
     ],
-    ...(page?.instances ? ofInstances(member, page) : []),
+    ...(page ? ofInstances(member, page) : []),
     standing(member, info).state === "behind" && ["warn", "It was out of sync with this peer when they last compared. After a change, this is normal for some seconds."],
     !isGone(member) && member.path && ["warn", `The path between it and this peer has a fault: ${member.path}.`],
     !isGone(member) && clockFault(member) && ["warn", `Its clock is ${clockFault(member)}.`],
@@ -137,7 +110,7 @@ function findings(member, info, page) {
 }
 
 function wellSaid(page) {
-  if (!page?.instances) return "It is alive.";
+  if (!page) return "It is alive.";
   if (!page.found) return "It is alive, and has no instances.";
   return page.found === 1 ? "It is alive, and its instance is UP." : `It is alive, and all its ${counted(page.found, "instance")} are UP.`;
 }
@@ -177,12 +150,12 @@ function Card({ title, beside, children }) {
   </section>`;
 }
 
-function Instances({ name, page }) {
+function Instances({ name, page, error }) {
   const all = page?.found > MOST ? `These are the worst ${MOST}; see all ${page.found.toLocaleString("en")}` : "Search them";
   return html`<${Card} title="Instances" beside=${page?.found > 0 && html`<a href=${link("instances", "", { member: name })}>${all}</a>`}>
     ${page?.found > 0
       ? html`<${InstanceTable} instances=${page.instances} hide=${["member", "zone", "weight"]} size=${20} />`
-      : html`<p class="empty">${page ? (page.error ?? "No instance is registered at this member.") : "Loading …"}</p>`}
+      : html`<p class="empty">${error ?? (page ? "No instance is registered at this member." : "Loading …")}</p>`}
   <//>`;
 }
 

@@ -44,7 +44,7 @@ function OnePath({ member, info, others }) {
       ${usual !== null && html`<dt>Rest of its zone</dt><dd>${milliseconds(usual)} (median)</dd>`}
     </dl>
     ${remedy && html`<p>${remedy}</p>`}
-    <p class="quiet small">Its own dashboard has its paths to other members.</p>
+    ${!isGone(member) && html`<p class="quiet small">Its own dashboard has its paths to other members.</p>`}
   `;
 }
 

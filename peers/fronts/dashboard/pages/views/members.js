@@ -77,7 +77,7 @@ export function Members() {
     { name: "Instances", main: true, number: true, sortBy: ({ member }) => member.instances, cell: ({ member }) => member.instances.toLocaleString("en") },
     { name: "Round trip", number: true, rare: true, sortBy: roundTrip, cell: (row) => milliseconds(roundTrip(row)) },
     {
-      name: "Alive or gone for",
+      name: "Status for",
       key: "age",
       number: true,
       sortBy: ({ member }) => member.since && -Date.parse(member.since),

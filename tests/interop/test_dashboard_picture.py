@@ -16,16 +16,18 @@ ODD = '<b>"a/b" 100% שלום'
 @pytest.fixture
 def show(page: Page, demo: str) -> Show:
     """Return a function that gives the page these members, of which the first is its peer."""
-    own = send(f"{demo}/v1/info", "GET")["name"]
-    real = send(f"{demo}/v1/members", "GET")["members"][0] | {"root": "aa", "path": None}
-    answer: dict[str, Members] = {"members": []}
-    page.route("**/v1/members*", lambda route: route.fulfill(json=answer))
+    answer = send(f"{demo}/v1/overview", "GET")
+    info, rows = answer["info"], answer["members"]
+    info["reasons"] = []
+    real = rows["changed"][0] | {"root": info["root"], "in_sync": True, "path": None}
+    rows["changed"] = []
+    page.route("**/v1/overview*", lambda route: route.fulfill(json=answer))
     page.emulate_media(reduced_motion="reduce")
     page.goto(f"{demo}/#/mesh")
 
     def change(members: Members) -> None:
-        answer["members"] = [real | each for each in members]
-        answer["members"][0]["name"] = own
+        rows["changed"] = [real | each for each in members]
+        rows["changed"][0]["name"] = info["name"]
         page.evaluate("import('./dashboard/state/mesh.js').then((mesh) => void mesh.refresh())")
         expect(page.locator(".mesh-member")).to_have_count(len(members))
         dead = sum(each["status"] == "dead" for each in members)
@@ -107,6 +109,7 @@ def test_paths_and_facts(page: Page, show: Show) -> None:
     """Round trips, faults and disagreement are drawn; a name is text, also in its link."""
     members = mesh(6)
     members[1] |= {"name": ODD, "path": "udp blocked", "path_way": "to", "root": "bb"}
+    members[1]["in_sync"] = False
     show(members)
     expect(page.get_by_role("img", name="Round trip to z2: 12 ms")).to_be_visible()
     expect(page.locator("path.mesh-fault")).to_have_count(1)
@@ -115,7 +118,7 @@ def test_paths_and_facts(page: Page, show: Show) -> None:
     expect(page.get_by_role("tooltip")).to_contain_text("udp blocked, only to it")
     assert not violations(page)
     odd.click()
-    expect(page.locator("main h1")).to_contain_text(ODD)
+    assert page.evaluate("decodeURIComponent(location.hash)") == f"#/members/{ODD}"
 
 
 @only_all

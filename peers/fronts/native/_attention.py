@@ -36,8 +36,8 @@ _MANY = 4
 """From this number on, services that fail in the same way are one problem."""
 _TOGETHER = 60.0
 """Members that die within so many seconds of each other are one problem."""
-_SHARE = 0.2
-"""If this share of the members is lost together, that is a partition."""
+_ENOUGH = ((2, 0.4), (3, 0.2), (10, 0.02))
+"""A partition takes a whole zone, or this many hosts and this share of the members."""
 _CLOCK_TOLERATED = 5.0
 _REMEMBERED = 10_000
 _NUMBERS = re.compile(r"[0-9]+")
@@ -251,13 +251,16 @@ def _is_partition(
     hosts = {each.address[0] for each in lost}
     # Peers that share this peer's host, as in a test, count as hosts of their own.
     is_here = any(each.name == info.name and each.address[0] in hosts for each in members)
-    if len(lost if is_here else hosts) < 2:
+    count = len(lost if is_here else hosts)
+    if count < 2:
         return False
     zones = {each.zone for each in members if each.status == "alive"}
+    silent_zones = [each.zone for each in lost if each.zone not in zones]
+    share = len(lost) / sum(each.status != "left" for each in members)
     return (
         any(each.code in _OF_PARTITION for each in info.reasons)
-        or len(lost) >= _SHARE * sum(each.status != "left" for each in members)
-        or sum(each.zone not in zones for each in lost) > 1
+        or len(set(silent_zones)) < len(silent_zones)
+        or any(count >= number and share >= least for number, least in _ENOUGH)
     )
 
 

@@ -44,7 +44,11 @@ const ENOUGH = [
   [10, 0.02],
 ];
 
-/** Return the members on the other side of a partition; none if there is no partition. */
+/**
+ * Return the members on the other side of a partition; none if there is no partition.
+ *
+ * The verdict has the same rule (`_is_partition` in native/_attention.py).
+ */
 export function beyondPartition(members, info) {
   const present = members.filter(({ status }) => status !== "left");
   const lost = present.filter(({ status }) => status !== "alive");

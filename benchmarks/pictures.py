@@ -3,8 +3,8 @@
     python benchmarks/pictures.py                 # writes them into docs/ (two minutes)
     python benchmarks/pictures.py --all FOLDER    # every view, into FOLDER (ten minutes)
 
-It starts `gossamer demo --web`, and uses the demo's buttons in a real browser. It needs the
-packages `playwright` and `pillow`, and `chromium` on the PATH (or `playwright install chromium`).
+It starts `gossamer demo --web`, and looks at it in a real browser. It needs the
+package `playwright`, and `chromium` on the PATH (or `playwright install chromium`).
 
 `--all` takes each view in light and dark, on a desktop and a phone: with 3 services, with 500
 services and 10,000 instances, and in a partition. FOLDER/index.html shows them side by side, and
@@ -12,7 +12,6 @@ with `--consul PROGRAM` also Consul's UI with the same instances.
 """
 
 import argparse
-import io
 import json
 import shutil
 import socket
@@ -26,7 +25,6 @@ from pathlib import Path
 from typing import Any, Literal
 from urllib.request import Request, urlopen
 
-from PIL import Image
 from playwright.sync_api import Browser, ViewportSize, sync_playwright
 
 Theme = Literal["light", "dark"]
@@ -143,11 +141,7 @@ def take(
                 page.wait_for_timeout(500)
                 if not loading:
                     break
-            picture = Image.open(io.BytesIO(page.screenshot(animations="disabled")))
-            # With a palette, the file has a third of the size.
-            picture.convert("RGB").quantize(
-                method=Image.Quantize.MAXCOVERAGE, dither=Image.Dither.NONE
-            ).save(file, optimize=True)
+            page.screenshot(path=file, animations="disabled")
             sys.stdout.write(f"{file}\n")
 
 

@@ -90,7 +90,7 @@ class Program:
             id=self.id,
             port=self.port,
             namespace=self.namespace,
-            tags=[*tags, "canary"] if self.is_canary else tags,
+            tags=["canary", *tags] if self.is_canary else tags,
             metadata={"version": f"{major}.{minor}.0", "team": self.team},
             status="STARTING" if is_starting else "UP",
             check=_cannot_connect if self.is_failing else None,
@@ -146,7 +146,7 @@ def programs_of(hosts: dict[str, str], services: int, instances: int | None) -> 
 def rules_of(programs: list[Program]) -> dict[str, str]:
     """Return the keys with the traffic rules for the canaries."""
     return {
-        f"gossamer/traffic/{each.service}": 'canary = "canary 5%"'
+        f"gossamer/traffic/{each.service}": 'canary = "v2 5%"'
         for each in programs
         if each.is_canary
     }

@@ -8,7 +8,6 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlsplit
 
 import pytest
 from manual import manual_page
@@ -182,30 +181,6 @@ def instance(demo: str) -> dict[str, Any]:
     """Return one instance, or an empty dictionary if it has ended."""
     found = send(f"{demo}/v1/services/orders?all", "GET")["instances"]
     return next((each for each in found if each["id"] == "orders-aarhus"), {})
-
-
-@only_all
-def test_a_partition_is_seen_as_two_digests_on_both_sides(
-    browser: Browser, page: Page, demo: str
-) -> None:
-    """During a partition, both sides show two digests and the lost members; then one again."""
-    page.goto(demo)
-    network = page.get_by_label("Demonstration")
-    groups = page.locator("section", has=page.get_by_role("heading", name="Members")).locator(
-        ".root-mark"
-    )
-    expect(groups).to_have_count(1)
-    network.get_by_role("button", name="Partition the network").click()
-    expect(groups).to_have_count(2)
-    expect(page.locator("main")).to_contain_text("4 do not answer any more")
-    across = str(network.get_by_role("link", name="hull").get_attribute("href"))
-    assert urlsplit(across).port != urlsplit(demo).port
-    other = browser.new_page()
-    other.goto(across)
-    expect(other.locator("main")).to_contain_text("4 do not answer any more")
-    other.close()
-    network.get_by_role("button", name="Heal the network").click()
-    expect(groups).to_have_count(1)
 
 
 def test_text_from_the_mesh_stays_text(page: Page, demo: str) -> None:

@@ -43,14 +43,17 @@ def test_a_deploy_can_be_watched(page: Page, demo: str) -> None:
 
 @only_all
 def test_a_zone_is_cut_and_healed_from_the_other_side(page: Page, demo: str) -> None:
-    """The peer loses exactly the chosen zone, whose own dashboard has the buttons too."""
+    """The peer loses exactly the chosen zone; both sides show the partition, and its end."""
     page.goto(demo)
     page.get_by_label("Zone to cut").select_option("eu-west")
     page.get_by_role("button", name="Cut zone").click()
     eventually(lambda: dead(demo) == {"dover", "hull", "jersey", "leith"}, LIMIT / 1000)
+    expect(page.locator("main")).to_contain_text("Partition: 4 members")
     page.get_by_role("link", name="See it from the other side").click()
     expect(page.get_by_role("banner")).to_contain_text("dover")
+    expect(page.locator("main")).to_contain_text("Partition: 8 members")
     page.get_by_role("button", name="Heal network").click()
+    expect(page.locator("main")).not_to_contain_text("Partition: 8 members")
     eventually(lambda: not dead(demo), LIMIT / 1000)
 
 

@@ -2,4 +2,5 @@
 
 from ._attach_stream import FollowMount as FollowMount
 from ._mount import NativeMount as NativeMount
+from ._service_page import ServicePageMount as ServicePageMount
 from ._shared import NativeLimits as NativeLimits

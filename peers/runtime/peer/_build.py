@@ -31,7 +31,12 @@ from gossamer.peers.runtime.network import (
     refuse_loopback,
 )
 from gossamer.peers.runtime.settings import PeerConfig, parse_bind, ports_to_try
-from gossamer.peers.state.history import ConvergenceHistory, EventLog, HistoryRecorder
+from gossamer.peers.state.history import (
+    ConvergenceHistory,
+    EventLog,
+    HistoryRecorder,
+    ServiceCounts,
+)
 from gossamer.peers.state.records import KEYS_RECORD
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.wiring import LazyStore, wire_stores
@@ -161,6 +166,8 @@ async def build_peer(
             history, mesh=mesh, registry=registry, describe=partial(describe_event, config.name)
         )
         course = ConvergenceHistory(gossip, registry, trio.current_time())
+        counts = ServiceCounts()
+        registry.follow_counts(counts.note)
         # Followers receive events in this order: the stores that users read, then the log, so that
         # the lines of the other followers about an event stand below the event.
         followers: list[Follower] = [registry, kv, event_log(gossip), historian, course]
@@ -222,6 +229,7 @@ async def build_peer(
             rules=rules,
             history=history,
             course=course,
+            counts=counts,
             restored=restored,
             keys=keys,
         )

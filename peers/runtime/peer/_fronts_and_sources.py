@@ -39,7 +39,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
     from gossamer.peers.fronts.dashboard import DashboardMount
     from gossamer.peers.fronts.eureka.server import BesideEureka, EurekaMount
     from gossamer.peers.fronts.kv import KeyValueMount, NoLocks
-    from gossamer.peers.fronts.native import FollowMount, NativeMount
+    from gossamer.peers.fronts.native import FollowMount, NativeMount, ServicePageMount
     from gossamer.peers.fronts.prometheus import PrometheusMount
     from gossamer.peers.fronts.xds import XdsMount
     from gossamer.peers.runtime.access import Authenticator
@@ -55,6 +55,15 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
             lambda service, changed: peer._registry.subscribe(service or None, changed),
             lambda prefix, changed: peer.kv._store.subscribe(prefix, changed),  # noqa: PLW0108 - lazy
             lambda: not peer.config.join and peer._life.uptime < peer.config.bootstrap_wait,
+        ),
+        ServicePageMount(
+            peer._count_history,
+            {
+                "dns_domain": peer.config.dns_domain.lower().removesuffix("."),
+                "tls": peer.config.http_cert is not None,
+                "tokens": peer.config.http_token_file is not None,
+                "client_certificates": peer.config.http_client_ca is not None,
+            },
         ),
         NoLocks(),
         EurekaMount(),

@@ -21,7 +21,7 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import Condition, Front, Source
 from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
-from gossamer.peers.state.history import ConvergenceHistory, EventLog
+from gossamer.peers.state.history import ConvergenceHistory, CountPoint, EventLog, ServiceCounts
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.wiring import LazyStore
 from gossamer.peers.system.process import when_forked
@@ -110,6 +110,7 @@ class Peer(Lookups, Actions):
         rules: TrafficRules,
         history: EventLog,
         course: ConvergenceHistory,
+        counts: ServiceCounts,
         restored: RestoredMesh | None = None,
         keys: Keys | None = None,
     ) -> None:
@@ -121,6 +122,7 @@ class Peer(Lookups, Actions):
         self._seeds = seeds
         self._keys = keys
         self._course = course
+        self._counts = counts
         self._kv = kv
         self._restored = restored
         self._fronts = fronts
@@ -209,6 +211,14 @@ class Peer(Lookups, Actions):
 
     def convergence(self) -> tuple[Sample, ...]:
         return self._course.samples
+
+    def _count_history(self, service: str) -> tuple[float, list[CountPoint]]:
+        """Return the present time and the counts of a service, with times in Unix seconds."""
+        now = trio.current_time()
+        # Rounded, so that a point has the same time in each answer.
+        ahead = round(self._gossip.clock.wall(now) / 1000 - now, 1)
+        points = self._counts.points(service, now)
+        return now + ahead, [(each[0] + ahead, *each[1:]) for each in points]
 
     def metrics(self) -> Iterator[Metric]:
         yield identity(self.config, self.name)

@@ -7,3 +7,7 @@ from ._event_log import (
     Reader as Reader,
 )
 from ._recorder import HistoryRecorder as HistoryRecorder
+from ._service_counts import (
+    CountPoint as CountPoint,
+    ServiceCounts as ServiceCounts,
+)

@@ -47,6 +47,10 @@ class Listing:
         """Remove an instance; it must be in the list."""
         del self._instances[bisect_left(self._instances, _rank(instance), key=_rank)]
 
+    def unverified(self) -> int:
+        """Return the number of unverified instances."""
+        return len(self._instances) - bisect_left(self._instances, True, key=_is_unverified)
+
     def freeze(self) -> tuple[Instance, ...]:
         """Return the instances as they are now."""
         return tuple(self._instances)
@@ -343,6 +347,14 @@ class LookupIndex:
                         self.replaced.setdefault((name, key), before.get(key))
             self.instances += len(service.shown) - instances
             self.unverified += service.unverified - unverified
+
+    def counts(self, name: str) -> tuple[int, int, int]:
+        """Return how many instances of a service are `UP`, unverified of these, and there."""
+        service = self._services.get(name)
+        if service is None:
+            return 0, 0, 0
+        unverified = service.up.unverified() if service.unverified else 0
+        return len(service.shown) - service.hidden, unverified, len(service.shown)
 
     def emptied(self) -> list[str]:
         """Return the latest services that have lost their last instance."""

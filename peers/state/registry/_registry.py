@@ -207,6 +207,10 @@ class Registry:
         """
         return self._inside.subscriptions.open(service, changed)
 
+    def follow_counts(self, note: Callable[[str, tuple[int, int, int], float], object]) -> None:
+        """Call `note` with each service that has changed, its `LookupIndex.counts` and the time."""
+        self._inside.counted = note
+
     # Actions
 
     def register(

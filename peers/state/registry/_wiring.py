@@ -133,6 +133,7 @@ class RegistryObjects:
         )  # fmt: skip
         self.home = DefaultAddress(default_address, self.own)
         self.subscriptions = Subscriptions(view.services, quarantine)
+        self.counted: Callable[[str, tuple[int, int, int], float], object] | None = None
         self.counting: tuple[HasCounters, ...] = (
             self.own, self.actions, self.reconciler, view, self.recovery, self.losses,
             self.acceptances, self.maintenances, self.subscriptions, tombstones.noops,
@@ -150,6 +151,9 @@ class RegistryObjects:
     def notify(self, services: list[str], now: float) -> None:
         """Notify the subscribers of these services, and the history."""
         self.losses.changed()
+        if self.counted is not None:
+            for name in services:
+                self.counted(name, self.view.services.counts(name), now)
         self.subscriptions.notify(services)
         self.quarantine.attempt("history", self.changes.notify, now)
 

@@ -68,8 +68,9 @@ _CONSTANT = re.compile(
     | consul\ GET\ /
     | consul\ \w+\ /v1/(config|discovery-chain|operator|snapshot|agent/monitor).*
     | consul\ \w+\ /v1/(\w+/)?(connect|ingress)/.*
-    | .*/(peerreplication/.*|datacenters|coordinate/nodes|openapi.json|convergence)
+    | .*/(peerreplication/.*|datacenters|coordinate/nodes|openapi.json|convergence|interfaces)
     | nacos\ GET\ .*/(namespaces|namespace/list)  # no markers; see test_catalog_routes.py
+    | http\ GET\ /v1/(summary|counts)/.*  # no markers; see test_service_page.py
     | nacos\ HealthCheckRequest | .*(:listeners|\ Listener)
     """,
     re.VERBOSE,

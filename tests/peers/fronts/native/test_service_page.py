@@ -29,7 +29,7 @@ async def get(site: GuardedPeer, target: str) -> Any:
 async def test_the_numbers_follow_a_service(site: GuardedPeer, autojump_clock: MockClock) -> None:
     """By zone and over time; instances without a port count, and a kept answer is renewed."""
     site.peer.register("shop", id="a", port=1, zone="z1")
-    site.peer.register("shop", id="b", port=None, zone="z2")
+    site.peer.register("shop", id="b", port="none", zone="z2")
     assert (await get(site, "/v1/summary/shop"))["zones"][1]["statuses"] == {"UP": 1}
     await trio.sleep(20)
     site.peer.report("shop", "b", "DOWN")

@@ -1,107 +1,160 @@
 // The page of one service.
+//
+// It loads numbers and one page of instances, so it costs the same for 5 instances and for 5,000.
 
-import { html, useEffect, useMemo, useState } from "../vendor/htm-preact.js";
-import { pathOf, send } from "../state/requests.js";
-import { inOrder, mesh, pause } from "../state/mesh.js";
-import { Reasons } from "../parts/common.js";
-import { addressOf, InstanceTable, pairs } from "./instances.js";
+import { html, useMemo } from "../vendor/htm-preact.js";
+import { link, useQuery } from "../state/address.js";
+import { inOrder } from "../state/mesh.js";
+import { usePolled } from "../state/polled.js";
+import { pathOf } from "../state/requests.js";
+import { searchOf, useSearch } from "../state/search.js";
+import { TimeChart } from "../parts/chart.js";
+import { moment, Reasons, Status, StatusBar } from "../parts/common.js";
+import { Choice, Filters, Search } from "../parts/filters.js";
+import { Calls } from "./calls.js";
+import { EventList } from "./events.js";
+import { InstanceTable, SORTS } from "./instances.js";
 import { Traffic } from "./traffic.js";
 
-// A large service is loaded less often, so that no page loads more than this from its peer.
-const BYTES_A_SECOND = 250_000;
-const WAIT = 25;
-
-/** Follow one service; return its last state. */
-function useService(name) {
-  const [found, setFound] = useState(null);
-  useEffect(() => {
-    const ended = new AbortController();
-    const { signal } = ended;
-    (async () => {
-      let index;
-      let hasEnded = false;
-      while (!signal.aborted) {
-        if (hasEnded && !mesh.services.some((each) => each.name === name)) {
-          await pause(500); // until it is listed again, there is nothing to load
-          continue;
-        }
-        try {
-          const query = index === undefined ? "?all&portless" : `?all&portless&wait=${WAIT}&index=${index}`;
-          const response = await send("GET", pathOf("services", name) + query, { signal, waits: WAIT * 1000 });
-          const text = await response.text();
-          const next = response.headers.get("X-Gossamer-Index");
-          if (next !== index) setFound(read(text));
-          index = next;
-          hasEnded = false;
-          await pause(Math.max(300, (text.length / BYTES_A_SECOND) * 1000));
-        } catch (error) {
-          if (signal.aborted) return;
-          hasEnded = error.status === 404;
-          if (hasEnded) setFound({ service: name, instances: [], reasons: [] });
-          index = undefined;
-          await pause(2000);
-        }
-      }
-    })();
-    return () => ended.abort();
-  }, [name]);
-  return found;
-}
-
-function read(text) {
-  const found = JSON.parse(text);
-  found.instances.sort((one, other) => inOrder(one.id, other.id));
-  return found;
-}
+// Few, so that what comes below the instances stays near.
+const ROWS = 20;
+// In milliseconds.  Numbers are polled, because a browser opens only six connections to a peer.
+const NUMBERS = 2000;
+const STEP = 10_000;
+const HOUR = 3_600_000;
 
 export function Service({ about: name }) {
-  const found = useService(name);
-  const [filter, setFilter] = useState({ text: "", status: "", zone: "" });
-  const instances = found?.instances ?? [];
-  const choices = useMemo(
-    () => ({
-      status: [...new Set(instances.map((each) => each.status))].sort(),
-      zone: [...new Set(instances.map((each) => each.zone ?? ""))].filter(Boolean).sort(),
-    }),
-    [instances],
-  );
-  const rows = useMemo(() => instances.filter((each) => fits(each, filter)), [instances, filter]);
-  if (!found) return html`<p class="quiet">Loading …</p>`;
-  const set = (field) => (event) => setFilter({ ...filter, [field]: event.target.value });
-  const choice = (field, label) =>
-    html`<label
-      >${label}
-      <select value=${filter[field]} onChange=${set(field)}>
-        <option value="">all</option>
-        ${choices[field].map((each) => html`<option>${each}</option>`)}
-      </select>
-    </label>`;
+  const [query] = useQuery();
+  const page = Math.min(Math.max(parseInt(query.page) || 1, 1), 1e6);
+  const search = useSearch("v1/instances", { ...searchOf(query, SORTS), service: name, within: "", limit: ROWS, offset: (page - 1) * ROWS });
+  const summary = usePolled(pathOf("summary", name), NUMBERS, search.found);
+  const history = usePolled(pathOf("counts", name), STEP, JSON.stringify(summary?.zones));
+  const total = summary?.zones && sum(summary.zones);
+  const isThere = total?.instances > 0;
+  const title = html`<div class="title">
+    <a href=${link("services")}>Services</a><span class="quiet" aria-hidden="true">›</span>
+    <h1><bdi>${name}</bdi></h1>
+    ${isThere && html`<${Health} ...${total} />`}
+  </div>`;
+  if (summary?.error) return html`${title}<p class="notice">${summary.error}</p>`;
+  if (!summary || (!isThere && !history)) return html`${title}<p class="quiet">Loading …</p>`;
+  const hasHistory = isThere || history.points?.length > 0;
   return html`
-    <p class="small"><a href="#/services">All services</a></p>
-    <h1>${name}</h1>
-    <${Reasons} reasons=${found.reasons} title="This may be out of date or incomplete:" />
-    <${Traffic} service=${name} />
-    <section class="card">
-      <div class="filters">
-        <label
-          >Search in ids, addresses, tags and metadata
-          <input type="search" value=${filter.text} onInput=${set("text")} />
-        </label>
-        ${choice("status", "Status")} ${choices.zone.length > 0 && choice("zone", "Zone")}
-        <p class="quiet small" role="status">
-          ${rows.length.toLocaleString("en")} of ${instances.length.toLocaleString("en")} instances
-        </p>
-      </div>
-      ${instances.length === 0
-        ? html`<p>No instance of this service is registered.</p>`
-        : html`<${InstanceTable} caption=${`Instances of ${name}`} instances=${rows} hide=${["service"]} />`}
-    </section>
+    ${title}
+    <${Reasons} reasons=${summary.reasons} title="This may be out of date or incomplete:" />
+    ${!isThere && html`<${Absent} name=${name} meant=${summary.meant} last=${history.points?.at(-1)} />`}
+    <div class="service-cards">
+      ${isThere && html`<${Zones} name=${name} zones=${summary.zones} />`}
+      ${hasHistory && html`<${LastHour} history=${history} />`}
+      <${Traffic} service=${name} />
+    </div>
+    ${isThere && html`<${Instances} name=${name} search=${search} zones=${summary.zones} total=${total} />`}
+    <div class="service-cards">
+      <section class="card calls" aria-labelledby="calls-title">
+        <h2 id="calls-title">How to call it</h2>
+        <${Calls} service=${name} scheme=${summary.scheme} />
+      </section>
+      <section class="card service-events" aria-labelledby="events-title">
+        <header>
+          <h2 id="events-title">Events</h2>
+          <a class="small" href=${link("events", "", { service: name })}>All its events</a>
+        </header>
+        <${EventList} service=${name} most=${8} />
+      </section>
+    </div>
   `;
 }
 
-function fits(instance, { text, status, zone }) {
-  if ((status && instance.status !== status) || (zone && instance.zone !== zone)) return false;
-  if (!text.trim()) return true;
-  const words = [instance.id, addressOf(instance), instance.owner, ...instance.tags, ...pairs(instance.metadata)];
-  return words.join("\n").toLowerCase().includes(text.trim().toLowerCase());
+/** Return the numbers of some zones together, as a list of services has them. */
+function sum(zones) {
+  const statuses = Object.create(null);
+  for (const [status, count] of zones.flatMap((zone) => Object.entries(zone.statuses))) statuses[status] = (statuses[status] ?? 0) + count;
+  const add = (numbers) => numbers.reduce((one, other) => one + other, 0);
+  return { statuses, up: statuses.UP ?? 0, instances: add(Object.values(statuses)), unverified: add(zones.map((zone) => zone.unverified)) };
+}
+
+function number(value) {
+  return value.toLocaleString("en");
+}
+
+function Health({ up, instances, unverified }) {
+  const kind = up === 0 ? "bad" : up < instances || unverified ? "warn" : "good";
+  return html`<${Status} kind=${kind} value=${`${number(up)} of ${number(instances)} UP${unverified ? `, ${number(unverified)} unverified` : ""}`} />`;
+}
+
+function Absent({ name, meant, last }) {
+  return html`<div class=${`notice ${last ? "bad" : ""}`}>
+    <strong>No instance of this service is registered.</strong>${" "}
+    ${last && !last.instances ? `The last one ended at ${moment(last.at)}.` : "This peer has seen none in the last hour."}${" "}
+    ${meant
+      ? html`Did you mean <a href=${link("services", meant)}>${meant}</a>?`
+      : !last && html`<a href=${link("services", "", { q: name.split("/").at(-1) })}>Search all namespaces for this name.</a>`}
+  </div>`;
+}
+
+function Zones({ name, zones }) {
+  const rows = zones.map((each) => ({ zone: each.zone, ...sum([each]) }));
+  const share = ({ up, unverified, instances }) => (up - unverified) / instances;
+  // Where not all zones are in sight, the worst come first.
+  rows.sort((one, other) => (rows.length > 5 && share(one) - share(other)) || inOrder(one.zone ?? "", other.zone ?? ""));
+  return html`<section class="card" aria-labelledby="zones-title">
+    <h2 id="zones-title">Instances by zone</h2>
+    <ul class="service-zones" tabindex=${rows.length > 5 ? 0 : null}>
+      ${rows.map(
+        (row) => html`<li key=${row.zone}>
+          ${row.zone ? html`<a href=${link("services", name, { zone: row.zone })}>${row.zone}</a>` : html`<span class="quiet">no zone</span>`}
+          <${Health} ...${row} />
+          <${StatusBar} service=${row} />
+        </li>`,
+      )}
+    </ul>
+  </section>`;
+}
+
+function LastHour({ history }) {
+  const { times, series } = useMemo(() => linesOf(history), [history]);
+  return html`<section class="card last-hour" aria-labelledby="hour-title">
+    <h2 id="hour-title">In the last hour</h2>
+    <${TimeChart} label="Instances" counts times=${times} series=${series} height=${150} empty=${history?.error ?? "Loading …"} />
+  </section>`;
+}
+
+/** The peer sends only changes; a value every ten seconds between them gives the pointer something to read. */
+function linesOf(history) {
+  const points = history?.points ?? [];
+  const now = Date.parse(history?.now);
+  const values = new Map();
+  points.forEach((point, place) => {
+    const from = Math.max(Date.parse(point.at), now - HOUR);
+    const until = place + 1 < points.length ? Date.parse(points[place + 1].at) : now;
+    values.set(from, point);
+    for (let at = from - (from % STEP) + STEP; at < until; at += STEP) values.set(at, point);
+    if (place + 1 === points.length && now > from) values.set(now, point);
+  });
+  const line = (name, field, look) => ({ name, values: [...values.values()].map((point) => point[field]), ...look });
+  const series = [
+    line("UP", "up", { colour: "--good", filled: true }),
+    points.some((point) => point.unverified) && line("UP, unverified", "unverified", { colour: "--warn", filled: true }),
+    line("registered", "instances", { colour: "--off", dashed: true }),
+  ];
+  return { times: [...values.keys()], series: series.filter(Boolean) };
+}
+
+function Instances({ name, search: { found, asked, error, isBusy }, zones, total }) {
+  const statuses = [...Object.keys(total.statuses).sort(), ...(total.unverified ? ["unverified"] : [])];
+  return html`<section class="card" aria-labelledby="instances-title" aria-busy=${String(isBusy)}>
+    <h2 id="instances-title" class="unseen">Instances</h2>
+    <${Filters}>
+      <${Search} label="Search in ids, addresses, tags and metadata" />
+      <${Choice} name="status" label="Status" options=${statuses} />
+      <${Choice} name="zone" label="Zone" options=${zones.map(({ zone }) => zone).filter(Boolean).sort(inOrder)} />
+      <p class="quiet small" role="status">${found && `${number(found.found)} of ${number(Math.max(found.found, total.instances))} instances`}</p>
+    <//>
+    ${error
+      ? html`<p class="notice">${error}</p>`
+      : found?.found
+        ? html`<${InstanceTable} caption=${`Instances of ${name}`} instances=${found.instances} total=${found.found}
+            size=${ROWS} words=${asked.q ?? ""} hide=${["service"]} />`
+        : html`<p class="empty">${found ? "No instance matches." : "Loading …"}</p>`}
+  </section>`;
 }

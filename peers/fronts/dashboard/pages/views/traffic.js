@@ -25,9 +25,20 @@ export function brief({ value }) {
 
 export function Traffic({ service }) {
   const name = PREFIX + service;
-  const { document } = useKeys(pathOfKey(name), "details");
+  const { document, error } = useKeys(pathOfKey(name), "details");
   const latest = document?.items?.[0];
-  if (!latest || !hasRules(latest)) return null;
+  if (!latest || !hasRules(latest)) {
+    return html`<section class="card" aria-labelledby="traffic-title">
+      <header>
+        <h2 id="traffic-title">Traffic rules</h2>
+        ${document && html`<button class="small" onClick=${() => change(name, latest)}>Add rules</button>`}
+      </header>
+      ${document
+        ? html`<p>There are none: each caller decides by itself.</p>
+            <p class="quiet small">For example:<br /><code>timeout = "2s"<br />retries = 1<br />canary = "v2 5%"</code></p>`
+        : html`<p class="quiet">${error ?? "Loading …"}</p>`}
+    </section>`;
+  }
   const end = () =>
     confirm({
       title: `End the traffic rules of ${service}`,
@@ -39,8 +50,8 @@ export function Traffic({ service }) {
     <header>
       <h2 id="traffic-title">Traffic rules</h2>
       <div class="actions">
-        <button onClick=${() => change(name, latest)}>Change them</button>
-        <button onClick=${end}>End them</button>
+        <button class="small" onClick=${() => change(name, latest)}>Change them</button>
+        <button class="small" onClick=${end}>End them</button>
       </div>
     </header>
     <pre tabindex="0" aria-label="Traffic rules">${latest.value.trim()}</pre>

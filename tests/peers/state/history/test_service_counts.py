@@ -93,6 +93,7 @@ async def test_a_peer_keeps_the_counts_that_its_lookups_showed(autojump_clock: M
         other.report("shop", "one", "UP")
         await until(lambda: peer.lookup("shop"), 5)
 
+        await trio.sleep(2 * PERIOD)
         town.network.cut(["10.0.0.1"], ["10.0.0.2", "10.0.0.3"])
         await until(lambda: not peer.lookup("shop")[0].verified, 60)
         _, points = peer._count_history("shop")

@@ -23,7 +23,7 @@ VIEWS = ("overview", "services", "services/orders", "members", "events", "keys",
 
 
 def test_a_registration_appears_by_itself(page: Page, demo: str) -> None:
-    """An open page shows a registration within moments, and its end in the timeline."""
+    """An open page shows a registration within moments, and its end in the events."""
     page.goto(demo)
     services = page.get_by_role("region", name="Services").or_(
         page.locator("section", has_text="Services")
@@ -33,7 +33,8 @@ def test_a_registration_appears_by_itself(page: Page, demo: str) -> None:
     send(path, "PUT", {"port": 8080})
     expect(page.get_by_role("link", name="invoices")).to_be_visible()
     send(path, "DELETE")
-    expect(page.locator(".timeline")).to_contain_text("one of invoices was deregistered")
+    page.goto(f"{demo}/#/events?service=invoices")
+    expect(page.locator(".event-lines")).to_contain_text("was deregistered")
 
 
 def test_an_action_is_confirmed_and_undone(page: Page, demo: str) -> None:

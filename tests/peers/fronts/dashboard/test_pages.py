@@ -1,6 +1,5 @@
 """The dashboard in a real browser, with a peer's answers from the test."""
 
-import json
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -111,10 +110,10 @@ def overview(answers: dict[str, Any]) -> dict[str, Any]:
     return {"version": "1", "info": answers["v1/info"], "problems": [], "problem_count": 0, **lists}
 
 
-def events(*moments: str) -> str:
-    """Return the event stream of a peer with an event at each of these times."""
-    found = [{"id": f"e{n}", "at": at, "kind": "peer", "text": "x"} for n, at in enumerate(moments)]
-    return "".join(f"id: {each['id']}\ndata: {json.dumps(each)}\n\n" for each in found)
+def events(*moments: str) -> dict[str, Any]:
+    """Return the summary of a peer with an event at each of these times, the latest last."""
+    line = {"severity": "info", "events": 1, "parts": [{"text": "x"}]}
+    return {"lines": [{**line, "id": at, "at": at} for at in moments[::-1]], "total": len(moments)}
 
 
 def instance(id: str, **more: Any) -> dict[str, Any]:
@@ -150,7 +149,7 @@ def test_a_long_reason_leaves_the_columns_their_width(show: Opener, width: int) 
 def test_times_are_the_same_in_every_country(show: Opener, locale: str) -> None:
     """Times have 24 hours, a date only if it is not today's, and stay on one line."""
     moments = ("2026-02-03T04:05:06Z", "2026-03-05T13:00:01Z")
-    page = show("events", mesh(events=events(*moments)), 320, locale)
+    page = show("events", mesh(**{"events/summary": events(*moments)}), 320, locale)
     expect(page.locator("time")).to_have_text(["13:00:01", "2026-02-03 04:05:06"])
     assert is_one_line(page, "time")
 

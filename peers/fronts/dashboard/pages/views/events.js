@@ -137,5 +137,3 @@ export function Events() {
     </section>
   `;
 }
-
-export const Timeline = () => html`<${EventList} important />`;

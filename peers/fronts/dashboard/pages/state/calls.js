@@ -84,6 +84,10 @@ function reserved(namespace, word, system) {
   return namespace === word && { none: `To clients of ${system}, the namespace “${word}” means the default one. They cannot find this service.` };
 }
 
+function notInNacos(namespace) {
+  return /[^\w.:-]/.test(namespace) && { none: "Clients of Nacos find only namespaces whose names have letters of ASCII, digits and _ . : -" };
+}
+
 /** Each way has the front that it needs, and a function that returns `{says, code}`, or why there is `none`. */
 const WAYS = {
   Shell: ["http", ({ at, url, name, namespace, interfaces }) => ({
@@ -112,6 +116,8 @@ with attach(${[text(tls ? url : at), ...secrets].join(", ")}) as peer:
     code: curl(given, `${given.url}/v1/services/${encodeURIComponent(given.name)}${query({ namespace: given.namespace })}`),
   })],
   DNS: ["dns", ({ at, name, namespace, interfaces }) => {
+    if (namespace.includes(".")) return { none: "DNS does not find a namespace whose name has a dot." };
+    if (name.includes(".") && /[A-Z]/.test(name)) return { none: "DNS does not find a service whose name has both a dot and a capital letter." };
     const asked = dnsName(`${name}.service.${namespace && `${namespace}.ns.`}${interfaces.dns_domain}`);
     if (!asked) return { none: "This service has no name in DNS: a part between two dots must have 1 to 63 bytes, and the whole 253 at most." };
     const { host, port } = split(at);
@@ -129,7 +135,7 @@ with attach(${[text(tls ? url : at), ...secrets].join(", ")}) as peer:
       code: curl(given, `${base}apps/${encodeURIComponent(given.name)}`, "-H", "Accept: application/json"),
     };
   }],
-  Nacos: ["nacos", (given) => reserved(given.namespace, "public", "Nacos") || {
+  Nacos: ["nacos", (given) => reserved(given.namespace, "public", "Nacos") || notInNacos(given.namespace) || {
     says: `Give clients of Nacos the address ${given.at}. They ask like this:`,
     code: curl(given, `${given.url}/nacos/v1/ns/instance/list${query({ serviceName: given.name, namespaceId: given.namespace })}`),
   }],

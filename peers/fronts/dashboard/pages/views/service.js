@@ -18,6 +18,8 @@ import { Traffic } from "./traffic.js";
 
 // Few, so that what comes below the instances stays near.
 const ROWS = 20;
+// The zones that you see without scrolling their list.
+const IN_SIGHT = 4;
 // In milliseconds.  Numbers are polled, because a browser opens only six connections to a peer.
 const NUMBERS = 2000;
 const STEP = 10_000;
@@ -96,10 +98,13 @@ function Zones({ name, zones }) {
   const rows = zones.map((each) => ({ zone: each.zone, ...sum([each]) }));
   const share = ({ up, unverified, instances }) => (up - unverified) / instances;
   // Where not all zones are in sight, the worst come first.
-  rows.sort((one, other) => (rows.length > 5 && share(one) - share(other)) || inOrder(one.zone ?? "", other.zone ?? ""));
+  rows.sort((one, other) => (rows.length > IN_SIGHT && share(one) - share(other)) || inOrder(one.zone ?? "", other.zone ?? ""));
   return html`<section class="card" aria-labelledby="zones-title">
-    <h2 id="zones-title">Instances by zone</h2>
-    <ul class="service-zones" tabindex=${rows.length > 5 ? 0 : null}>
+    <header>
+      <h2 id="zones-title">Instances by zone</h2>
+      ${rows.length > IN_SIGHT && html`<span class="quiet small">${rows.length} zones, worst first</span>`}
+    </header>
+    <ul class="service-zones" tabindex=${rows.length > IN_SIGHT ? 0 : null}>
       ${rows.map(
         (row) => html`<li key=${row.zone}>
           ${row.zone ? html`<a href=${link("services", name, { zone: row.zone })}>${row.zone}</a>` : html`<span class="quiet">no zone</span>`}

@@ -79,7 +79,7 @@ def test_traffic_rules_are_shown_and_ended(page: Page, demo: str) -> None:
     expect(rules).to_contain_text(CANARY)
     rules.get_by_role("button", name="End them").click()
     page.get_by_role("dialog").get_by_role("button", name="End them").click()
-    expect(rules).to_have_count(0)
+    expect(rules).to_contain_text("There are none")
     page.get_by_role("button", name="Undo").click()
     expect(rules).to_contain_text(CANARY)
 

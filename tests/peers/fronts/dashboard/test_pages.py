@@ -138,8 +138,12 @@ def test_a_long_reason_leaves_the_columns_their_width(show: Opener, width: int) 
     """Ids and addresses stay in one piece, and no page is wider than its window."""
     override = {"status": "DOWN", "by": "p1", "reason": LONG}
     found = [instance("shop-1", status="DOWN", override=override), instance("shop-2")]
-    shop = {"service": "shop", "reasons": [], "instances": found}
-    page = show("services/shop", mesh(**{"services/shop": shop}), width)
+    zones = [{"zone": None, "statuses": {"UP": 1, "DOWN": 1}, "unverified": 0}]
+    answers = {
+        "summary/shop": {"reasons": [], "zones": zones},
+        "instances": {"found": 2, "instances": found},
+    }
+    page = show("services/shop", mesh(**answers), width)
     expect(page.locator("main")).to_contain_text(LONG.strip())
     assert is_one_line(page, "td strong, td code, td time, td .status")
     assert page.evaluate("document.documentElement.scrollWidth") <= width

@@ -47,6 +47,23 @@ async def test_the_page_names_all_its_files_at_once(wire: Wire, autojump_clock: 
     assert scripts <= set(re.findall(r'"dashboard/([^"]+)"', page))
 
 
+def test_scripts_import_only_what_is_exported() -> None:
+    """One wrong name leaves the whole page blank, and no build step would notice it."""
+    ours = {each: each.read_text() for each in PAGES.resolve().rglob("*.js")}
+    wanted = [
+        (script.name, name, (script.parent / path).resolve())
+        for script, text in ours.items()
+        for names, path in re.findall(r'^import \{([^}]*)\} from "(.*)";', text, re.MULTILINE)
+        for name in re.findall(r"(?:^|,)\s*(\w+)", names)
+        if "vendor" not in path
+    ]
+    assert len(wanted) > 50
+    export = r"^export (?:\{ |(?:async )?[\w*]+ )%s\b"
+    assert not [
+        each for each in wanted if not re.search(export % each[1], ours[each[2]], re.MULTILINE)
+    ]
+
+
 async def test_a_file_that_did_not_change_is_not_sent_again(
     wire: Wire, autojump_clock: MockClock
 ) -> None:

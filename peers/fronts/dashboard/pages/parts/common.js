@@ -4,7 +4,6 @@ import { html, useEffect, useLayoutEffect, useReducer, useState } from "../vendo
 import { mesh, subscribe } from "../state/mesh.js";
 
 export { confirm } from "./actions.js";
-export { Table } from "./table.js";
 
 /** Render the caller again whenever the mesh changes. */
 export function useMesh() {
@@ -60,11 +59,6 @@ export function Status({ value, kind = value }) {
   return html`<span class=${`status ${kind.toLowerCase()}`}>${value}</span>`;
 }
 
-/** How many instances of a service are UP, and how many of these are unverified. */
-export function CountUp({ service: { up, instances, unverified } }) {
-  return html`${up} of ${instances} UP${unverified > 0 && html` <${Status} kind="unverified" value=${`${unverified} unverified`} />`}`;
-}
-
 /** How many instances have each status, as a bar and in words. */
 export function StatusBar({ service: { statuses, unverified } }) {
   const { UP: up = 0, ...others } = statuses;
@@ -73,10 +67,6 @@ export function StatusBar({ service: { statuses, unverified } }) {
   return html`<span class="bar" role="img" aria-label=${said} title=${said}>
     ${parts.map(([status, count]) => html`<span class=${status.toLowerCase()} style=${{ flex: count }} />`)}
   </span>`;
-}
-
-export function tags(values) {
-  return values.map((value) => html`<span class="tag">${value}</span>`);
 }
 
 /** The reasons why answers may be out of date or incomplete, and since when. */

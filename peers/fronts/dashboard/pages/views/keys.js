@@ -1,7 +1,7 @@
 // Keys and values, with their earlier values and conflicts.
 
 import { html, useEffect, useMemo, useState } from "../vendor/htm-preact.js";
-import { ask, send } from "../state/requests.js";
+import { send } from "../state/requests.js";
 import { diff } from "../parts/diff.js";
 import { confirm } from "../parts/actions.js";
 import { dated } from "../parts/common.js";
@@ -88,8 +88,8 @@ export function Key({ about: name }) {
   const lost = conflicts.filter((each) => each.key === name);
   return html`
     <div class="title">
-      <a href=${link("keys")}>Keys</a><span class="quiet" aria-hidden="true">/</span>
-      <h1>${name}</h1>
+      <a href=${link("keys")}>Keys</a><span class="quiet" aria-hidden="true">›</span>
+      <h1><bdi>${name}</bdi></h1>
       <div class="actions">
         <button onClick=${() => change(name, latest)}>Write another value</button>
         ${latest && latest.value !== null && html`<button onClick=${() => remove(name, latest)}>Delete</button>`}

@@ -11,12 +11,12 @@ Each instance becomes one text, once, so that a search is mostly a test for a su
 
 import re
 from collections import Counter
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator
 from functools import lru_cache
 from itertools import chain
 from typing import NamedTuple
 
-from gossamer.gossip import format_address
+from gossamer.gossip import BoundedMap, format_address
 from gossamer.peers.model import Instance, one_name
 
 # In the text of an instance, a value stands between the mark of its field and a line break.
@@ -35,6 +35,8 @@ _RANK_OF_OTHERS = 2
 _SLICE = 10_000
 _NEW_ROW = 60
 _SERVICE = 30
+# The searches whose result a service keeps until it changes; open pages repeat theirs.
+_SEARCHES = 32
 
 
 class Pace:
@@ -128,6 +130,7 @@ class Service:
         self.index = index
         self.rows = rows
         self.key = natural(name)
+        self.selected = BoundedMap[Terms, list[Row]](_SEARCHES)
         self.size = sum([len(row.text) + 500 for row in rows])
         self.statuses = Counter([row.instance.status for row in rows])
         self.unverified = [row.state for row in rows].count("unverified")
@@ -167,6 +170,9 @@ class Term(NamedTuple):
     def is_in(self, text: str) -> bool:
         """Whether a text meets the condition."""
         return self.part in text and (self.pattern is None or bool(self.pattern.search(text)))
+
+
+Terms = tuple[Term, ...]
 
 
 def whole(field: str, value: str) -> Term:
@@ -210,8 +216,10 @@ def read_word(word: str) -> Term:
     return Term(value, None if pattern == re.escape(value) else re.compile(pattern))
 
 
-def select(service: Service, terms: Sequence[Term], pace: Pace) -> Generator[None, None, list[Row]]:
+def select(service: Service, terms: Terms, pace: Pace) -> Generator[None, None, list[Row]]:
     """Return the rows that meet all conditions."""
+    if (kept := service.selected.get(terms)) is not None:
+        return kept
     rows = service.rows
     for part, pattern in terms:
         # Long texts and patterns take longer.
@@ -225,6 +233,7 @@ def select(service: Service, terms: Sequence[Term], pace: Pace) -> Generator[Non
             if pace.is_due(work * len(some)):
                 yield
         rows = found
+    service.selected.keep(terms, rows)
     return rows
 
 

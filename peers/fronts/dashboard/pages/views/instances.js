@@ -102,7 +102,7 @@ function why({ override, output, own_status: own, status, verified, checks = [] 
   return [
     override && html`<div>set by ${override.by}${until}${override.reason ? `: ${override.reason}` : ""}</div>`,
     own !== status && html`<div class="quiet">it reports ${own}</div>`,
-    ...failing.map((check) => html`<div>check ${check.name} is ${check.status}${check.output && `: ${check.output}`}</div>`),
+    ...failing.map((check) => html`<div>${check.name === "check" ? "its check" : `check ${check.name}`} is ${check.status}${check.output && `: ${check.output}`}</div>`),
     !failing.length && output && html`<div class="quiet">${output}</div>`,
     !verified && html`<div class="quiet">its peer does not answer, so it may be gone</div>`,
   ];

@@ -16,8 +16,8 @@ from functools import lru_cache
 from itertools import chain
 from typing import NamedTuple
 
-from gossamer.gossip import BoundedMap, format_address
-from gossamer.peers.model import Instance, one_name
+from gossamer.peers.model import Instance, format_address, one_name
+from gossamer.peers.model.api import BoundedMap
 
 # In the text of an instance, a value stands between the mark of its field and a line break.
 _FIELDS = ("service", "id", "address", "status", "zone", "member", "tag", "meta")

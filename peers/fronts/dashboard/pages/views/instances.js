@@ -9,7 +9,7 @@ import { Age, moment, Status, useClock } from "../parts/common.js";
 import { FoundList, labels, marked, patternOf, useColumns } from "../parts/found.js";
 import { Table } from "../parts/table.js";
 
-const SORTS = ["instance", "service", "status", "address", "zone", "member", "weight", "age"];
+export const SORTS = ["instance", "service", "status", "address", "zone", "member", "weight", "age"];
 // The worst first, as the peer sorts.
 const RANKS = ["down", "unverified", "unknown", "starting", "out_of_service", "warn", "up"];
 

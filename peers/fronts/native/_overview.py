@@ -86,6 +86,7 @@ class OverviewJson(TypedDict):
     info: InfoJson
     problems: Annotated[list[ProblemJson], "The worst ones, the worst first."]
     problem_count: int
+    delay: Annotated[float | None, "The latest median of the seconds in which changes arrived."]
     members: MemberChangesJson
     services: ServiceChangesJson
 
@@ -171,11 +172,13 @@ class View:
         info = self._operator.info()
         lacks = [lack for _, lack in self._lacks.values() if lack]
         problems = find_problems(info, members, services, lacks, self._past)
+        delays = (each.delay_p50 for each in reversed(self._catalog.convergence()))
         head = {
             "version": f"{self._life}-{self._version}",
             "info": info.to_json(),
             "problems": [each.to_json() for each in problems[:PROBLEMS]],
             "problem_count": len(problems),
+            "delay": next(filter(None, delays), None),
         }
         self._head = encode_json(head)[:-1]
 

@@ -6,11 +6,15 @@
 //
 // benchmarks/dashboards.py sends the same requests.
 
-import { ask, follow, Refused } from "./requests.js";
+import { ask, follow, Refused, untilShown } from "./requests.js";
 
-export const EVENTS = 500;
+// The latest events that the page keeps, and those in which it looks for the beginning of a reason.
+const EVENTS = 20;
+const SEARCHED = 500;
 const PAUSE = 1000;
 const REGULAR = 10_000;
+// No event says that a member is in sync again.
+const WHILE_BEHIND = 3000;
 const RETRY = [500, 1000, 2000, 5000];
 // Changes within this time are drawn together.
 const FRAME = 50;
@@ -23,12 +27,16 @@ export const mesh = {
   /** What needs attention, the worst first; of many, only the first are here. */
   problems: [],
   problemCount: 0,
+  /** The latest median of the seconds in which changes arrived; null if none has. */
+  delay: null,
   /** Since when the peer's answers are degraded, by the code of each reason. */
   doubts: {},
   /** "live", "connecting" or "broken" */
   stream: "connecting",
   /** When the shown state was requested, in milliseconds. */
   askedAt: 0,
+  /** Since when the tab is shown; Infinity while it is hidden.  Its rest is no silence of the peer. */
+  shownAt: document.hidden ? Infinity : 0,
   /** The peer's sentence if it needs a token, or another one. */
   refusal: null,
 };
@@ -83,14 +91,14 @@ async function askChanges() {
   const askedAt = Date.now();
   try {
     const found = await ask(`v1/overview?since=${version}`);
-    const { info, problems, problem_count: problemCount } = found;
+    const { info, problems, problem_count: problemCount, delay } = found;
     let members = merge(mesh.members, found.members);
     if (members.some((each) => each.in_sync && each.root !== info.root)) {
       members = members.map((each) => (each.in_sync ? { ...each, root: info.root } : each));
     }
     const services = merge(mesh.services, found.services);
     version = found.version;
-    change({ info, members, services, problems, problemCount, askedAt, refusal: null });
+    change({ info, members, services, problems, problemCount, delay, askedAt, refusal: null });
     if (info.reasons.length || Object.keys(mesh.doubts).length) change({ doubts: await dateDoubts(info.reasons) });
   } catch (error) {
     noteRefusal(error);
@@ -123,7 +131,7 @@ async function dateDoubts(reasons) {
   if (reasons.every(({ code }) => code in known)) {
     return Object.fromEntries(reasons.map(({ code }) => [code, known[code]]));
   }
-  const { events } = await ask(`v1/events?kind=peer&last=${EVENTS}`);
+  const { events } = await ask(`v1/events?kind=peer&last=${SEARCHED}`);
   const began = events.filter((event) => event.change === "degraded");
   return Object.fromEntries(
     reasons.map(({ code }) => [code, began.findLast((event) => event.why === code)?.at ?? null]),
@@ -139,12 +147,15 @@ function noteRefusal(error) {
 export async function live() {
   let shown = new AbortController();
   document.addEventListener("visibilitychange", () => {
+    change({ shownAt: document.hidden ? Infinity : Date.now() });
     if (document.hidden) return shown.abort();
     shown = new AbortController();
     refresh();
   });
   refresh();
+  const isBehind = ({ status, in_sync }) => status === "alive" && !in_sync;
   setInterval(() => document.hidden || refreshSoon(), REGULAR);
+  setInterval(() => !document.hidden && mesh.members.some(isBehind) && refreshSoon(), WHILE_BEHIND);
   let lastId;
   let failures = 0;
   const opened = () => {
@@ -157,8 +168,7 @@ export async function live() {
       // After a long rest, the latest events cost less than all that were missed.
       lastId = undefined;
       change({ stream: "connecting" });
-      await new Promise((resume) => document.addEventListener("visibilitychange", resume, { once: true }));
-      continue;
+      await untilShown();
     }
     const { signal } = shown;
     try {
@@ -182,33 +192,4 @@ export async function live() {
 
 export function pause(milliseconds) {
   return new Promise((resume) => setTimeout(resume, milliseconds));
-}
-
-// Up to this many members with records of their own have a group each.
-const LONERS = 2;
-// The groups of members that are no part of the mesh any more.
-export const GONE = ["dead", "left"];
-
-/**
- * Group the members by their digest (`root`), so that each group has the same records: the group of this peer first.
- *
- * Digests of dead members, and of members that left, are out of date, so each of the two is a group by itself.
- * In a large mesh with many changes, the last known digests of some members all differ: they are one group
- * too.
- */
-export function groupByDigest(members, own) {
-  const groups = new Map();
-  for (const member of members) {
-    const lives = member.status === "alive" || member.status === "suspect";
-    const key = lives ? (member.root ?? own) : member.status;
-    if (!groups.has(key)) groups.set(key, []);
-    groups.get(key).push(member);
-  }
-  const alone = [...groups].filter(([key, group]) => group.length === 1 && key !== own && !GONE.includes(key));
-  if (alone.length > LONERS) {
-    groups.set("others", alone.flatMap(([, group]) => group));
-    for (const [key] of alone) groups.delete(key);
-  }
-  const rank = ([key, group]) => (key === own ? Infinity : key === "others" ? 0 : GONE.includes(key) ? -1 - GONE.indexOf(key) : group.length);
-  return [...groups].sort((one, other) => rank(other) - rank(one));
 }

@@ -40,6 +40,7 @@ function headersOf(more) {
  * Returns the response, or throws `Refused` or an error of the browser.
  */
 export async function send(method, path, { body, raw, headers = {}, signal, waits = 0, last = false } = {}) {
+  if (waits) await untilShown(); // a hidden tab follows nothing
   const limit = AbortSignal.timeout(waits + PATIENCE);
   const response = await fetch(path, {
     method,
@@ -51,6 +52,11 @@ export async function send(method, path, { body, raw, headers = {}, signal, wait
   });
   if (!response.ok) throw new Refused(response.status, await sentenceOf(response));
   return response;
+}
+
+/** Wait while the page's tab is hidden. */
+export async function untilShown() {
+  while (document.hidden) await new Promise((resume) => document.addEventListener("visibilitychange", resume, { once: true }));
 }
 
 /** Return the JSON document of a path. */

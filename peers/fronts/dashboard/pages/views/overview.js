@@ -7,7 +7,6 @@
 import { html } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
 import { standing } from "../state/members.js";
-import { usePolled } from "../state/polled.js";
 import { send } from "../state/requests.js";
 import { amount } from "../parts/chart.js";
 import { confirm, dated, duration, moment, StatusBar, useClock, useMesh } from "../parts/common.js";
@@ -22,8 +21,6 @@ const LEVELS = {
   planned: { kind: "off", sign: "○", word: "Planned" },
 };
 const WELL = { kind: "good", sign: "✓" };
-// With fewer problems than this, the card has room for the largest services.
-const FEW = 2;
 
 const figure = (count) => count.toLocaleString("en");
 const counted = (count, noun) => `${figure(count)} ${noun}${count === 1 ? "" : "s"}`;
@@ -32,6 +29,7 @@ const isAlarm = ({ level }) => level === "critical" || level === "warning";
 
 export function Overview() {
   const { info, members, services, problems, problemCount } = useMesh();
+  const isCalm = problems.every(({ level }) => level === "planned");
   return html`<div class="overview">
     <${Verdict} info=${info} services=${services} problems=${problems} count=${problemCount} />
     <div class="figures">
@@ -43,13 +41,12 @@ export function Overview() {
     <div class="overview-side">
       <section class="card attention" aria-labelledby="attention-title">
         <header>
-          <h2 id="attention-title">${problems.length ? "Needs attention" : "Nothing needs attention"}</h2>
-          ${problemCount > 1 && html`<span class="quiet small">${figure(problemCount)}, worst first</span>`}
+          <h2 id="attention-title">${isCalm ? "Nothing needs attention" : "Needs attention"}</h2>
+          ${!isCalm && problemCount > 1 && html`<span class="quiet small">${figure(problemCount)}, worst first</span>`}
         </header>
         <div class="overview-scroll" tabindex="0" role="group" aria-labelledby="attention-title">
-          <${Preserved} preserved=${info.preserved} />
           ${problems.length ? html`<${Problems} problems=${problems} count=${problemCount} />` : html`<${Checked} />`}
-          ${problems.length < FEW && !problems.some(isAlarm) && html`<${Largest} services=${services} />`}
+          ${isCalm && html`<${Largest} services=${services} />`}
         </div>
       </section>
       <section class="card latest" aria-labelledby="events-title">
@@ -79,10 +76,12 @@ export function Overview() {
 
 function Verdict({ info, services, problems, count }) {
   const { kind, sign, title, detail } = verdict(info, services, problems, count);
-  return html`<section class=${`verdict ${kind}`} aria-label="Verdict">
-    <span class="verdict-sign" aria-hidden="true">${sign}</span>
+  // What a peer said before it stopped answering must not look like its present state.
+  const isPast = useMesh().stream === "broken";
+  return html`<section class=${`verdict ${isPast ? "off" : kind}`} aria-label="Verdict">
+    <span class="verdict-sign" aria-hidden="true">${isPast ? "?" : sign}</span>
     <div>
-      <h1 aria-live="polite">${title}</h1>
+      <h1 aria-live="polite">${isPast && "Last known: "}${title}</h1>
       <p>${detail}</p>
     </div>
     <p class="verdict-peer small">
@@ -105,7 +104,7 @@ function verdict(info, services, problems, count) {
   const mesh = alive > 1 ? `${figure(alive)} members are alive` : `${info.name} is alone in its mesh`;
   const lacking = services.filter(({ statuses }) => statuses.DOWN || statuses.UNKNOWN).length;
   const said = services.length ? `${mesh}, and every service has an instance UP.` : `${mesh}. No service is registered yet.`;
-  const detail = lacking ? `${said} ${counted(lacking, "service")} also ${lacking === 1 ? "has" : "have"} instances that are not.` : said;
+  const detail = lacking ? `${said} Some instances of ${counted(lacking, "service")} fail.` : said;
   if (info.maintenance) return { ...LEVELS.planned, title: `${info.name} is out of service for maintenance`, detail };
   return { ...WELL, title: lacking ? "All services are available" : "All is well", detail };
 }
@@ -172,8 +171,7 @@ function InstanceFigure({ services }) {
 }
 
 function SyncFigure({ info, members }) {
-  const samples = usePolled("v1/convergence", 10_000)?.samples ?? [];
-  const delay = samples.findLast((sample) => sample.delay_p50 !== null)?.delay_p50;
+  const { delay } = useMesh();
   const present = members.filter(({ status }) => status !== "left");
   const silent = present.filter(({ status }) => status !== "alive").length;
   const behind = present.filter((member) => standing(member, info).state === "behind").length;
@@ -183,20 +181,27 @@ function SyncFigure({ info, members }) {
     value=${present.length - silent - behind}
     of=${`of ${figure(present.length)} in sync`}
     notes=${[[behind, "out of sync", "warn"], [silent, "not heard", "off"]]}
-    calm=${delay === undefined ? "no change is under way" : `changes arrive in ${amount(delay * 1000, "ms")} (median)`}
+    calm=${delay ? `changes arrive in ${amount(delay * 1000, "ms")} (median)` : "all see the same"}
   />`;
 }
 
 function Problems({ problems, count }) {
   const now = useClock();
+  const { preserved } = useMesh().info;
+  // The button stands at the loss that it is about.
+  const loss = problems.find(({ kind }) => ["partition", "gone", "dead"].includes(kind)) ?? problems[0];
   return html`<ol class="problems">
-      ${problems.map((problem) => html`<${Problem} key=${problem.kind + problem.title} problem=${problem} now=${now} />`)}
+      ${problems.map(
+        (problem) => html`<${Problem} key=${problem.kind + problem.title} problem=${problem} now=${now}>
+          ${problem === loss && html`<${AcceptLoss} preserved=${preserved} />`}
+        <//>`,
+      )}
     </ol>
     ${count > problems.length &&
     html`<p class="small"><a href=${link("services")}>${figure(count - problems.length)} more: see all services</a></p>`}`;
 }
 
-function Problem({ problem, now }) {
+function Problem({ problem, now, children }) {
   const { level, title, cause, output, since } = problem;
   const { kind, sign, word } = LEVELS[level];
   return html`<li class=${`problem ${kind} level-${level}`}>
@@ -206,21 +211,21 @@ function Problem({ problem, now }) {
     html`<time class="quiet small" datetime=${since} title=${`since ${dated(since)}`}
       >for ${duration((now - Date.parse(since)) / 1000)}</time
     >`}
-    <p class="small">${cause}${output && html` <code dir="auto">${output}</code>`}</p>
-    <p class="problem-links small">
-      <${Names} view="services" noun="service" names=${problem.services} count=${problem.service_count} />
-      <${Names} view="members" noun="member" names=${problem.members} count=${problem.member_count} />
+    <p class="small">
+      ${cause}${output && html` <code dir="auto">${output}</code>`}
+      <${Names} view="services" label="Service" names=${problem.services} count=${problem.service_count} />
+      <${Names} view="members" label="Member" names=${problem.members} count=${problem.member_count} />
+      ${children}
     </p>
   </li>`;
 }
 
-function Names({ view, noun, names, count }) {
+function Names({ view, label, names, count }) {
   if (!count) return null;
-  return html`<span>
-    <span class="quiet">${count === 1 ? noun : view}</span>
-    ${names.map((name) => html` <a href=${link(view, name)}><bdi>${name}</bdi></a>`)}
-    ${count > names.length && html` <a href=${link(view)}>and ${figure(count - names.length)} more</a>`}
-  </span>`;
+  return html`${" "}<span class="quiet">
+      ${label}${count > 1 && "s"}:${names.map((name, place) => html`${place ? ", " : " "}<a href=${link(view, name)}><bdi>${name}</bdi></a>`)}
+      ${count > names.length && html` and <a href=${link(view)}>${figure(count - names.length)} more</a>`}.
+    </span>`;
 }
 
 /** What the peer has looked at, when it found nothing. */
@@ -248,8 +253,8 @@ function Largest({ services }) {
     </ul>`;
 }
 
-/** Instances that are preserved although their peers are gone, with a button to drop them. */
-function Preserved({ preserved }) {
+/** A button that drops the instances that are preserved although their peers are gone. */
+function AcceptLoss({ preserved }) {
   if (!preserved.length) return null;
   const all = counted(sum(preserved, ({ instances }) => instances), "instance");
   const accept = () =>
@@ -259,9 +264,5 @@ function Preserved({ preserved }) {
       verb: "Drop them",
       finish: (how) => send("POST", "v1/accept-loss", how),
     });
-  const whose = preserved.length === 1 ? preserved[0].service : counted(preserved.length, "service");
-  return html`<div class="preserved small">
-    <p>Many members vanished at once, so lookups still show ${all} of ${whose}.</p>
-    <button class="small" onClick=${accept}>Accept the loss</button>
-  </div>`;
+  return html`${" "}<button class="small" onClick=${accept}>Accept the loss</button>`;
 }

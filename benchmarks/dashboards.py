@@ -89,7 +89,9 @@ class Page:
         while True:
             body, _ = self._get(connection, f"/v1/overview?since={version}")
             version = json.loads(body)["version"]
-            self._get(connection, f"/v1/events/summary?{about}&last=20")
+            body, _ = self._get(connection, f"/v1/events/summary?{about}&last=20")
+            if not json.loads(body)["lines"]:  # then the first screen shows ordinary events
+                self._get(connection, "/v1/events/summary?last=20")
             time.sleep(_PAUSE)
             self._changed.wait(_REGULAR)
             self._changed.clear()

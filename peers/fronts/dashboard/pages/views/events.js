@@ -100,9 +100,10 @@ function Lines({ found, query, empty }) {
 }
 
 /** The latest `most` lines of a service, of a member or of the mesh; with `important`, only those that matter on call. */
-export function EventList({ service, member, important, most = 10 }) {
+export function EventList({ service, member, important, most = 10, children }) {
   const query = { service, member, important: Boolean(important), last: most };
   const found = useLines(query, useMesh().askedAt);
+  if (children && found?.lines?.length === 0) return children; // in place of an empty list
   const empty = important ? "Nothing has happened that needs attention." : "There is no recent event.";
   return html`<${Lines} found=${found} query=${query} empty=${empty} />`;
 }

@@ -55,7 +55,7 @@ export function Overview() {
           <a href=${link("events")}>All events</a>
         </header>
         <div class="overview-scroll" tabindex="0" role="group" aria-labelledby="events-title">
-          <${EventList} important most=${20} />
+          <${EventList} important most=${20}><${EventList} most=${20} /><//>
         </div>
       </section>
     </div>

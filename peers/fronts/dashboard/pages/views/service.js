@@ -13,11 +13,12 @@ import { moment, Reasons, Status, StatusBar } from "../parts/common.js";
 import { Choice, Filters, Search } from "../parts/filters.js";
 import { Calls } from "./calls.js";
 import { EventList } from "./events.js";
-import { InstanceTable, SORTS } from "./instances.js";
+import { InstanceTable } from "./instances.js";
 import { Traffic } from "./traffic.js";
 
 // Few, so that what comes below the instances stays near.
 const ROWS = 20;
+const SORTS = ["instance", "status", "address", "zone", "member", "weight", "age"];
 // The zones that you see without scrolling their list.
 const IN_SIGHT = 4;
 // In milliseconds.  Numbers are polled, because a browser opens only six connections to a peer.

@@ -84,7 +84,8 @@ function reserved(namespace, word, system) {
   return namespace === word && { none: `To clients of ${system}, the namespace “${word}” means the default one. They cannot find this service.` };
 }
 
-function notInNacos(namespace) {
+function notInNacos({ name, namespace }) {
+  if (/\s/.test(name)) return { none: "Clients of Nacos cannot ask for a service whose name has a space." };
   return /[^\w.:-]/.test(namespace) && { none: "Clients of Nacos find only namespaces whose names have letters of ASCII, digits and _ . : -" };
 }
 
@@ -135,7 +136,7 @@ with attach(${[text(tls ? url : at), ...secrets].join(", ")}) as peer:
       code: curl(given, `${base}apps/${encodeURIComponent(given.name)}`, "-H", "Accept: application/json"),
     };
   }],
-  Nacos: ["nacos", (given) => reserved(given.namespace, "public", "Nacos") || notInNacos(given.namespace) || {
+  Nacos: ["nacos", (given) => reserved(given.namespace, "public", "Nacos") || notInNacos(given) || {
     says: `Give clients of Nacos the address ${given.at}. They ask like this:`,
     code: curl(given, `${given.url}/nacos/v1/ns/instance/list${query({ serviceName: given.name, namespaceId: given.namespace })}`),
   }],

@@ -62,12 +62,12 @@ function seat(card, members) {
 }
 
 function makePlan(groups, width, least) {
-  for (let height = least; ; height += 40) {
+  for (let height = least; ; height += Math.max(40, height >> 3)) {
     const boxes = groups.length > 1 ? split(groups, width, height) : [{ x: 1, y: 0, width: width - 2, height: height - 1 }];
     const sides = boxes.map((box, side) => ({ ...box, ...bestRows(groups[side], groups.length > 1 ? inside(box) : box) }));
     const pitch = Math.min(...sides.map((side) => side.pitch));
     // A picture that is too small for its zones grows.
-    if (pitch < 3 && height < 4000) continue;
+    if (pitch < 3) continue;
     const cards = sides.flatMap(({ cards }, side) => cards.map((card) => ({ ...card, side, cells: honeycomb(card, pitch), seats: new Map() })));
     return { height, pitch, sides, cards };
   }
@@ -92,7 +92,7 @@ function inside({ x, y, width, height }) {
 /** Return the cards in that number of rows which leaves the members the most room. */
 function bestRows(groups, box) {
   let best;
-  for (let rows = 1; rows <= groups.length; rows++) {
+  for (let rows = 1; rows === 1 || rows <= Math.min(groups.length, box.height / CARD.height); rows++) {
     const cards = inRows(groups, box, rows);
     const pitch = Math.min(...cards.map(widestPitch));
     const merit = rows === 1 ? pitch * 1.3 : pitch; // one row has the clearest lines

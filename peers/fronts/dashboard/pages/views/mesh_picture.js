@@ -3,7 +3,7 @@
 // It draws only what this peer knows, so every line begins at this peer or at its zone.  Each standing
 // has a shape as well as a colour.  The members are links, and together they are one stop of the Tab key.
 
-import { html, useLayoutEffect, useRef, useState } from "../vendor/htm-preact.js";
+import { html, useLayoutEffect, useMemo, useRef, useState } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
 import { beyondPartition, standing, STANDINGS } from "../state/members.js";
 import { duration, useMesh } from "../parts/common.js";
@@ -39,11 +39,14 @@ export function MeshPicture() {
   const beyond = new Set(beyondPartition(members, info));
   const healing = followHealing(members, beyond);
   const sides = [members.filter((member) => !beyond.has(member)), [...beyond]].filter((side) => side.length);
-  const plan = size?.width > 120 && sides.length > 0 && arrange(sides, size.width, size.height);
+  // Most changes of the mesh are invisible here, and 2,000 members take long to draw.
+  const looks = members.map((each) => [each.name, each.zone, standing(each, info).state, each.path, each.path_way, each.rtt, beyond.has(each)]).join();
+  const drawing = useMemo(() => {
+    if (!(size?.width > 120 && sides.length)) return null;
+    return html`<${Drawing} plan=${arrange(sides, size.width, size.height)} width=${size.width} info=${info} back=${healing.back} />`;
+  }, [looks, size, healing.text, info.name]);
   return html`<div class="mesh-picture">
-    <div class="mesh-stage" ref=${stage}>
-      ${plan && html`<${Drawing} plan=${plan} width=${size.width} info=${info} back=${healing.back} />`}
-    </div>
+    <div class="mesh-stage" ref=${stage}>${drawing}</div>
     <${Legend} members=${members} info=${info} news=${healing.text} />
   </div>`;
 }
@@ -82,12 +85,15 @@ function Drawing({ plan, width, info, back }) {
   const [chosen, setChosen] = useState(null);
   const point = useRef(null);
   const isNamed = pitch >= NAMED;
+  const isRoomy = pitch >= 2 * NAMED;
   const radius = isNamed ? Math.min(pitch * 0.27, 30) : Math.min(13, pitch * 0.45);
   const places = new Map();
+  // Once for each plan: its rows must not be compared with a later digest.
+  const standings = useMemo(() => new Map(cards.flatMap(({ members }) => members.map((each) => [each.name, standing(each, info)]))), [plan]);
   for (const card of cards) {
     for (const member of card.members) {
       const { x, y } = card.cellOf(member.name);
-      places.set(member.name, { member, card, x, y: isNamed ? y - 6 : y });
+      places.set(member.name, { member, ...standings.get(member.name), card, x, y: isNamed ? y - 6 : y });
     }
   }
   const own = places.get(info.name);
@@ -105,12 +111,12 @@ function Drawing({ plan, width, info, back }) {
   };
   const all = [...places.values()];
   const faulty = all.filter(({ member }) => hasFault(member));
-  const isIll = ({ member }) => ["warn", "bad"].includes(standing(member, info).kind);
+  const isIll = ({ kind }) => kind === "warn" || kind === "bad";
   const ill = radius < STRIKING.radius ? all.filter((place) => isIll(place) && !place.card.side) : [];
   const striking = new Set(ill.length <= STRIKING.members ? ill : []);
   const reached = own && all.length <= THREADS ? all.filter(({ member }) => member.status === "alive" && member.rtt != null && !member.path) : [];
   return html`
-    <svg width=${width} height=${height} class=${places.size <= GLIDING ? "gliding" : ""} role="group"
+    <svg width=${width} height=${height} class=${`${places.size <= GLIDING ? "gliding" : ""} ${isRoomy ? "roomy" : ""}`} role="group"
       aria-label=${`The members as ${info.name} sees them. The arrow keys lead from one to the next.`}
       onPointerOver=${show} onPointerLeave=${hide} onfocusin=${show} onfocusout=${hide} onKeyDown=${move}>
       ${sides.length > 1 && html`<${Rift} sides=${sides} cards=${cards} />`}
@@ -122,9 +128,8 @@ function Drawing({ plan, width, info, back }) {
       </g>
       <g>
         ${[...all.filter((place) => !striking.has(place)), ...striking].map((place) => {
-          const { member, x, y } = place;
+          const { member, state, text, x, y } = place;
           const { name, zone } = member;
-          const { state, text } = standing(member, info);
           const isOwn = name === info.name;
           const label = [name, isOwn && "this peer", text, zone && `zone ${zone}`, hasFault(member) && fault(member)];
           return html`<a key=${name} href=${link("members", name)} data-member=${name} data-state=${state}
@@ -132,16 +137,19 @@ function Drawing({ plan, width, info, back }) {
             aria-label=${label.filter(Boolean).join(", ")} style=${{ transform: `translate(${x}px, ${y}px)` }}>
             <circle r=${striking.has(place) ? STRIKING.radius + 2 : radius * 1.3} />
             <path d=${SHAPES[state]} transform=${`scale(${striking.has(place) ? STRIKING.radius : radius})`} />
-            ${isNamed && html`<text class=${isOwn ? "own" : ""} y=${radius * 1.2 + 12}>${shorten(name, pitch / 6.2)}</text>`}
           </a>`;
         })}
+      </g>
+      <g aria-hidden="true">
+        ${isNamed && all.map(({ member: { name }, x, y }) => html`<text key=${name} class=${name === info.name ? "mesh-name own" : "mesh-name"}
+          y=${radius * 1.2 + (isRoomy ? 16 : 12)} style=${{ transform: `translate(${x}px, ${y}px)` }}>${shorten(name, pitch / (isRoomy ? 8 : 6.2))}</text>`)}
       </g>
       <g aria-hidden="true">${faulty.map(({ x, y }) => html`<circle class="mesh-fault ring" cx=${x} cy=${y} r=${Math.max(5, radius * 1.2 + 1.5)} />`)}</g>
       ${own && html`<g class="mesh-own" aria-hidden="true" style=${{ transform: `translate(${own.x}px, ${own.y}px)` }}>
         <circle r=${Math.max(7, radius * 1.12 + 2)} /><circle class="dot" r=${Math.max(2, radius * 0.28)} />
       </g>`}
     </svg>
-    <${Facts} point=${point} places=${places} radius=${radius} info=${info} />
+    <${Facts} point=${point} places=${places} radius=${radius} />
   `;
 }
 
@@ -227,7 +235,8 @@ function RoundTrips({ plan: { cards, sides }, home }) {
 }
 
 /** The facts of the member under the pointer or the focus; it has its own state, so that the rest is not drawn again. */
-function Facts({ point, places, radius, info }) {
+function Facts({ point, places, radius }) {
+  const { info, members } = useMesh();
   const [name, setName] = useState(undefined);
   const box = useRef(null);
   point.current = setName;
@@ -241,7 +250,7 @@ function Facts({ point, places, radius, info }) {
     style.top = `${y - away - offsetHeight > 52 ? y - away - offsetHeight : y + away}px`;
   });
   if (!place) return null;
-  const { member } = place;
+  const member = members.find((each) => each.name === name) ?? place.member;
   const { kind, text } = standing(member, info);
   const facts = [
     ["Zone", member.zone],

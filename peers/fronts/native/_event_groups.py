@@ -136,7 +136,8 @@ class Line:
     def severity(self) -> Severity:
         """That of its worst event."""
         if self._severity is None:
-            self._severity = min(map(severity_of, self.things.values()), key=_WORST_FIRST.index)
+            found = set(map(severity_of, self.things.values()))
+            self._severity = next(each for each in _WORST_FIRST if each in found)
         return self._severity
 
     def to_json(self, zone_of: Callable[[str], str | None]) -> LineJson:

@@ -1,5 +1,6 @@
 """The list of members and a member's page, in a real browser."""
 
+import signal
 from collections.abc import Iterator
 from typing import Any
 
@@ -7,7 +8,7 @@ import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 from real.browser import violations
 from real.needed import only_all
-from real.processes import RunningPeer, eventually, peers_in
+from real.processes import Peers, RunningPeer, eventually, peers_in
 
 from gossamer import __version__
 
@@ -58,11 +59,13 @@ def add_members(page: Page, more: list[dict[str, Any]]) -> None:
 
     def answer(route: Route) -> None:
         found = route.fetch().json()
-        model = next(each for each in found["members"] if each["name"] == "db-1")
-        found["members"] += [model | each for each in more]
+        if found["members"]["whole"]:
+            rows = found["members"]["changed"]
+            model = next(each for each in rows if each["name"] == "db-1")
+            rows += [model | each for each in more]
         route.fulfill(json=found)
 
-    page.route("**/v1/members*", answer)
+    page.route("**/v1/overview*", answer)
 
 
 def test_a_click_shows_what_runs_on_a_member(page: Page, site: str) -> None:
@@ -108,10 +111,29 @@ def test_a_dead_member_shows_what_ran_there(page: Page, site: str) -> None:
 
 
 @only_all
+@pytest.mark.parametrize("end", [signal.SIGKILL, signal.SIGTERM])
+def test_instances_with_leases_are_among_what_ran_there(
+    peers: Peers, page: Page, end: signal.Signals
+) -> None:
+    """The open page of a member that crashes or leaves follows its instances to their end."""
+    own = peers.start("a", "--profile", "local")
+    other = peers.start("b", "--profile", "local", "--join", own.gossip)
+    page.goto(f"http://{own.http}/#/members/b")
+    expect(card(page, "Instances")).to_contain_text("No instance")
+    other.register("mail", "leased", ttl=8)
+    other.register("mail", "plain", port=8081)
+    expect(card(page, "Instances")).to_contain_text("plain")
+    other.signal(end)
+    expect(card(page, "What ran there")).to_contain_text("plain")
+    expect(card(page, "What ran there")).to_contain_text("leased")
+
+
+@only_all
 def test_the_page_follows_its_member(page: Page, site: str, mesh: dict[str, RunningPeer]) -> None:
     """A new instance appears by itself, also in another namespace."""
     page.goto(f"{site}/members/web-2")
     expect(card(page, "Paths").locator("tbody")).to_contain_text("south")
+    expect(card(page, "Paths")).to_contain_text("web-10 no answer")
     expect(card(page, "Instances")).to_contain_text("orders-a")
     path = "/v1/services/bills/instances/bills-a?namespace=staging"
     mesh["web-2"].ask("PUT", path, {"port": 1})

@@ -100,10 +100,10 @@ function findings(member, info, members, page) {
       ${!isOwn && !isGone(member) && html` To end this, run <code>gossamer maintenance off</code> on its host.`}`,
     ],
     ...(page ? ofInstances(member, page) : []),
-    standing(member, info).state === "behind" && ["warn", "It was out of sync with this peer when they last compared. After a change, this is normal for some seconds."],
+    standing(member, info).state === "behind" && ["warn", "It was out of sync with this peer when they last compared, so lookups there may give other results."],
     !isGone(member) && member.path && ["warn", `The path between it and this peer has a fault: ${member.path}.`],
     !isGone(member) && clockFault(member) && ["warn", `Its clock is ${clockFault(member)}.`],
-    ...(isOwn ? info.reasons.map(({ text }) => ["warn", `Its answers may be out of date: ${text}.`]) : []),
+    isOwn && info.reasons.length > 0 && ["warn", html`Its answers may be out of date; <a href=${link()}>the overview</a> says why.`],
   ].filter(Boolean);
   if (!found.length) return [["good", wellSaid(page)]];
   return found.sort(([one], [other]) => KINDS.indexOf(one) - KINDS.indexOf(other));
@@ -154,7 +154,7 @@ function Instances({ name, page, error }) {
   const all = page?.found > MOST ? `These are the worst ${MOST}; see all ${page.found.toLocaleString("en")}` : "Search them";
   return html`<${Card} title="Instances" beside=${page?.found > 0 && html`<a href=${link("instances", "", { member: name })}>${all}</a>`}>
     ${page?.found > 0
-      ? html`<${InstanceTable} instances=${page.instances} hide=${["member", "zone", "weight"]} size=${20} />`
+      ? html`<${InstanceTable} instances=${page.instances} hide=${["member", "zone", "weight"]} size=${10} />`
       : html`<p class="empty">${error ?? (page ? "No instance is registered at this member." : "Loading …")}</p>`}
   <//>`;
 }
@@ -183,7 +183,7 @@ function Checks({ member, page: { instances, found } }) {
   return html`<${Card} title="Checks" beside=${rows.length > 0 && html`<span class="quiet">${summary.filter(Boolean).join(", ")}</span>`}>
     ${rows.length
       ? html`<${Table} caption="Checks" columns=${columns} rows=${rows} keyOf=${keyOf} sort="status" size=${10} prefix="check-" />`
-      : html`<p class="quiet">Its instances have no health checks.</p>`}
+      : html`<p class="quiet">${found > instances.length ? `These ${MOST}` : "Its"} instances have no health checks.</p>`}
   <//>`;
 }
 
@@ -229,8 +229,11 @@ function Ended({ member: { name, status, instances: known }, shown }) {
 function endedWith(events) {
   const begin = events.findLastIndex(({ kind, change }) => kind === "member" && ["joined", "returned"].includes(change));
   const ends = new Map();
+  let isOver = false;
   for (const event of events.slice(begin + 1)) {
-    if (event.change !== "ended" || !["peer-died", "peer-left"].includes(event.why)) continue;
+    isOver ||= event.kind === "member" && ["died", "left"].includes(event.change);
+    // An instance with a lease ends later than its member, and for that reason.
+    if (event.change !== "ended" || !(isOver || ["peer-died", "peer-left"].includes(event.why))) continue;
     ends.set(event.service, [...(ends.get(event.service) ?? []), event]);
   }
   return [...ends.keys()].sort(inOrder).map((service) => ({ service, ends: ends.get(service) }));
@@ -251,7 +254,7 @@ function Details({ member, info }) {
     ],
     !isGone(member) && ["Clock", clockFault(member) || (offset === null ? "not compared yet" : "agrees with the mesh")],
     isOwn && ["Cluster", info.cluster],
-    ...Object.entries(isOwn ? (info.addresses ?? {}) : {}).map(([front, all]) => all.length > 0 && [front, html`<code>${all.join(", ")}</code>`]),
+    ...Object.entries(isOwn ? (info.addresses ?? {}) : {}).map(([front, all]) => all.length > 0 && [front === "xds" ? "xDS" : front.replace(/^(https?|dns)$|^./, (start) => start.toUpperCase()), html`<code>${all.join(", ")}</code>`]),
   ];
   return html`<${Card} title="Details">
     <dl class="facts">${facts.filter(Boolean).map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>

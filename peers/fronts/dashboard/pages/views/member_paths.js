@@ -21,24 +21,26 @@ export function Paths({ member, info, members }) {
   const Shown = member.name === info.name ? OwnPaths : OnePath;
   return html`<section class="card" aria-label="Paths">
     <h2>Paths</h2>
-    <${Shown} member=${member} info=${info} others=${others} />
+    <${Shown} member=${member} members=${members} others=${others} />
   </section>`;
 }
 
-function OnePath({ member, info, others }) {
+function stateOf(member) {
+  const { status, path } = member;
+  if (status === "left") return { kind: "off", value: "not in use" };
+  if (status === "dead") return { kind: "bad", value: "no answer" };
+  if (path || status === "suspect") return { kind: "warn", value: pathFault(member) || "no answer" };
+  return { kind: "good", value: "no known fault" };
+}
+
+function OnePath({ member, others }) {
   const { path, rtt, zone, status } = member;
   const usual = zone ? median(others.filter((each) => each.zone === zone && each !== member)) : null;
-  const state =
-    status === "left" ? ["off", "not in use"]
-    : status === "dead" ? ["bad", "no answer"]
-    : path ? ["warn", pathFault(member)]
-    : status === "suspect" ? ["warn", "no answer"]
-    : ["good", "no known fault"];
   const remedy = path && !isGone(member) && REMEDIES.find(([word]) => path.includes(word))?.[1];
   return html`
     <dl class="facts">
       <dt>From this peer</dt>
-      <dd><${Status} kind=${state[0]} value=${state[1]} /></dd>
+      <dd><${Status} ...${stateOf(member)} /></dd>
       <dt>${status === "alive" ? "Round trip" : "Last round trip"}</dt>
       <dd>${milliseconds(rtt) ?? "not measured"}</dd>
       ${usual !== null && html`<dt>Rest of its zone</dt><dd>${milliseconds(usual)} (median)</dd>`}
@@ -48,17 +50,17 @@ function OnePath({ member, info, others }) {
   `;
 }
 
-function OwnPaths({ others }) {
-  if (!others.length) return html`<p class="quiet">It reaches no other member.</p>`;
-  const faulty = others.filter((each) => each.path);
+function OwnPaths({ members, others }) {
+  const faulty = members.filter((each) => ["warn", "bad"].includes(stateOf(each).kind));
+  if (!others.length && !faulty.length) return html`<p class="quiet">It is the only member.</p>`;
   const zones = [...new Set(others.map((each) => each.zone ?? ""))].sort(inOrder);
   return html`
     ${!faulty.length && html`<p><${Status} kind="good" value="no known fault" /></p>`}
     ${faulty.slice(0, NAMED).map(
-      (each) => html`<p><a href=${link("members", each.name)}>${each.name}</a> <${Status} kind="warn" value=${pathFault(each)} /></p>`,
+      (each) => html`<p><a href=${link("members", each.name)}>${each.name}</a> <${Status} ...${stateOf(each)} /></p>`,
     )}
-    ${faulty.length > NAMED && html`<p><a href=${link("members", "", { q: "path:" })}>All ${faulty.length} faulty paths</a></p>`}
-    <table>
+    ${faulty.length > NAMED && html`<p><a href=${link("members")}>and ${(faulty.length - NAMED).toLocaleString("en")} more</a></p>`}
+    <table hidden=${!zones.length}>
       <thead>
         <tr><th scope="col">To the zone</th><th scope="col" class="number">Members</th><th scope="col" class="number">Median round trip</th></tr>
       </thead>

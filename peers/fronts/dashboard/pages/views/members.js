@@ -112,8 +112,3 @@ export function Members() {
 function roundTrip({ member }) {
   return isGone(member) ? null : member.rtt;
 }
-
-/** The overview and the demo still import this. */
-export function DigestMark() {
-  return html`<span class="root-mark">◆</span>`;
-}

@@ -19,16 +19,24 @@ from real.web_servers import free_port
 from vendors.gateway_programs import find_program
 
 RULES, CANARY = "gossamer/traffic/orders", 'canary = "v2 5%"'
-VIEWS = ("overview", "services", "services/orders", "members", "events", "keys", "keys/app%2Fhost")
+VIEWS = (
+    "overview",
+    "services",
+    "services/orders",
+    "instances",
+    "members",
+    "members/bergen",
+    "mesh",
+    "events",
+    "keys",
+    "keys/app%2Fhost",
+)
 
 
 def test_a_registration_appears_by_itself(page: Page, demo: str) -> None:
     """An open page shows a registration within moments, and its end in the events."""
-    page.goto(demo)
-    services = page.get_by_role("region", name="Services").or_(
-        page.locator("section", has_text="Services")
-    )
-    expect(services.first).to_contain_text("payments")
+    page.goto(f"{demo}/#/services")
+    expect(page.locator("main")).to_contain_text("payments")
     path = f"{demo}/v1/services/invoices/instances/one"
     send(path, "PUT", {"port": 8080})
     expect(page.get_by_role("link", name="invoices")).to_be_visible()
@@ -74,7 +82,7 @@ def test_traffic_rules_are_shown_and_ended(page: Page, demo: str) -> None:
     send(f"{demo}/v1/kv", "POST", {"values": {RULES: CANARY}})
     page.goto(f"{demo}/#/services")
     expect(page.locator("tbody", has_text="orders")).to_contain_text(CANARY)
-    page.get_by_role("link", name="orders").click()
+    page.get_by_role("link", name="orders", exact=True).click()
     rules = page.locator("section", has=page.get_by_role("heading", name="Traffic rules"))
     expect(rules).to_contain_text(CANARY)
     rules.get_by_role("button", name="End them").click()
@@ -137,12 +145,12 @@ def test_a_silent_peer_is_seen(browser: Browser, tmp_path: Path) -> None:
         peer = peers.start("a")
         page = browser.new_page()
         page.goto(f"http://{peer.http}")
-        expect(page.locator("main")).to_contain_text("1 member is alive")
+        expect(page.locator("main")).to_contain_text("of 1 alive")
         peer.kill()
         broken = page.locator(".broken-line")
         expect(broken).to_contain_text("a does not answer")
-        expect(broken).to_contain_text("s old")
-        expect(page.locator("main")).to_contain_text("1 member is alive")
+        expect(broken).to_contain_text("s ago")
+        expect(page.locator("main")).to_contain_text("of 1 alive")
         peers.start("a", http=peer.http)
         expect(broken).to_have_text("")
         page.close()
@@ -205,8 +213,8 @@ def test_text_from_the_mesh_stays_text(page: Page, demo: str) -> None:
 def test_the_keyboard_reaches_everything(page: Page, demo: str) -> None:
     """Tab reaches every link and button, and Enter follows a link."""
     page.goto(f"{demo}/#/services")
-    expect(page.get_by_role("link", name="orders")).to_be_visible()
-    wanted = page.locator("a[href], button:enabled, input, select").count()
+    expect(page.get_by_role("link", name="orders", exact=True)).to_be_visible()
+    wanted = page.locator(":is(a[href], button:enabled, input, select):visible").count()
     reached = set()
     for _ in range(wanted + 3):
         page.keyboard.press("Tab")
@@ -214,9 +222,9 @@ def test_the_keyboard_reaches_everything(page: Page, demo: str) -> None:
             page.evaluate("[...document.querySelectorAll('*')].indexOf(document.activeElement)")
         )
     assert len(reached) >= wanted
-    page.get_by_role("link", name="orders").focus()
+    page.get_by_role("link", name="orders", exact=True).focus()
     page.keyboard.press("Enter")
-    expect(page.get_by_role("heading", name="orders")).to_be_visible()
+    expect(page.get_by_role("heading", name="orders", exact=True)).to_be_visible()
 
 
 @only_all

@@ -130,12 +130,12 @@ class SummaryRoutes:
     def _show(self, request: Request) -> Answer:
         """Return the history as lines for people: one cause with many effects is one line."""
         query = request.arguments
+        words, opened = query.get("q", "").casefold().split(), query.get("line")
         filters, last = read_filters(query), read_last(query)
         severity = query.get("severity") or None
         if severity not in {None, *get_args(Severity)}:
             choices = ", ".join(get_args(Severity))
             raise HttpError(400, f"severity must be one of {choices}.", "severity")
-        words = query.get("q", "").casefold().split()
         namespace = None if request.namespace == ALL_NAMESPACES else request.namespace
         key = _scopes(), namespace, EventFilter.read(**filters), *words
         summary = self._summaries.pop(key, None)
@@ -145,9 +145,7 @@ class SummaryRoutes:
         if len(self._summaries) > _SUMMARIES:
             del self._summaries[next(iter(self._summaries))]
         most = _LAST if last is None else last
-        return Pending(
-            partial(self._answer, summary, severity, query.get("line"), most), abandoned=False
-        )
+        return Pending(partial(self._answer, summary, severity, opened, most), abandoned=False)
 
     async def _answer(
         self, summary: _Summary, severity: str | None, opened: str | None, most: int

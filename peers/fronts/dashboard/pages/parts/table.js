@@ -3,7 +3,7 @@
 import { html, useMemo, useRef } from "../vendor/htm-preact.js";
 import { useQuery } from "../state/address.js";
 
-export const ROWS = 100;
+const ROWS = 100;
 
 const { compare } = new Intl.Collator("en", { numeric: true });
 

@@ -9,7 +9,7 @@ import { Age, moment, Status, useClock } from "../parts/common.js";
 import { FoundList, labels, marked, patternOf, useColumns } from "../parts/found.js";
 import { Table } from "../parts/table.js";
 
-export const SORTS = ["instance", "service", "status", "address", "zone", "member", "weight", "age"];
+const SORTS = ["instance", "service", "status", "address", "zone", "member", "weight", "age"];
 // The worst first, as the peer sorts.
 const RANKS = ["down", "unverified", "unknown", "starting", "out_of_service", "warn", "up"];
 
@@ -79,7 +79,7 @@ function whereabouts(row, pattern) {
   return html`<span class="whereabouts">${marked(places, pattern)} ${labels(hits, pattern, 0)}</span>`;
 }
 
-export function addressOf({ address, port }) {
+function addressOf({ address, port }) {
   if (!port) return address;
   return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
 }
@@ -91,7 +91,7 @@ function statusOf({ status, verified, checks = [] }) {
   return { value: status, kind: status.toLowerCase() };
 }
 
-export function pairs(metadata) {
+function pairs(metadata) {
   return Object.entries(metadata).map(([key, value]) => `${key}=${value}`);
 }
 

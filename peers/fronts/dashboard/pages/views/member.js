@@ -21,10 +21,12 @@ const MOST = 500;
 export function Member({ about: name }) {
   const { info, members } = useMesh();
   const member = members.find((each) => each.name === name);
-  return html`
-    <p class="small"><a href=${link("members")}>All members</a></p>
-    ${member ? html`<${Known} member=${member} info=${info} members=${members} />` : html`<${Unknown} name=${name} members=${members} />`}
-  `;
+  return member ? html`<${Known} member=${member} info=${info} members=${members} />` : html`<${Unknown} name=${name} members=${members} />`;
+}
+
+function Heading({ name }) {
+  return html`<a href=${link("members")}>Members</a><span class="quiet" aria-hidden="true">›</span>
+    <h1><bdi>${name}</bdi></h1>`;
 }
 
 function Known({ member, info, members }) {
@@ -34,7 +36,7 @@ function Known({ member, info, members }) {
   const { kind, text } = standing(member, info);
   return html`
     <div class="title">
-      <h1><bdi>${name}</bdi></h1>
+      <${Heading} name=${name} />
       <${Status} value=${text} kind=${kind} />
       ${isOwn && html`<span class="tag">this peer</span>`}
       <div class="actions">
@@ -61,7 +63,7 @@ function Unknown({ name, members }) {
   const wanted = name.trim().toLowerCase();
   const similar = members.filter((each) => `${each.name}\n${each.address}`.toLowerCase().includes(wanted)).slice(0, 10);
   return html`
-    <h1><bdi>${name}</bdi></h1>
+    <div class="title"><${Heading} name=${name} /></div>
     <${Verdict}
       findings=${[["off", "This peer knows no member of this name."], ["off", "Members are forgotten a day after their end, or when an operator says so."]]}
     />

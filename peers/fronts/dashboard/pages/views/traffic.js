@@ -2,7 +2,8 @@
 
 import { html } from "../vendor/htm-preact.js";
 import { change, pathOfKey, put, useKeys } from "./keys.js";
-import { confirm, dated } from "../parts/common.js";
+import { confirm } from "../parts/actions.js";
+import { dated } from "../parts/common.js";
 
 const PREFIX = "gossamer/traffic/";
 const NONE = { value: "none", encoding: "utf-8", content_type: "text/plain; charset=utf-8" };

@@ -127,7 +127,8 @@ def take(
         device_scale_factor=1.5,
         reduced_motion="reduce",
     ) as page:
-        page.on("pageerror", lambda error: sys.stderr.write(f"{page.url}: {error}\n"))
+        errors: list[str] = []
+        page.on("pageerror", lambda error: errors.append(error.message))
         # Streams and blocking queries never end, so Playwright's own "networkidle" never comes.
         loading: set[object] = set()
         page.on(
@@ -136,11 +137,13 @@ def take(
         page.on("response", lambda response: loading.discard(response.request))
         for file, view in files.items():
             page.goto(url + view)
-            page.wait_for_selector("main h1, main h2", state="attached", timeout=PATIENCE * 1000)
+            until(lambda: page.locator("main h1, main h2").count() or errors)
             for _ in range(20):
                 page.wait_for_timeout(500)
                 if not loading:
                     break
+            if errors:
+                sys.exit(f"{page.url} is broken: {errors[0]}")
             page.screenshot(path=file, animations="disabled")
             sys.stdout.write(f"{file}\n")
 

@@ -186,7 +186,7 @@ def measure(instances: int, pages: int, changes: float, seconds: float) -> None:
             for number in range(int(seconds * PINGS_A_SECOND)):
                 if number % int(PINGS_A_SECOND / changes) == 0:
                     service = f"service-{number % SERVICES}"
-                    owner.ask("change", service=service, id="i00000", build=str(number + 1))
+                    owner.ask("change", service=service, id="i00000", build=f"{opened}-{number}")
                 pinger.ping()
                 pinger.listen(began + (number + 1) / PINGS_A_SECOND)
             took = time.monotonic() - began

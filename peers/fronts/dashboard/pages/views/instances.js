@@ -66,10 +66,11 @@ function columnsOf(pattern, now) {
 /** The address of an instance, and its other ones if the search has found them. */
 function addresses(row, pattern) {
   const main = addressOf(row);
+  const line = (each) => html`<div><code>${marked(each, pattern)}</code></div>`;
+  if (!pattern || pattern.test(main)) return line(main);
   const hosts = [row.address, row.ip ?? row.address];
   const all = hosts.flatMap((address) => [row.port, ...Object.values(row.ports)].map((port) => addressOf({ address, port })));
-  const others = pattern && !pattern.test(main) ? [...new Set(all)].filter((each) => pattern.test(each)) : [];
-  return [main, ...others].map((each) => html`<div><code>${marked(each, pattern)}</code></div>`);
+  return [main, ...[...new Set(all)].filter((each) => pattern.test(each))].map(line);
 }
 
 /** For phones: what the columns say that they leave out. */

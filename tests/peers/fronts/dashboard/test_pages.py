@@ -121,7 +121,7 @@ def instance(id: str, **more: Any) -> dict[str, Any]:
     return {
         "service": "shop", "id": id, "address": "10.0.0.7", "port": 8080, "status": "UP",
         "own_status": "UP", "tags": [], "metadata": {}, "weight": 1, "zone": None, "owner": "p1",
-        "verified": True, "registered_at": NOW, **more,
+        "verified": True, "registered_at": NOW, "ports": {}, **more,
     }  # fmt: skip
 
 

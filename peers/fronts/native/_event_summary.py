@@ -49,7 +49,7 @@ _PARAMETERS = (
 )
 
 
-class SummaryJson(TypedDict):
+class EventLinesJson(TypedDict):
     """The history of the peer for people, the latest line first."""
 
     lines: list[LineJson]
@@ -123,7 +123,7 @@ class SummaryRoutes:
 
     def routes(self) -> list[Route]:
         """Return the routes."""
-        contract = Contract(query=_PARAMETERS, answer=SummaryJson)
+        contract = Contract(query=_PARAMETERS, answer=EventLinesJson)
         path = "/v1/events/summary"
         return [Route("GET", path, self._show, contract, scope=scope_of_events, namespace=OF_LISTS)]
 

@@ -8,7 +8,7 @@ BIN := $(VENV)/bin
 # Images with Python often set it, and Python then compiles all modules anew at each start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-all lint format docs references \
+.PHONY: help demo test test-all lint format docs references pictures \
 	long lowest newest interop interop-all pyright chaos lab fuzz soak explore embed-leaks bench reality clean
 
 define HELP
@@ -19,6 +19,7 @@ make lint      ruff, the layers of imports, and mypy alone
 make format    let ruff repair and format the code
 make docs      build the website of the manual in build/docs
 make references  write the manual's pages of commands, settings and variables from the code
+make pictures  take the dashboard's pictures for README and manual (ALL=FOLDER: of every view)
 
 More tests:
   long         only the tests of test-all that are marked `long`
@@ -103,6 +104,9 @@ newest:
 	"$(NEWEST)/env/bin/python" -m pip wheel --quiet --no-deps --wheel-dir "$(NEWEST)" "$(NEWEST)/copy"
 	"$(NEWEST)/env/bin/python" -m pip install --quiet --root-user-action ignore "$$(ls "$(NEWEST)"/*.whl)[test]"
 	env -u PYTHONPATH "$(NEWEST)/env/bin/pytest" -o pythonpath=tests/support -m smoke
+
+pictures: $(VENV)/.installed-test-all
+	@$(BIN)/python benchmarks/pictures.py $${ALL:+--all "$$ALL"}
 
 interop: $(VENV)/.installed-test-all
 	@$(MAKE) --no-print-directory -C tests/interop -j 3 usual PYTHON="$(CURDIR)/$(BIN)/python"

@@ -57,7 +57,7 @@ spec:
         fsGroup: 7940
       containers:
         - name: peer
-          image: gossamer:0.7.0
+          image: gossamer:0.8.0
           args:
             - run
             - --kubernetes

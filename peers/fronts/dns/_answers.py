@@ -296,18 +296,22 @@ class DnsAnswers:
         found, tag = self._look_up(asked)
         if kept is not None and kept.found is found:
             return kept.reply
+        mesh = question.domain.mesh
+        pick = partial(choose, asked=asked, mesh=mesh, near=self._zone, least=self._config.own_zone)
+        chosen = pick(found, tag) if found else []
+        # Only now, since a question with a tag must not count as a lookup of an unknown service.
+        if tag and not chosen and (other := self._look_up_with_capitals(asked)):
+            found, tag = other
+            if kept is not None and kept.found is found:
+                return kept.reply
+            chosen = pick(found, tag)
         if not found:
-            mesh = question.domain.mesh
             if mesh and any(asked == AskedService(("consul",), each) for each in (None, *mesh)):
                 # Programs find a server of Consul by this name, and each peer is one.
                 return self._of_address(question, read_address(self._own()[0]))
             return self._without_service(question)
         if asked.is_between:
             return self._without_records(question)
-        config = self._config
-        chosen = choose(
-            found, tag, asked, mesh=question.domain.mesh, near=self._zone, least=config.own_zone
-        )
         if not chosen:
             leads = tag and leads_on(found, tag)
             return self._without_records(question) if leads else self._without_service(question)
@@ -361,6 +365,17 @@ class DnsAnswers:
         if not found and found.meant is not None and found.meant.lower() == within + name:
             found = look_up(found.meant)
         return found, tag
+
+    def _look_up_with_capitals(self, asked: AskedService) -> tuple[Lookup, str] | None:
+        """As `_look_up`, for a service whose name has both dots and capitals."""
+        *dotted, _ = asked.readings()
+        within = f"{asked.namespace}/" if asked.namespace else ""
+        for longer, before in dotted:
+            meant = None if "/" in longer else self._catalog.lookup(within + longer).meant
+            if meant is not None and meant.lower() == within + longer:
+                found = self._catalog.lookup(meant, portless=True)
+                return (found, before) if found else None
+        return None
 
     def _make(
         self, question: AskedName, found: Lookup, chosen: Offered

@@ -119,6 +119,22 @@ async def test_a_dot_in_a_name_counts_before_a_tag(resolver: Resolver, peer: Pee
     assert await resolver.records("v1.orders.service.gossamer") == ["10.1.0.9"]
 
 
+@pytest.mark.parametrize("name", ["Pay.api", "pay.API", "V9.orders", "Eu.Pay.api"])
+async def test_a_name_may_have_dots_and_capitals(resolver: Resolver, peer: Peer, name: str) -> None:
+    """It is found like one in lower case: also behind a tag, and in a namespace."""
+    peer.register(name, address="10.1.0.8", port=1, tags=["blue"])
+    peer.register(name, address="10.1.0.9", port=1, namespace="staging")
+    assert await resolver.records(f"{name}.service.gossamer") == ["10.1.0.8"]
+    assert await resolver.records(f"blue.{name}.service.gossamer") == ["10.1.0.8"]
+    assert await resolver.records(f"{name}.service.staging.ns.gossamer") == ["10.1.0.9"]
+
+
+async def test_a_dot_stands_for_no_other_separator(resolver: Resolver, peer: Peer) -> None:
+    """A name that is only similar is another name."""
+    peer.register("Pay-api", address="10.1.0.9", port=1)
+    assert await resolver.code("pay.api.service.gossamer") == "NXDOMAIN"
+
+
 async def test_a_name_that_dns_cannot_have_is_told(
     peer: Peer, caplog: pytest.LogCaptureFixture
 ) -> None:

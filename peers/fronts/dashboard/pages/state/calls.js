@@ -118,7 +118,6 @@ with attach(${[text(tls ? url : at), ...secrets].join(", ")}) as peer:
   })],
   DNS: ["dns", ({ at, name, namespace, interfaces }) => {
     if (namespace.includes(".")) return { none: "DNS does not find a namespace whose name has a dot." };
-    if (name.includes(".") && /[A-Z]/.test(name)) return { none: "DNS does not find a service whose name has both a dot and a capital letter." };
     const asked = dnsName(`${name}.service.${namespace && `${namespace}.ns.`}${interfaces.dns_domain}`);
     if (!asked) return { none: "This service has no name in DNS: a part between two dots must have 1 to 63 bytes, and the whole 253 at most." };
     const { host, port } = split(at);

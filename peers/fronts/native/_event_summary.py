@@ -137,7 +137,7 @@ class SummaryRoutes:
             choices = ", ".join(get_args(Severity))
             raise HttpError(400, f"severity must be one of {choices}.", "severity")
         namespace = None if request.namespace == ALL_NAMESPACES else request.namespace
-        key = _scopes(), namespace, EventFilter.read(**filters), *words
+        key = current_caller().scopes.texts, namespace, EventFilter.read(**filters), *words
         summary = self._summaries.pop(key, None)
         if summary is None:
             summary = _Summary(within(self._catalog, namespace), filters, words)
@@ -162,10 +162,3 @@ class SummaryRoutes:
             found = [each for each in reversed(lines.values()) if severity in {None, each.severity}]
             shown = [each.to_json(lambda name: zones().get(name)) for each in found[:most]]
             return json_response({"lines": shown, "total": len(found)})
-
-
-def _scopes() -> tuple[str, ...] | None:
-    try:
-        return current_caller().scopes.texts
-    except LookupError:  # a server without a guard
-        return None

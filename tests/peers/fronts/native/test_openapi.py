@@ -18,7 +18,17 @@ from gossamer.peers import Peer
 from gossamer.peers.fronts.kv import KeyValueMount
 from gossamer.peers.fronts.native import NativeLimits, NativeMount
 from gossamer.peers.fronts.prometheus import PrometheusMount
-from gossamer.peers.system.http import HttpError, HttpFront, Mount, Query, Request, Route
+from gossamer.peers.system.http import (
+    EVERYTHING,
+    Caller,
+    HttpError,
+    HttpFront,
+    Mount,
+    Query,
+    Request,
+    Route,
+    begin_request,
+)
 
 # A registration may be the document of an instance; these fields of it are ignored.
 IGNORED = {"verified", "source", "registered_at", "updated_at", "output", "stamp"}
@@ -100,6 +110,7 @@ async def test_handlers_read_what_is_described_and_nothing_else(peer: Peer) -> N
             arguments=query,
             fields=body,
         )
+        begin_request(Caller(None, EVERYTHING))  # as the server does before each handler
         with suppress(HttpError):
             route.handler(request)
         by_server = route.namespace.query if route.namespace else ()

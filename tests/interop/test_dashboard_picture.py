@@ -44,6 +44,7 @@ def mesh(size: int, zones: int = 3, lost: Callable[[int], bool] = lambda _: Fals
             "zone": f"z{n % zones}" if zones else None,
             "address": f"10.9.{n // 250}.{n % 250}:7940",
             "status": "dead" if lost(n) else "alive",
+            "cut_off": lost(n),
             "rtt": 0.012,
         }
         for n in range(size)
@@ -83,12 +84,9 @@ def test_a_partition_through_zones_has_two_sides(page: Page, show: Show) -> None
 
 
 @only_all
-@pytest.mark.parametrize(("size", "peers"), [(3, 1), (12, 1), (6, 3)])
-def test_one_crashed_host_is_no_partition(page: Page, show: Show, size: int, peers: int) -> None:
-    """Also if it was all of its zone, or ran several peers."""
-    members = mesh(size, lost=lambda n: n >= size - peers)
-    for port, member in enumerate(members[-peers:]):
-        member["address"] = f"10.8.0.1:{port + 1}"
+def test_only_the_peer_says_what_is_a_partition(page: Page, show: Show) -> None:
+    """Dead members that it does not call cut off stay on this side."""
+    members = [each | {"cut_off": False} for each in mesh(6, lost=lambda n: n >= 3)]
     show(members)
     expect(page.locator(".mesh-rift")).to_have_count(0)
 

@@ -12,7 +12,6 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Literal, NamedTuple, TypedDict, get_args
 
-from gossamer.gossip import BoundedMap
 from gossamer.peers.model import (
     HistoryEvent,
     Instance,
@@ -22,6 +21,7 @@ from gossamer.peers.model import (
     format_address,
     show_moment,
 )
+from gossamer.peers.model.api import BoundedMap
 
 Level = Literal["critical", "warning", "notice", "planned"]
 # Within a level, the worst kind comes first.
@@ -246,7 +246,8 @@ def _is_partition(
 ) -> bool:
     """Whether members that were lost together look like a partition.
 
-    The picture of the mesh has the same rule (`beyondPartition` in the dashboard's members.js).
+    A peer cannot tell a partition from many hosts that crash together, so both count as one; a
+    single host that crashes never does.
     """
     hosts = {each.address[0] for each in lost}
     # Peers that share this peer's host, as in a test, count as hosts of their own.

@@ -15,7 +15,6 @@ from typing import Annotated, TypedDict
 
 import trio
 
-from gossamer.gossip import BoundedMap
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     InfoJson,
@@ -24,7 +23,7 @@ from gossamer.peers.model import (
     ServiceSummary,
     SummaryJson,
 )
-from gossamer.peers.model.api import Catalog, Operator
+from gossamer.peers.model.api import BoundedMap, Catalog, Operator
 from gossamer.peers.system.http import (
     Answer,
     Contract,
@@ -55,6 +54,7 @@ class OverviewMemberJson(MemberJson):
     """A member; its `root` is null while it is that of this peer."""
 
     in_sync: Annotated[bool, "Whether its digest is that of this peer."]
+    cut_off: Annotated[bool, "Whether it is on the other side of a partition."]
 
 
 class OverviewServiceJson(SummaryJson):
@@ -166,12 +166,15 @@ class View:
         self._answers = BoundedMap(_ANSWERS)
         yield from self._read_events()
         members: list[MemberInfo] = []
-        yield from self._read_members(members)
+        synced: set[str] = set()
+        yield from self._read_members(members, synced)
         services: list[ServiceSummary] = []
         yield from self._read_services(services)
         info = self._operator.info()
         lacks = [lack for _, lack in self._lacks.values() if lack]
         problems = find_problems(info, members, services, lacks, self._past)
+        cut_off = {name for each in problems if each.kind == "partition" for name in each.members}
+        yield from self._put_members(members, synced, cut_off)
         delays = (each.delay_p50 for each in reversed(self._catalog.convergence()))
         head = {
             "version": f"{self._life}-{self._version}",
@@ -192,27 +195,37 @@ class View:
                         yield
                 self._place = watch.place
 
-    def _read_members(self, members: list[MemberInfo]) -> Iterator[None]:
+    def _read_members(self, members: list[MemberInfo], synced: set[str]) -> Iterator[None]:
         # Each change anywhere changes the digest of all members that are in sync. The peer's own
         # is read with theirs, in each slice.
         info = self._operator.info()
         for each in self._catalog.each_member():
             members.append(each)
-            in_sync = each.root == info.root or each.name == info.name
+            if each.root == info.root or each.name == info.name:
+                synced.add(each.name)
+            if len(members) % _SLICE == 0:
+                yield
+                info = self._operator.info()
+
+    def _put_members(
+        self, members: list[MemberInfo], synced: set[str], cut_off: set[str]
+    ) -> Iterator[None]:
+        for number, each in enumerate(members, 1):
+            in_sync, is_cut_off = each.name in synced, each.name in cut_off
             # Times are converted from a monotonic clock, so their last digits wander.
             state = (
                 each.address, each.status, each.incarnation, each.epoch, each.zone, each.instances,
                 each.path, each.path_way, each.conflict, each.rtt, each.version,
-                each.maintenance, in_sync or each.root, round(each.since or 0),
+                each.maintenance, in_sync or each.root, round(each.since or 0), is_cut_off,
                 each.clock_offset is None or round(each.clock_offset, 1),
             )  # fmt: skip
+            show = partial(_member, each, in_sync=in_sync, cut_off=is_cut_off)
             try:
-                self._members.put(each.name, state, self._version, partial(_member, each, in_sync))
+                self._members.put(each.name, state, self._version, show)
             except Exception as error:  # noqa: BLE001 - one member must not hide the others
                 self._catalog.set_aside(each, error, by="http")
-            if len(members) % _SLICE == 0:
+            if number % _SLICE == 0:
                 yield
-                info = self._operator.info()
         self._members.keep_only({each.name for each in members}, self._version)
 
     def _read_services(self, services: list[ServiceSummary]) -> Iterator[None]:
@@ -236,8 +249,9 @@ class View:
         self._services.keep_only({each.name for each in services}, self._version)
 
 
-def _member(member: MemberInfo, in_sync: bool) -> object:
-    return {**member.to_json(), "root": None if in_sync else member.root, "in_sync": in_sync}
+def _member(member: MemberInfo, *, in_sync: bool, cut_off: bool) -> object:
+    root = None if in_sync else member.root
+    return {**member.to_json(), "root": root, "in_sync": in_sync, "cut_off": cut_off}
 
 
 def _service(service: ServiceSummary) -> object:

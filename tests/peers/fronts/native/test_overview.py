@@ -36,6 +36,11 @@ async def problems(lab: HttpLab) -> list[tuple[str, str]]:
     return [(each["level"], each["title"]) for each in (await ask(lab))["problems"]]
 
 
+async def cut_off(lab: HttpLab) -> set[str]:
+    """Return the members on the other side of a partition."""
+    return {each["name"] for each in (await ask(lab))["members"]["changed"] if each["cut_off"]}
+
+
 async def test_services_with_nothing_up_come_first(autojump_clock) -> None:
     """Then those that lack an instance; a drain comes last, and is no alarm."""
     async with mesh(1) as (_, (peer,), lab):
@@ -114,9 +119,30 @@ async def test_a_partition_is_one_problem(autojump_clock) -> None:
         assert await problems(lab) == [("critical", "Partition: 2 members are unreachable")]
         (found,) = (await ask(lab))["problems"]
         assert (found["service_count"], len(found["services"])) == (8, 4)
+        assert await cut_off(lab) == {"p4", "p5"}
         town.network.heal()
         await until(lambda: alive(peers[0]) == 5 and not peers[0].info().reasons, 120)
         assert await problems(lab) == []
+        assert await cut_off(lab) == set()
+
+
+@pytest.mark.parametrize(
+    ("size", "hosts", "kind"),
+    [(3, [1], "dead"), (12, [1], "dead"), (6, [1, 1, 1], "dead"), (6, [1, 2, 3], "partition")],
+)
+async def test_one_crashed_host_is_no_partition(
+    autojump_clock, size: int, hosts: list[int], kind: str
+) -> None:
+    """Also if it was all of its zone, or ran several peers."""
+    async with mesh(1) as (_, (peer,), _):
+        (own,) = peer.members()
+        members = [own] + [replace(own, name=f"m{n}") for n in range(size - len(hosts) - 1)]
+        members += [
+            replace(own, name=f"d{n}", status="dead", zone="far", address=(f"10.8.0.{host}", n))
+            for n, host in enumerate(hosts, 1)
+        ]
+        found = find_problems(peer.info(), members, [], [], Past())
+    assert [each.kind for each in found] == [kind]
 
 
 async def test_faults_of_living_members(autojump_clock) -> None:

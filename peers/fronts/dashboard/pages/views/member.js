@@ -4,7 +4,7 @@
 
 import { html, useEffect, useState } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
-import { beyondPartition, standing } from "../state/members.js";
+import { standing } from "../state/members.js";
 import { inOrder } from "../state/mesh.js";
 import { ask } from "../state/requests.js";
 import { useSearch } from "../state/search.js";
@@ -86,7 +86,7 @@ function findings(member, info, members, page) {
   const { status, since, maintenance, conflict } = member;
   const when = since ? ` since ${moment(since)}` : "";
   const isOwn = member.name === info.name;
-  const cutOff = status === "dead" ? beyondPartition(members, info) : [];
+  const cutOff = members.filter((each) => each.cut_off);
   const cause = cutOff.includes(member)
     ? `, together with ${counted(cutOff.length - 1, "other member")}: this looks like a partition, so it may still be running`
     : ": it has stopped, or the network to it is cut";

@@ -5,7 +5,7 @@
 
 import { html, useLayoutEffect, useMemo, useRef, useState } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
-import { beyondPartition, standing, STANDINGS } from "../state/members.js";
+import { standing, STANDINGS } from "../state/members.js";
 import { duration, useMesh } from "../parts/common.js";
 import { arrange, NAMED } from "./mesh_layout.js";
 
@@ -36,7 +36,7 @@ export function MeshPicture() {
   const { info, members } = useMesh();
   const stage = useRef(null);
   const size = useSize(stage);
-  const beyond = new Set(beyondPartition(members, info));
+  const beyond = new Set(members.filter((each) => each.cut_off));
   const healing = followHealing(members, beyond);
   const sides = [members.filter((member) => !beyond.has(member)), [...beyond]].filter((side) => side.length);
   // Most changes of the mesh are invisible here, and 2,000 members take long to draw.

@@ -6,7 +6,7 @@ that was read after its request; so it sees its own changes. A first request nev
 """
 
 import os
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import closing
 from functools import partial
@@ -55,6 +55,7 @@ class OverviewMemberJson(MemberJson):
 
     in_sync: Annotated[bool, "Whether its digest is that of this peer."]
     cut_off: Annotated[bool, "Whether it is on the other side of a partition."]
+    failing: Annotated[int, "How many of its instances that you may read fail."]
 
 
 class OverviewServiceJson(SummaryJson):
@@ -174,7 +175,8 @@ class View:
         lacks = [lack for _, lack in self._lacks.values() if lack]
         problems = find_problems(info, members, services, lacks, self._past)
         cut_off = {name for each in problems if each.kind == "partition" for name in each.members}
-        yield from self._put_members(members, synced, cut_off)
+        failing = Counter(x.owner for lack in lacks if not lack.is_planned for x in lack.instances)
+        yield from self._put_members(members, synced, cut_off, failing)
         delays = (each.delay_p50 for each in reversed(self._catalog.convergence()))
         head = {
             "version": f"{self._life}-{self._version}",
@@ -208,7 +210,7 @@ class View:
                 info = self._operator.info()
 
     def _put_members(
-        self, members: list[MemberInfo], synced: set[str], cut_off: set[str]
+        self, members: list[MemberInfo], synced: set[str], cut_off: set[str], failing: Counter[str]
     ) -> Iterator[None]:
         for number, each in enumerate(members, 1):
             in_sync, is_cut_off = each.name in synced, each.name in cut_off
@@ -217,9 +219,9 @@ class View:
                 each.address, each.status, each.incarnation, each.epoch, each.zone, each.instances,
                 each.path, each.path_way, each.conflict, each.rtt, each.version,
                 each.maintenance, in_sync or each.root, round(each.since or 0), is_cut_off,
-                each.clock_offset is None or round(each.clock_offset, 1),
+                each.clock_offset is None or round(each.clock_offset, 1), failing[each.name],
             )  # fmt: skip
-            show = partial(_member, each, in_sync=in_sync, cut_off=is_cut_off)
+            show = partial(_member, each, failing[each.name], in_sync=in_sync, cut_off=is_cut_off)
             try:
                 self._members.put(each.name, state, self._version, show)
             except Exception as error:  # noqa: BLE001 - one member must not hide the others
@@ -249,9 +251,9 @@ class View:
         self._services.keep_only({each.name for each in services}, self._version)
 
 
-def _member(member: MemberInfo, *, in_sync: bool, cut_off: bool) -> object:
-    root = None if in_sync else member.root
-    return {**member.to_json(), "root": root, "in_sync": in_sync, "cut_off": cut_off}
+def _member(member: MemberInfo, failing: int, *, in_sync: bool, cut_off: bool) -> object:
+    shown = {**member.to_json(), "root": None if in_sync else member.root}
+    return {**shown, "in_sync": in_sync, "cut_off": cut_off, "failing": failing}
 
 
 def _service(service: ServiceSummary) -> object:

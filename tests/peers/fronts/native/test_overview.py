@@ -85,6 +85,19 @@ async def test_a_failing_host_is_one_problem(autojump_clock) -> None:
         assert (await ask(lab))["problems"][0]["cause"].startswith("Most instances on p2 fail")
 
 
+async def test_a_member_has_the_number_of_its_failing_instances(autojump_clock) -> None:
+    """A drained one does not fail."""
+    async with mesh(2) as (_, peers, lab):
+        for service in "abc":
+            peers[1].register(service, port=80, id="1")
+        version = (await ask(lab))["version"]
+        peers[1].report("a", "1", "DOWN")
+        peers[1].set_status("b", "1", "OUT_OF_SERVICE")
+        await trio.sleep(2)
+        changed = (await ask(lab, version))["members"]["changed"]
+        assert {x["name"]: x["failing"] for x in changed if x["failing"]} == {"p2": 1}
+
+
 async def test_maintenance_is_one_planned_entry_until_a_service_is_empty(autojump_clock) -> None:
     """`gossamer info` names a service with nothing UP, whatever the cause."""
     async with mesh(2) as (_, peers, lab):

@@ -18,8 +18,8 @@ function toRow(member, info) {
   const said = remarks(member);
   const states = new Set([member.status, state === "new" ? "alive" : state, member.maintenance && "maintenance"]);
   const words = [member.name, member.address, member.zone, release, member.status, text, said].join("\n").toLowerCase();
-  // Among those in sync, one with a remark comes first.
-  const rank = WORST_FIRST.indexOf(kind === "good" ? "synced" : state) - (said ? 0.5 : 0);
+  // Among those in sync, one with a remark or a failing instance comes first.
+  const rank = WORST_FIRST.indexOf(kind === "good" ? "synced" : state) - (said || member.failing ? 0.5 : 0);
   return { member, kind, text, release, said, states, words, rank };
 }
 
@@ -75,6 +75,7 @@ export function Members() {
     { name: "Address", sortBy: ({ member }) => member.address, cell: ({ member }) => html`<code>${member.address}</code>` },
     { name: "Release", sortBy: ({ member }) => member.release, cell: (row) => row.release },
     { name: "Instances", main: true, number: true, sortBy: ({ member }) => member.instances, cell: ({ member }) => member.instances.toLocaleString("en") },
+    { name: "Failing", main: true, number: true, rare: true, sortBy: ({ member }) => -member.failing, cell: failingLink },
     { name: "Round trip", number: true, rare: true, sortBy: roundTrip, cell: (row) => milliseconds(roundTrip(row)) },
     {
       name: "Status for",
@@ -106,6 +107,11 @@ export function Members() {
         : html`<p class="empty">No member matches.</p>`}
     </section>
   `;
+}
+
+function failingLink({ member: { name, failing } }) {
+  if (!failing) return null;
+  return html`<a href=${link("members", name)}><${Status} value=${`${failing.toLocaleString("en")} failing`} kind="down" /></a>`;
 }
 
 /** The last round trip to a member that is gone says nothing about today. */

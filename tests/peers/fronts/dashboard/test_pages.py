@@ -159,20 +159,30 @@ def test_times_are_the_same_in_every_country(show: Opener, locale: str) -> None:
 
 
 def test_a_member_that_left_is_not_lost(show: Opener) -> None:
-    """Members that left are counted apart from those that do not answer."""
+    """Members that left count neither as unreachable nor as part of the mesh."""
     statuses = {"p1": "alive", "p2": "left", "p3": "dead", "p4": "left"}
     members = [{"name": name, "status": status, "root": "aa"} for name, status in statuses.items()]
-    page = show("overview", mesh(members={"members": members}))
-    section = page.locator("section", has=page.get_by_role("heading", name="Members"))
-    expect(section).to_contain_text("1 does not answer any more")
-    expect(section).to_contain_text("2 left the mesh")
+    answers = mesh(members={"members": members})
+    answers["v1/info"]["members"] = {"alive": 1, "dead": 1, "left": 2}
+    page = show("overview", answers)
+    figure = page.locator("a.figure", has_text="Members")
+    expect(figure).to_contain_text("1 of 2 alive")
+    expect(figure.locator(".status")).to_have_text(["1 unreachable"])
+    expect(page.locator(".mesh-member[data-state=left]")).to_have_count(2)
 
 
-@pytest.mark.parametrize("view", ["overview", "services"])
-def test_a_service_across_a_partition_is_not_all_green(show: Opener, view: str) -> None:
+def test_a_service_across_a_partition_is_not_all_green(show: Opener) -> None:
     """During a partition, instances that count as `UP` may be unverified, and the page says so."""
     service = {"name": "shop", "instances": 3, "up": 3, "statuses": {"UP": 3}}
-    page = show(view, mesh(services={"services": [service], "unverified": {"shop": 2}}))
+    answers = mesh(services={"services": [service], "unverified": {"shop": 2}})
+    listed = service | {"unverified": 2, "matching": 3, "matches": []}
+    listed |= {"zones": [], "tags": [], "zone_count": 0, "tag_count": 0}
+    answers["v1/instances/by-service"] = {"services": [listed], "found": 1, "total": 1, "offset": 0}
+    page = show("overview", answers)
+    figure = page.locator("a.figure", has_text="Instances")
+    expect(figure).to_contain_text("3 of 3 UP")
+    expect(figure).to_contain_text("2 unverified")
+    page.get_by_role("navigation").get_by_role("link", name="Services").click()
     row = page.locator("tr", has_text="shop")
     expect(row).to_contain_text("3 of 3 UP")
     expect(row).to_contain_text("2 unverified")

@@ -182,7 +182,7 @@ async def test_a_later_answer_has_only_the_changes(autojump_clock) -> None:
         for service in "abc":
             peer.register(service, port=80, id="1")
         first = await ask(lab)
-        peer.report("a", "1", "DOWN")
+        peer.set_status("a", "1", "OUT_OF_SERVICE")
         peer.deregister("b", "1")
         peer.register("d", port=80)
         later = await ask(lab, first["version"])

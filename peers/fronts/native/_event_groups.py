@@ -1,7 +1,8 @@
 """Groups events for people: one cause with many effects is one line.
 
 - Events of members that follow each other closely share a line if the same happened to them. What
-  that does to their instances goes into this line too, unless it happens much later.
+  that does to their instances goes into this line too, unless it happens much later. So do
+  this peer's doubts about its answers, if they only say again that members do not answer.
 - Other events of instances share a line for each service. If many services have such a line at
   once, these lines become one.
 - A line stands at the time of its latest event, so the last word about a thing is on top.
@@ -48,7 +49,10 @@ _VERBS = {
     "resolved": "got another IP address",
     "written": "{was} written", "deleted": "{was} deleted", "expired": "expired",
 }  # fmt: skip
+# The reasons of degraded answers that come and go with members.
+_OF_LOSSES = {"loss", "unverified"}
 _OF_DEPLOYS = {"registered", "deregistered", "replaced"}
+_LISTED_AGAIN = "found", "unverified"
 _OF_STATUS = {"reported", "overridden", "cleared", "expired"}
 
 
@@ -116,6 +120,9 @@ class Line:
         self.at = event.at
         self.events.append(event)
         before = self.things.get(_thing(event))
+        if event.kind == "peer" and self.things and before is None:
+            self._shown = None  # a doubt in a line of members adds nothing to its sentence
+            return
         # That a new instance has started is no news beside its registration.
         if before is None or not _restarts(event) or _word(before) not in _OF_DEPLOYS:
             self.things[_thing(event)] = event
@@ -144,7 +151,8 @@ class Line:
         """Return its document; `zone_of` returns the zone of a member."""
         if self._shown is None:
             latest = list(self.things.values())
-            parts = _say_one(self.events[-1]) if len(latest) == 1 else _say_many(latest, zone_of)
+            last = latest[0] if self.events[-1].kind == "peer" else self.events[-1]
+            parts = _say_one(last) if len(latest) == 1 else _say_many(latest, zone_of)
             self._shown = _document(self.id, self.at, self.severity, self.count, parts)
         return self._shown
 
@@ -180,6 +188,10 @@ class EventGroups:
             line = self._continue(_OF_MEMBERS[word], None, event)
             self._of_member[event.member] = _OF_MEMBERS[word], line
             return line
+        if event.kind == "peer" and event.why in _OF_LOSSES:
+            for each in ("back", "lost") if word == "recovered" else ("lost",):
+                if (found := self._open.get((each, None))) and found.is_open(event.at):
+                    return found
         if event.kind == "key" and word in _VERBS and event.key and event.why is None:
             return self._continue(f"key {word}", None, event)
         if event.kind != "instance" or word == "conflict":
@@ -243,7 +255,7 @@ def _document(
 
 
 def _thing(event: HistoryEvent) -> tuple[str | None, ...]:
-    if event.count > 1:
+    if event.count > 1 and _OF_MEMBERS.get(_word(event)) != "lost":
         return (event.id,)
     # An instance that ends and one that comes are two, also if they have one id.
     is_gone = "ended" if event.status is None else None
@@ -259,7 +271,9 @@ def _restarts(event: HistoryEvent) -> bool:
 def _say_one(event: HistoryEvent) -> Iterator[PartJson]:
     """Yield the event's own sentence, with its names as parts."""
     rest = event.text
-    if event.kind == "peer":
+    if (event.change, event.why) == ("degraded", "overloaded"):
+        rest = "this peer is too busy, or was paused: its answers may be out of date"
+    elif event.kind == "peer":
         rest = rest.partition("; see the field ")[0]  # a hint for programmers
     elif event.why == "replaced" and "status" in event.changed:
         rest += f"; it is {event.status}"
@@ -325,6 +339,8 @@ def _say_many(
             yield {"text": " at "}
             yield {"text": owner, "member": owner}
         yield {"text": f" {_conjugate(verb, count)}"}
+    if back := sum(each.count for each in others if (each.change, each.why) == _LISTED_AGAIN):
+        yield {"text": f" ({back:,} {_conjugate('{was}', back)} missing for a moment)"}
     if not members and counts.keys() == {_VERBS["peer-died"]}:
         yield {"text": " with their peer"}
 

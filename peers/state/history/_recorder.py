@@ -91,7 +91,7 @@ def describe_instance(change: InstanceChange | Contested) -> dict[str, Any]:
     fields: dict[str, Any] = {
         "kind": "instance",
         "change": _word(change),
-        "why": None if change.before is None else change.why,
+        "why": change.why if change.before is not None or change.why == "unverified" else None,
         "by": change.by,
         "service": shown.service,
         "instance": shown.id if count == 1 else None,
@@ -124,7 +124,9 @@ def _describe_contest(found: Contested) -> dict[str, Any]:
 def _word(change: InstanceChange) -> str:
     if change.after is None:
         return "ended"
-    return "changed" if change.before is not None else change.why or "registered"
+    if change.before is not None:
+        return "changed"
+    return "found" if change.why == "unverified" else change.why or "registered"
 
 
 def _name(shown: Instance, count: int) -> str:
@@ -142,6 +144,9 @@ def _sentence(change: InstanceChange, shown: Instance) -> str:
     why, is_one = change.why, change.number == 1
     if change.before is None:
         where = f" with {shown.netloc}" if is_one and not _is_named_by_address(shown) else ""
+        if why == "unverified":
+            verb = "is" if is_one else "are"
+            return f"{verb} listed again, unverified: {shown.owner} may only be cut off"
         if why == "found":
             return f"{'was' if is_one else 'were'} received from {shown.owner}{where}"
         return f"{'was' if is_one else 'were'} registered at {shown.owner}{where}"
@@ -324,6 +329,17 @@ _REMEMBERED = 1024
 _FRESH = 10.0
 # If more keys are found in one turn, they share one event.
 _FOUND_MOST = 16
+# What the end of a reason means, by its code.
+_RECOVERED = {
+    "loss": "this peer reaches most of the members that it lists as alive",
+    "isolated": "this peer reaches other members again",
+    "overloaded": "this peer answers in time again",
+    "unverified": "no instance is unverified any more",
+    "not-joined": "this peer has joined the mesh, and has read its data",
+    "catching-up": "this peer has read all changes",
+    "alone": "this peer is no longer alone",
+    "from-disk": "answers no longer come from this peer's disk",
+}
 
 
 class HistoryRecorder:
@@ -419,7 +435,8 @@ class HistoryRecorder:
             if code not in reasons:
                 # The text without the remedy.
                 cause = reason.text.partition(": ")[0].partition("; ")[0]
-                yield _describe_reason("recovered", code, f"this has ended: {cause}", level="info")
+                text = _RECOVERED.get(code, f"a fault is over (it was: {cause})")
+                yield _describe_reason("recovered", code, text, level="info")
 
     def _note_maintenance(self, member: str, found: Maintenance | None) -> None:
         self._others.append(describe_maintenance(member, found))

@@ -10,6 +10,7 @@ end of the turn in which lookups lose the instance:
 
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from functools import cache
 from operator import attrgetter
 from types import TracebackType
 from typing import NamedTuple, Self
@@ -117,11 +118,21 @@ class ChangeNotifier:
                     groups.setdefault(group, []).append((before, after))
             elif change := self._change(before, after, now):
                 found.append(change)
+        # The first members of a lost zone may be declared dead before the others are suspected.
+        # Then their instances end, and self-preservation brings them back.
+        gone = cache(lambda: {(each.service, each.id, each.owner) for _, each in self._ended})
         for group_of in groups.values():
             apart = group_of if len(group_of) <= TOLD_APART else group_of[:1]
             number = 1 if apart is group_of else len(group_of)
             for before, after in apart:
-                found.append(self._explain(before, after, now)._replace(number=number))
+                if (
+                    after
+                    and not after.verified
+                    and (after.service, after.id, after.owner) in gone()
+                ):
+                    found.append(InstanceChange(None, after, "unverified", number=number))
+                else:
+                    found.append(self._explain(before, after, now)._replace(number=number))
         return found
 
     def _explain(

@@ -217,7 +217,8 @@ def bare(name: str) -> str:
 _EMPTIED = 1024
 
 _UNVERIFIED = Reason(
-    "unverified", "the owners of some instances do not answer; see the field 'verified'"
+    "unverified",
+    "some instances may be gone, since their peers do not answer; see the field 'verified'",
 )
 
 

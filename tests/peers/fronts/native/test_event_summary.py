@@ -47,6 +47,30 @@ def test_a_host_that_dies_is_one_line() -> None:
     ]
 
 
+@pytest.mark.parametrize("count", [1, 20])
+def test_instances_that_are_preserved_late_have_not_ended(count: int) -> None:
+    """The line says how they are now, and that lookups lacked them."""
+    ended = [instance(name, 1, "ended", why="peer-died", count=count) for name in "ab"]
+    back = [instance(name, 1, "found", why="unverified", count=count) for name in "ab"]
+    assert lines_of(member("h1", "died"), *ended, member("h2", "died"), *back) == [
+        (
+            "error",
+            (
+                f"h1 and h2 in west were declared dead: {2 * count} instances of a and b became"
+                f" unverified ({2 * count} were missing for a moment)"
+            ),
+        )
+    ]
+
+
+def test_no_recovery_stands_above_a_partition_that_lasts() -> None:
+    """The reason `loss` ends when the silent members are declared dead."""
+    came, went = ({"kind": "peer", "change": x, "why": "loss"} for x in ("degraded", "recovered"))
+    assert lines_of(member("h1", "suspected"), came, member("h1", "died", text="dead"), went) == [
+        ("error", "dead")
+    ]
+
+
 def test_a_later_effect_does_not_move_the_time_of_a_death() -> None:
     """It has a line of its own."""
     ended = [instance("web", n, "ended", why="peer-died", at=60) for n in range(2)]

@@ -189,3 +189,24 @@ async def test_a_running_lease_ends_with_a_member_that_is_removed(
         await until(lambda: not p1.lookup("a") and not p2.lookup("a"), 90)
         for peer in (p1, p2):
             assert told(peer, service="a")[-1] == ("ended", "peer-left", "p3")
+
+
+@pytest.mark.long
+async def test_an_instance_that_is_preserved_after_its_end_is_not_new(
+    autojump_clock: MockClock,
+) -> None:
+    """One silent peer is no mass loss; with the second one, its instances are listed again."""
+    async with open_town() as town:
+        p1, *_, p6 = await town_of(town, 6)
+        p6.register("web", port=1)
+        await trio.sleep(1)
+        hosts = [f"10.0.0.{number}" for number in range(1, 7)]
+        with town.network.cut(hosts[:5], hosts[5:]):
+            await until(lambda: not p1.lookup("web"), 60)
+            with town.network.cut(hosts[:4], hosts[4:]):
+                await until(lambda: bool(p1.lookup("web")), 60)
+                await trio.sleep(1)
+                assert told(p1, service="web")[-2:] == [
+                    ("ended", "peer-died", "p6"),
+                    ("found", "unverified", None),
+                ]

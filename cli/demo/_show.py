@@ -20,8 +20,15 @@ from gossamer.simulations import UniformLatency, ZoneLatency
 from ._mesh import DemoMesh, DemoPeer, open_demo_mesh
 from ._shop import KEYS, ROUND_TRIPS, Program, hosts_of, programs_of, rules_of
 
-# Twice as fast as by default, so that you see a fault within seconds.
-_PROTOCOL = {"probe_interval": 0.5, "probe_timeout": 0.4, "suspicion_max_multiplier": 2}
+# Probes are twice as fast as by default, so that you see a fault within seconds. Suspicions are
+# not: all members of a cut zone must be suspect before the first one is dead, or lookups lose its
+# instances until they are.
+_PROTOCOL = {
+    "probe_interval": 0.5,
+    "probe_timeout": 0.4,
+    "suspicion_multiplier": 7,
+    "suspicion_max_multiplier": 2,
+}
 # A deploy has at most this many steps, and each new instance starts for this many seconds.
 _STEPS, _STARTING = 10, 2.0
 # Seconds between two instances that restart by themselves, which gives the charts something to

@@ -163,7 +163,8 @@ function options(lines, unit, counts, setPointed) {
         size: (_, texts) => 12 + 6.5 * Math.max(2, ...(texts ?? []).map(({ length }) => length)),
         space: 20,
         incrs: counts ? WHOLE_STEPS : [0.1, 0.2, 0.5, ...WHOLE_STEPS],
-        values: (_, marks) => marks.map((value) => amount(value, unit)),
+        // All marks of an axis have one unit.
+        values: (_, marks) => marks.map((value) => (unit === "ms" && marks.at(-1) >= 1000 ? amount(value / 1000, "s") : amount(value, unit))),
       },
     ],
     series: [

@@ -76,7 +76,7 @@ export function Reasons({ reasons, title }) {
   return html`<div class="notice">
     <strong>${title}</strong>
     <ul>
-      ${reasons.map(({ code, text }) => html`<li>${text}${doubts[code] && ` (since ${moment(doubts[code])})`}</li>`)}
+      ${reasons.map(({ code, text }) => html`<li>${text.split("; see the field ")[0]}${doubts[code] && ` (since ${moment(doubts[code])})`}</li>`)}
     </ul>
   </div>`;
 }

@@ -18,7 +18,7 @@ export function Convergence({ height = 150 }) {
   return html`<div class="charts">
     <${TimeChart} label="Members" counts times=${times} series=${agreement} height=${height} empty=${loading || undefined} />
     <${TimeChart}
-      label="Delay"
+      label="Sync delay"
       unit="ms"
       times=${times}
       series=${delays}

@@ -92,19 +92,21 @@ function Verdict({ info, services, problems, count }) {
 }
 
 function verdict(info, services, problems, count) {
-  const alarms = problems.filter(isAlarm);
-  if (alarms.length) {
-    const [{ level, title, since }, next] = alarms;
+  if (problems.some(isAlarm)) {
+    const faults = problems.filter(({ level }) => level !== "planned");
+    const [{ level, title, since }, next] = faults;
     // The peer sends only the worst ones.
-    const more = `${alarms.length - 2}${alarms.length === problems.length && count > alarms.length ? " or" : ""} more`;
-    const others = next ? `Also: ${next.title}${alarms.length > 2 ? `, and ${more}` : ""}.` : "There is no other alarm.";
+    const more = `${faults.length - 2}${faults.length === problems.length && count > faults.length ? " or" : ""} more`;
+    const others = next ? `Also: ${next.title}${faults.length > 2 ? `, and ${more}` : ""}.` : "Nothing else needs attention.";
     return { ...LEVELS[level], title, detail: `${since ? `Since ${moment(since)}. ` : ""}${others}` };
   }
   const { alive = 0 } = info.members;
   const mesh = alive > 1 ? `${figure(alive)} members are alive` : `${info.name} is alone in its mesh`;
   const lacking = services.filter(({ statuses }) => statuses.DOWN || statuses.UNKNOWN).length;
   const said = services.length ? `${mesh}, and every service has an instance UP.` : `${mesh}. No service is registered yet.`;
-  const detail = lacking ? `${said} Some instances of ${counted(lacking, "service")} fail.` : said;
+  const failing = sum(services, ({ statuses }) => (statuses.DOWN ?? 0) + (statuses.UNKNOWN ?? 0));
+  const fail = failing === 1 ? "1 instance fails" : `${figure(failing)} instances of ${counted(lacking, "service")} fail`;
+  const detail = lacking ? `${said} ${fail}.` : said;
   if (info.maintenance) return { ...LEVELS.planned, title: `${info.name} is out of service for maintenance`, detail };
   return { ...WELL, title: lacking ? "All services are available" : "All is well", detail };
 }
@@ -147,7 +149,7 @@ function ServiceFigure({ services }) {
     href=${link("services")}
     value=${services.length - empty}
     of=${`of ${figure(services.length)} available`}
-    notes=${[[empty, "with nothing UP", "bad"], [doubted, "unverified", "warn"], [partly, "partly UP", "warn"]]}
+    notes=${[[empty, "with nothing UP", "bad"], [doubted, "fully unverified", "warn"], [partly, "partly UP", "warn"]]}
     calm=${services.length ? "all fully UP" : "none is registered yet"}
   />`;
 }
@@ -180,7 +182,7 @@ function SyncFigure({ info, members }) {
     href=${link("mesh")}
     value=${present.length - silent - behind}
     of=${`of ${figure(present.length)} in sync`}
-    notes=${[[behind, "out of sync", "warn"], [silent, "not heard", "off"]]}
+    notes=${[[behind, "out of sync", "warn"], [silent, silent === 1 ? "member does not answer" : "members do not answer", "off"]]}
     calm=${delay ? `changes arrive in ${amount(delay * 1000, "ms")} (median)` : "all see the same"}
   />`;
 }

@@ -336,7 +336,7 @@ _RECOVERED = {
     "overloaded": "this peer answers in time again",
     "unverified": "no instance is unverified any more",
     "not-joined": "this peer has joined the mesh, and has read its data",
-    "catching-up": "this peer has read all changes",
+    "catching-up": "this peer has caught up, and no longer reads many changes",
     "alone": "this peer is no longer alone",
     "from-disk": "answers no longer come from this peer's disk",
 }

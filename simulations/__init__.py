@@ -57,6 +57,7 @@ from .network import (
     Verdict as Verdict,
     VirtualClock as VirtualClock,
     ZoneLatency as ZoneLatency,
+    ZoneTraffic as ZoneTraffic,
     dial as dial,
     open_memory_network as open_memory_network,
 )

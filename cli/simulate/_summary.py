@@ -441,6 +441,8 @@ def _traffic(found: Traffic, *, streams: bool) -> list[tuple[str, str]]:
     if streams and found.stream_bytes_per_peer_per_second:
         sent = size(found.stream_bytes_per_peer_per_second)
         pairs.append(("streams", f"{sent} a second from each peer"))
+    if between := found.bytes_between_zones_per_second:
+        pairs.append(("zones", f"{size(between)} a second between them, from all peers"))
     return pairs
 
 

@@ -58,7 +58,7 @@ def run_faithful(
     with _few_collections():
         measures = _warm_up(world, workload, scenario, progress)
     zero = world.now
-    meter = TrafficMeter(world.mesh)
+    meter = TrafficMeter(world.mesh, _zones(scenario))
     sampler = Sampler(world, measures, meter, workload.calls, zero, scenario.duration)
     chapters = EventPeriods(
         measures.answers, measures.accusations, world.mesh.fabric, lambda: world.now, zero

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from operator import add, sub
 from time import process_time
 
-from gossamer.simulations import Fabric, Mesh
+from gossamer.simulations import Fabric, Mesh, ZoneTraffic
 from gossamer.simulations.mesh import WORK
 from gossamer.simulations.report import EventTotals, ProcessorTime, Series, Traffic
 from gossamer.simulations.scenario import Scenario
@@ -117,8 +117,12 @@ class EventPeriods:
 class TrafficMeter:
     """Measures the traffic and processor time of a mesh, from the creation of this object."""
 
-    def __init__(self, mesh: Mesh) -> None:
+    def __init__(self, mesh: Mesh, zones: Mapping[str, str]) -> None:
         self._mesh = mesh
+        self._began_at = mesh.now
+        self._between_zones = ZoneTraffic(zones) if zones else None
+        if self._between_zones is not None:
+            mesh.fabric.add(self._between_zones)
         self._fabric = mesh.fabric
         self._begin = self._last = self._now()
         self._cpu = process_time()
@@ -151,11 +155,13 @@ class TrafficMeter:
                 stream_bytes_per_peer_per_second=0.0,
                 cpu_ms_per_peer_per_second=None,
             )
+        between, seconds = self._between_zones, self._mesh.now - self._began_at
         return Traffic(
             datagrams_per_peer_per_second=datagrams / share,
             bytes_per_peer_per_second=octets / share,
             stream_bytes_per_peer_per_second=streams / share,
             cpu_ms_per_peer_per_second=1000 * (process_time() - self._cpu) / share,
+            bytes_between_zones_per_second=None if between is None else between.bytes / seconds,
         )
 
     def processor_time(self, scenario: Scenario) -> ProcessorTime | None:

@@ -7,6 +7,7 @@ from ._delays import (
     LogNormalLatency as LogNormalLatency,
     UniformLatency as UniformLatency,
     ZoneLatency as ZoneLatency,
+    ZoneTraffic as ZoneTraffic,
 )
 from ._fabric import Fabric as Fabric, Guard as Guard
 from ._memory import (

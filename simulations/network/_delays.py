@@ -122,6 +122,29 @@ class ZoneLatency(Rule):
         return rule.judge(packet, fabric)
 
 
+class ZoneTraffic(Rule):
+    """Counts the bytes that hosts send to other zones, with the headers of IP and UDP or TCP.
+
+    `zones` has the zone of each host; the other hosts count as one more zone.
+    Add this rule last, so that it also counts the packets that other rules drop.
+    """
+
+    __slots__ = ("_zones", "bytes")
+
+    def __init__(self, zones: Mapping[str, str]) -> None:
+        self._zones = dict(zones)
+        self.bytes = 0
+
+    def judge(self, packet: Packet, fabric: Carrier) -> Verdict:
+        if self._zones.get(packet.source[0]) != self._zones.get(packet.destination[0]):
+            size = len(packet.data)
+            if packet.kind is PacketKind.UDP:
+                self.bytes += size + UDP_HEADERS
+            else:
+                self.bytes += size + TCP_HEADERS * (-(-size // SEGMENT) or 1)
+        return None
+
+
 # Bandwidth
 #
 # A host sends one packet after another, at the speed of its link. Other packets wait in

@@ -276,6 +276,7 @@ class Checked:
     met: bool
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Traffic:
     """The traffic that one peer sent per second, averaged over the scenario."""
@@ -287,6 +288,9 @@ class Traffic:
     cpu_ms_per_peer_per_second: float | None
     """Processor time of the simulation, network included, divided by peers and seconds; not
     reproducible."""
+    bytes_between_zones_per_second: float | None = None
+    """Of all peers together, with the headers of IP and UDP or TCP, but without packets that a
+    partition stops; None without zones, and in the fast model."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -417,6 +417,16 @@ def test_zones_are_blocks() -> None:
     assert report.timeline[0].what == "cut a (6 peers) from b (2 peers)"
 
 
+def test_the_bytes_between_zones_are_counted() -> None:
+    """With a zone for each peer, these are all bytes and their headers; with one zone, none."""
+    apart = run(duration=2.0, zones=tuple(Zone(name=name) for name in "abcdefgh")).traffic
+    together = run(duration=2.0, zones=(Zone(name="a"),)).traffic
+
+    payload = apart.bytes_per_peer_per_second + apart.stream_bytes_per_peer_per_second
+    assert 8 * payload < apart.bytes_between_zones_per_second < 8 * 2 * payload
+    assert together.bytes_between_zones_per_second == 0
+
+
 def test_zones_have_paths_of_their_own() -> None:
     """Changes cross between distant zones with their path's latency."""
     far = ZonePath(zones=("a", "b"), latency=Latency(kind="constant", low_ms=80))

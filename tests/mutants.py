@@ -59,8 +59,8 @@ MUTANTS = (
     Mutant(
         "a peer that was away misses one change",
         "gossip/state/_owner_state.py",
-        "return tuple(islice(self._log, version - self.floor, None))",
-        "return tuple(islice(self._log, version - self.floor + (version > 0), None))",
+        "first = version - self.floor",
+        "first = version - self.floor + (version > 0)",
     ),
     Mutant(
         "a change is applied although the one before it is missing",

@@ -8,8 +8,12 @@ A frame is sealed like a datagram, and bound to the first frame that its sender 
 conversation. So with a key, a recorded frame does not fit into any other conversation.
 Only the first frame, from the side that opens the stream, is bound to nothing. The receiver does
 not trust it before a bound frame follows.
+
+A frame can bring a thousand members or parts, and a peer answers no ping while it and its followers
+handle them. So a driver can have a frame merged in steps, and let other work run between them.
 """
 
+from collections import deque
 from collections.abc import Callable
 from typing import Literal
 
@@ -37,6 +41,9 @@ REFUSAL = "refused"
 """The driver's reason when the other host refused the stream: no process listens on that port."""
 
 Purpose = Literal["join", "heal", "repair", "fetch", "probe", "part", "question", "inbound"]
+
+MergeStep = Callable[[float], object]
+"""Merges some items of a frame, at the given time; it may raise `Malformed`."""
 
 FRAME_LIMIT = 1024 * 1024
 # A peer of another cluster, or with another key or version, gets an answer:
@@ -80,6 +87,9 @@ class Exchange:
         """Whether the other side has sent a frame that cannot be a recording."""
         self.refused: Refused | None = None
         """The reason why this side refused the last frame, if that ended the conversation."""
+        self.in_steps = False
+        """If the driver sets this, it must call `step` while `steps` remain of the last frame."""
+        self.steps = deque[MergeStep]()
         self._endpoint = endpoint
         # A conversation that began in another mesh is about the members of that mesh.
         self._splits = endpoint.me.splits
@@ -124,6 +134,24 @@ class Exchange:
             self._refuse(Refused("malformed"), now)
         except Refused as refused:
             self._refuse(refused, now)
+
+    def step(self, now: float) -> None:
+        """Do the next of `steps`; this is an input, and handles errors as `receive` does."""
+        step = self.steps.popleft()
+        if self._endpoint.me.splits != self._splits:
+            self.fail("this peer has another mesh", now)
+        try:
+            if not self.finished:
+                step(now)
+        except Malformed:
+            self._refuse(Refused("malformed"), now)
+
+    def _merge(self, step: MergeStep, now: float) -> None:
+        """Do a step of the present frame, or leave it to a driver that works `in_steps`."""
+        if self.in_steps:
+            self.steps.append(step)
+        else:
+            step(now)
 
     def _dispatch(self, frame: Frame, now: float) -> None:
         if isinstance(frame, Foreign):

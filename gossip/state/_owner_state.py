@@ -13,12 +13,11 @@ If operations are missing in between, nothing is merged.
 The log is bounded: it has all operations above the version `floor`.
 Below it, and for a new epoch, the whole part travels as a snapshot, and records that are not in the
 snapshot are deleted.
+Among many owners the logs of small replicas are shorter, so that they do not grow with the mesh.
 """
 
-from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from hashlib import blake2b
-from itertools import islice
 from typing import NamedTuple
 from zlib import crc32
 
@@ -34,6 +33,10 @@ LOG_BYTES = 768 * 1024
 # The share for values that no record has any more. All other values share memory with the records,
 # so the logs of 100 owners take at most 16 MiB, whatever they write and delete.
 LOG_BYTES_OVER = 160 * 1024
+# Beyond this number of owners, the replicas share the room of that many logs.
+_WHOLE_LOGS = 100
+# But the snapshot of a large part is costly: its log may have an operation for this many records.
+_RECORDS_FOR_OPERATION = 8
 # A larger delta than this is sent only if the whole part is even larger.
 _DELTA_BYTES = 16 * 1024
 
@@ -78,8 +81,8 @@ class OwnerState:
     """One owner's records, at the owner or at a replica."""
 
     __slots__ = (
-        "_families", "_log", "_log_bytes", "_records", "_size", "deletions", "earlier", "epoch",
-        "fingerprint", "floor", "limit", "owner", "version",
+        "_families", "_log_bytes", "_log_keys", "_log_values", "_records", "_size", "deletions",
+        "earlier", "epoch", "fingerprint", "floor", "limit", "owner", "version",
     )  # fmt: skip
 
     def __init__(
@@ -92,7 +95,9 @@ class OwnerState:
         self.fingerprint = part_fingerprint(owner, epoch, version)
         self._records: dict[str, bytes] = {}
         self._size = 0
-        self._log: deque[Operation] = deque()
+        # Keys and values of the log: a deque of pairs takes four times the memory.
+        self._log_keys: list[str] = []
+        self._log_values: list[bytes | None] = []
         self._log_bytes = 0
         self.limit = limit
         # Room used by each family of keys; only counted at the owner, after `count_families`.
@@ -146,31 +151,29 @@ class OwnerState:
                 size += operation_size(key, value)
         return Capacity(records, size)
 
-    def append(self, operations: Iterable[Operation]) -> None:
-        """Apply the operations that follow `version`, one version each."""
+    def append(self, operations: Iterable[Operation], share: float = 1.0) -> None:
+        """Apply the operations that follow `version`, one version each.
+
+        `share` is the fraction of a whole log that a small part may keep.
+        """
         for key, value in operations:
             self._apply(key, value)
             self.version += 1
-            self._log.append((key, value))
+            self._log_keys.append(key)
+            self._log_values.append(value)
             self._log_bytes += operation_size(key, value)
-        over = self._bytes_over() if self._log_bytes > LOG_BYTES_OVER else 0
-        while (
-            len(self._log) > LOG_OPERATIONS or self._log_bytes > LOG_BYTES or over > LOG_BYTES_OVER
-        ):
-            key, value = self._log.popleft()
-            self._log_bytes -= operation_size(key, value)
-            if self._is_over(key, value):
-                over -= operation_size(key, value)
-        self.floor = self.version - len(self._log)
+        self._shorten_log(share)
         self.fingerprint = part_fingerprint(self.owner, self.epoch, self.version)
 
-    def merge(self, since: int, operations: Sequence[Operation]) -> tuple[Operation, ...] | None:
+    def merge(
+        self, since: int, operations: Sequence[Operation], share: float = 1.0
+    ) -> tuple[Operation, ...] | None:
         """Merge the delta after version `since`; return its new operations, or None for a gap."""
         if since > self.version:
             return None
         fresh = tuple(operations[self.version - since :])
         if fresh:
-            self.append(fresh)
+            self.append(fresh, share)
         return fresh
 
     def replace(
@@ -188,7 +191,8 @@ class OwnerState:
             + sum(map(len, records.values()))
             + _OPERATION_COST * len(records)
         )
-        self._log.clear()
+        self._log_keys.clear()
+        self._log_values.clear()
         self._log_bytes = 0
         self.epoch, self.version, self.floor = epoch, version, version
         self.fingerprint = part_fingerprint(self.owner, epoch, version)
@@ -198,7 +202,8 @@ class OwnerState:
         """Return the operations after `version`, or None if that is below the floor."""
         if version < self.floor:
             return None
-        return tuple(islice(self._log, version - self.floor, None))
+        first = version - self.floor
+        return tuple(zip(self._log_keys[first:], self._log_values[first:], strict=True))
 
     def delta_for(self, epoch: int, version: int) -> tuple[Operation, ...] | None:
         """Return the operations that a replica lacks, or None if a snapshot is better."""
@@ -209,8 +214,26 @@ class OwnerState:
                 return None
         return operations
 
+    def _shorten_log(self, share: float) -> None:
+        if share < 1:
+            share = min(1, max(share, len(self._records) / _RECORDS_FOR_OPERATION / LOG_OPERATIONS))
+        most, most_over = share * LOG_OPERATIONS, share * LOG_BYTES_OVER
+        keys, values = self._log_keys, self._log_values
+        over = self._bytes_over() if self._log_bytes > most_over else 0
+        first = 0
+        while len(keys) - first > most or self._log_bytes > LOG_BYTES or over > most_over:
+            size = operation_size(keys[first], values[first])
+            self._log_bytes -= size
+            if self._is_over(keys[first], values[first]):
+                over -= size
+            first += 1
+        if first:
+            del keys[:first], values[:first]
+        self.floor = self.version - len(keys)
+
     def _bytes_over(self) -> int:
-        return sum(operation_size(*each) for each in self._log if self._is_over(*each))
+        log = zip(self._log_keys, self._log_values, strict=True)
+        return sum(operation_size(*each) for each in log if self._is_over(*each))
 
     def _is_over(self, key: str, value: bytes | None) -> bool:
         return value is not None and self._records.get(key) is not value
@@ -311,7 +334,8 @@ class OwnerStates:
         """Call `OwnerState.merge`, and update the fingerprints."""
         before = part.fingerprint
         self.size -= part.size
-        fresh = part.merge(since, operations)
+        owners = len(self._parts)
+        fresh = part.merge(since, operations, _WHOLE_LOGS / owners if owners > _WHOLE_LOGS else 1.0)
         self.size += part.size
         self._mix(part.owner, before ^ part.fingerprint)
         return fresh

@@ -5,18 +5,24 @@ later update.
 """
 
 from collections.abc import Callable, Iterable
+from functools import partial
 
 from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.membership import Membership
 from gossamer.gossip.messages import Members
-from gossamer.gossip.state import MemberUpdate, decode_member_update
+from gossamer.gossip.state import MemberUpdate, Status, decode_member_update
 from gossamer.gossip.util import Malformed, blob, whole
 
 _UPDATE_SIZE = 1400
 # In seconds; no peer keeps a departed member for that many years.
 _AGE_LIMIT = (1 << 31) - 1
 _FRAME_BYTES = 64 * 1024
+# The members that one step merges.
+_STEP_MEMBERS = 64
+_ACCUSED = (Status.SUSPECT, Status.DEAD)
+
+_Listed = tuple[MemberUpdate, bytes, int]
 
 
 class MemberExchange:
@@ -70,9 +76,10 @@ class MemberExchange:
         now: float,
         *,
         silently: bool,
-    ) -> None:
-        """Merge the other side's members, and send this side's; `silently` suppresses rumors.
+    ) -> list[Callable[[float], None]]:
+        """Send this side's members, and return the steps that merge the other side's.
 
+        `silently` suppresses rumors.
         Raises `Malformed` if an age is missing; a bad update is only counted.
         """
         updates, ages = frame.updates, frame.ages
@@ -84,10 +91,11 @@ class MemberExchange:
         self._broadcaster.muted = False
         self.send(now)
         if not self.accepts:
-            return
+            return []
         # Two peers that mostly agree send mostly known updates.
         known = {row.encoded for row in self._table}
-        received: list[tuple[MemberUpdate, bytes, int]] = []
+        received: list[_Listed] = []
+        accusations: list[_Listed] = []
         for row, listed_age in zip(updates, ages, strict=True):
             if type(row) is bytes and row in known:
                 continue
@@ -98,7 +106,13 @@ class MemberExchange:
             except Malformed:
                 self._counters.add("refused_member")
                 continue
-            received.append((update, payload, age))
+            is_accusation = update.status in _ACCUSED and update.name in self._table.rows
+            (accusations if is_accusation else received).append((update, payload, age))
+        steps = [received[at : at + _STEP_MEMBERS] for at in range(0, len(received), _STEP_MEMBERS)]
+        # Accusations stay together, since their number decides whether they are believed.
+        return [partial(self._merge, each, sender, silently) for each in (*steps, accusations)]
+
+    def _merge(self, received: list[_Listed], sender: str, silently: bool, now: float) -> None:
         self._broadcaster.muted = silently
         try:
             self._membership.merge_table(received, sender, now, newcomer=silently)

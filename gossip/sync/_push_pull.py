@@ -22,6 +22,7 @@ OPEN can be a recording, so before ASK the responder trusts nothing and does alm
 
 from collections.abc import Callable
 from enum import Enum
+from functools import partial
 from typing import Any, TypeVar
 
 from gossamer.gossip.admission import (
@@ -102,6 +103,8 @@ _RUMORS: dict[Purpose, int] = {"join": 256, "heal": 256, "repair": 16, "fetch": 
 _OPENING = 2.0
 UNWELCOME = "the initiator is not admitted"
 _BUSY_LEAST = 50
+# The entries that one step merges; followers read a small part at once.
+_STEP_ENTRIES = 8
 # An unknown frame counts as one item for its first `_FREE_BYTES`, and as one more for every
 # `_ITEM_BYTES` after them: decoding it costs as much as a known frame with the smallest items.
 _ITEM_BYTES = 16
@@ -386,7 +389,8 @@ class SyncExchange(Exchange):
         assert self.peer is not None
         self._within_limit(frame.updates)
         self._admission.adopt_mesh_ids(self)
-        self._members.merge(frame, self.peer, now, silently=self._newcomer)
+        for step in self._members.merge(frame, self.peer, now, silently=self._newcomer):
+            self._merge(step, now)
         self._on_answer()
 
     def _on_want(self, frame: Want, now: float) -> None:
@@ -395,10 +399,15 @@ class SyncExchange(Exchange):
         self._on_answer()
 
     def _on_parts(self, frame: PartEntries, now: float) -> None:
-        assert self.peer is not None
-        for entry in self._within_limit(frame.entries):
-            self._parts.merge_entry(blob(entry, FRAME_LIMIT), self.peer, now)
+        entries = self._within_limit(frame.entries)
+        for first in range(0, len(entries), _STEP_ENTRIES):
+            self._merge(partial(self._merge_entries, entries[first : first + _STEP_ENTRIES]), now)
         self._on_answer()
+
+    def _merge_entries(self, entries: list[object], now: float) -> None:
+        assert self.peer is not None
+        for entry in entries:
+            self._parts.merge_entry(blob(entry, FRAME_LIMIT), self.peer, now)
 
     def _on_answer(self) -> None:
         if self.state is ExchangeState.ASKED_BY_HEADS:

@@ -57,6 +57,7 @@ async def converse(exchange: Exchange, stream: trio.abc.Stream, drain: Callable[
     """
     frames = FrameStream(stream)
     failure = "closed"
+    exchange.in_steps = True
     try:
         while True:
             outgoing = list(exchange.outbox)
@@ -73,6 +74,10 @@ async def converse(exchange: Exchange, stream: trio.abc.Stream, drain: Callable[
                 break
             exchange.receive(incoming, trio.current_time())
             drain()
+            while exchange.steps:
+                await trio.lowlevel.checkpoint()
+                exchange.step(trio.current_time())
+                drain()
     except Oversize:
         failure = "oversize"
     except trio.TooSlowError:

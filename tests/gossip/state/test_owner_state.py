@@ -9,6 +9,7 @@ from gossamer.gossip.state._owner_state import (
     LOG_BYTES,
     LOG_BYTES_OVER,
     LOG_OPERATIONS,
+    OwnerStates,
     part_fingerprint,
 )
 
@@ -302,3 +303,27 @@ def test_fingerprints_tell_owner_epoch_and_version_apart(other: tuple[str, int, 
 def test_a_part_that_says_nothing_has_no_fingerprint() -> None:
     """An empty part at version 0 counts like a missing one, for any owner."""
     assert part_fingerprint("o", 5, 0) == OwnerState("o", 5).fingerprint == 0
+
+
+@pytest.mark.parametrize(
+    ("owners", "records", "kept"), [(100, 40, 512), (5000, 40, 10), (5000, 800, 100)]
+)
+def test_many_replicas_share_the_room_for_logs(owners: int, records: int, kept: int) -> None:
+    """Otherwise 5,000 owners whose instances change would fill 600 MB with old values."""
+    store = OwnerStates()
+    part, *_ = [store.open(f"o{number}", 5) for number in range(owners)]
+    operations: list[Operation] = [(f"k{n % records}", b"%d" % n) for n in range(1000)]
+
+    store.merge(part, 0, operations)
+
+    assert part.since(1000 - kept) == tuple(operations[-kept:])
+    assert part.since(999 - kept) is None
+
+
+def test_an_owner_keeps_its_whole_log_among_many() -> None:
+    store = OwnerStates()
+    own, *_ = [store.open(f"o{number}", 5) for number in range(1000)]
+
+    store.append(own, [("k", b"%d" % n) for n in range(LOG_OPERATIONS)])
+
+    assert own.floor == 0

@@ -21,6 +21,8 @@ def _scheduling(monkeypatch: pytest.MonkeyPatch) -> None:
 class Script:
     """A scripted exchange, which answers each frame with the next frames of its script."""
 
+    steps = ()
+
     def __init__(self, *lines: list[bytes], deadline: float = 10.0) -> None:
         self._lines = deque(lines)
         self.outbox: list[bytes] = self._lines.popleft() if lines else []

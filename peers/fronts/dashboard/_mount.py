@@ -121,7 +121,7 @@ def _files() -> dict[str, tuple[bytes, bytes, bytes]]:
 
 
 def _quick_page(found: dict[str, bytes]) -> dict[str, bytes]:
-    """Return the page that loads all its files in one round, and its one style sheet."""
+    """Return the page, which loads the first screen in one round, and its one style sheet."""
     page = found["index.html"].decode()
     scripts = ["main.js"]
     for script in scripts:  # grows meanwhile

@@ -1,33 +1,41 @@
 // The frame of the page: the header, and the view that the address names.
 
-import { html, render, useEffect, useErrorBoundary, useLayoutEffect, useRef } from "./vendor/htm-preact.js";
+import { html, render, useEffect, useErrorBoundary, useLayoutEffect, useRef, useState } from "./vendor/htm-preact.js";
 import { useAddress } from "./state/address.js";
 import { live } from "./state/mesh.js";
 import { restoreScroll } from "./state/scroll.js";
 import { Actions } from "./parts/actions.js";
+import { loadLibrary } from "./parts/chart.js";
 import { useMesh } from "./parts/common.js";
 import { Header } from "./parts/header.js";
 import { Demo } from "./views/demo.js";
-import { Events } from "./views/events.js";
-import { Instances } from "./views/instances.js";
-import { Key, Keys } from "./views/keys.js";
-import { Member } from "./views/member.js";
-import { Members } from "./views/members.js";
-import { Mesh } from "./views/mesh.js";
 import { Overview } from "./views/overview.js";
-import { Service } from "./views/service.js";
-import { Services } from "./views/services.js";
 import { SignIn } from "./views/sign_in.js";
+
+// In milliseconds: the other views load by then in any case, since the peer may stop answering.
+const AFTER_FIRST_SCREEN = 1500;
+let others;
+const loadOthers = async () => (others = await import("./views/others.js"));
+
+/** Return a view of others.js, which waits until that is loaded. */
+function later(name) {
+  return (given) => {
+    const [outcome, setOutcome] = useState(null);
+    useEffect(() => void (others || loadOthers().then(setOutcome, setOutcome)), []);
+    if (outcome instanceof Error) throw new Error("its files did not arrive; reload the page");
+    return others ? html`<${others[name]} ...${given} />` : html`<p class="empty" role="status">Loading …</p>`;
+  };
+}
 
 // `One` is the page of one thing of the view; it gets the name as `about`.
 const VIEWS = [
   { view: "", title: "Overview", All: Overview },
-  { view: "services", title: "Services", All: Services, One: Service },
-  { view: "instances", title: "Instances", All: Instances },
-  { view: "members", title: "Members", All: Members, One: Member },
-  { view: "mesh", title: "Mesh", All: Mesh },
-  { view: "events", title: "Events", All: Events },
-  { view: "keys", title: "Keys", All: Keys, One: Key },
+  { view: "services", title: "Services", All: later("Services"), One: later("Service") },
+  { view: "instances", title: "Instances", All: later("Instances") },
+  { view: "members", title: "Members", All: later("Members"), One: later("Member") },
+  { view: "mesh", title: "Mesh", All: later("Mesh") },
+  { view: "events", title: "Events", All: later("Events") },
+  { view: "keys", title: "Keys", All: later("Keys"), One: later("Key") },
 ];
 
 function App() {
@@ -74,3 +82,5 @@ function Guarded({ View, about }) {
 
 render(html`<${App} />`, document.body);
 live();
+loadLibrary();
+setTimeout(() => loadOthers().catch(() => {}), /^#\/?\w/.test(location.hash) ? 0 : AFTER_FIRST_SCREEN);

@@ -36,15 +36,18 @@ async def test_every_file_is_served_as_what_it_is(wire: Wire, autojump_clock: Mo
         assert reply.headers["content-type"].startswith(types[file.suffix])
 
 
-async def test_the_page_names_all_its_files_at_once(wire: Wire, autojump_clock: MockClock) -> None:
-    """All our style sheets come as one, and the page names each script: none is left unused."""
+async def test_the_page_names_its_first_files_at_once(
+    wire: Wire, autojump_clock: MockClock
+) -> None:
+    """All our style sheets come as one, and the page names the scripts of the first screen."""
     page = (await wire.get("/")).body.decode()
     assert page.count('rel="stylesheet"') == 1
     sheets = (await wire.get("/dashboard/all.css")).body
     ours = [each for each in PAGES.rglob("*") if each.parent.name != "vendor"]
     assert not [each for each in ours if each.suffix == ".css" and each.read_bytes() not in sheets]
-    scripts = {each.relative_to(PAGES).as_posix() for each in ours if each.suffix == ".js"}
-    assert scripts <= set(re.findall(r'"dashboard/([^"]+)"', page))
+    named = set(re.findall(r'"dashboard/([^"]+)"', page))
+    assert {"views/overview.js", "views/mesh_layout.js"} <= named
+    assert "views/keys.js" not in named
 
 
 def test_scripts_import_only_what_is_exported() -> None:
@@ -53,7 +56,7 @@ def test_scripts_import_only_what_is_exported() -> None:
     wanted = [
         (script.name, name, (script.parent / path).resolve())
         for script, text in ours.items()
-        for names, path in re.findall(r'^import \{([^}]*)\} from "(.*)";', text, re.MULTILINE)
+        for names, path in re.findall(r'(?m)^(?:im|ex)port \{([^}]*)\} from "(.*)";', text)
         for name in re.findall(r"(?:^|,)\s*(\w+)", names)
         if "vendor" not in path
     ]

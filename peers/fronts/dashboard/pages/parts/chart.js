@@ -18,7 +18,8 @@ const FONT = "11px system-ui, sans-serif";
 
 let library;
 
-function loadLibrary() {
+/** Load uPlot, once. */
+export function loadLibrary() {
   library ??= Promise.all([
     add("script", { src: new URL("../vendor/uPlot.iife.min.js", import.meta.url) }),
     add("link", { rel: "stylesheet", href: new URL("../vendor/uPlot.min.css", import.meta.url) }),

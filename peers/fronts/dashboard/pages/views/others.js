@@ -1,0 +1,10 @@
+// The views that the first screen does not need; main.js loads them after it.
+
+export { Events } from "./events.js";
+export { Instances } from "./instances.js";
+export { Key, Keys } from "./keys.js";
+export { Member } from "./member.js";
+export { Members } from "./members.js";
+export { Mesh } from "./mesh.js";
+export { Service } from "./service.js";
+export { Services } from "./services.js";

@@ -2,16 +2,21 @@
 
 `dataclass` writes and compiles the code of each method anew for each class, and twice as much if it
 is frozen. A peer has over a hundred classes of events, messages and records, so this took a quarter
-of its start. Here, `dataclass` writes a method when it is first used: most classes stand for rare
-events, which a peer may never have. `slotted` and `frozen` also share the methods that compare and
-print.
+of its start. Here only the constructor is compiled, from a short source. The methods that compare,
+hash and print need no code of their own.
+
+A class is complete when its module is imported. Work that waited for the first object would delay
+the first change of a mesh, at each peer on its way.
 
 Users get objects of a `late_dataclass`, which `copy` and `pickle` support fully.
 """
 
-from collections.abc import Callable
-from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields, make_dataclass
+from collections.abc import Callable, Iterable
+from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields
+from itertools import dropwhile
 from operator import attrgetter
+from reprlib import recursive_repr
+from types import FunctionType
 from typing import TYPE_CHECKING, Any, TypeVar, dataclass_transform
 
 __all__ = ("frozen", "late_dataclass", "slotted")
@@ -25,46 +30,83 @@ def _is_equal(self: Any, other: Any) -> object:
     return self._values(self) == self._values(other)
 
 
-def _show(self: Any) -> str:
-    fields = ", ".join(f"{name}={getattr(self, name)!r}" for name in self.__slots__)
+def _show(self: Any, names: Iterable[str] | None = None) -> str:
+    names = self.__slots__ if names is None else names
+    fields = ", ".join(f"{name}={getattr(self, name)!r}" for name in names)
     return f"{type(self).__qualname__}({fields})"
 
 
-class _Late:
-    """A method that `dataclass` writes when it is first used, and that then replaces this one."""
+class _Factory:
+    """Stands for a default that is made anew for each object."""
 
-    def __init__(self, kind: type[Any], name: str, *, is_fixed: bool = False) -> None:
-        self._kind = kind
-        self._name = name
-        self._is_fixed = is_fixed
+    def __repr__(self) -> str:
+        return "<factory>"
 
-    def __get__(self, made: object, owner: type[Any] | None = None) -> Any:
-        kind, name = self._kind, self._name
-        namespace: dict[str, object] = {"__doc__": name}  # as in `_make`
-        if hasattr(kind, "__post_init__"):
-            # The constructor calls this method of the object if its class has one.
-            namespace["__post_init__"] = None
-        written = make_dataclass(
-            kind.__name__,
-            [(each.name, each.type, each) for each in fields(kind)],
-            namespace=namespace,
-            init=name == "__init__",
-            repr=name == "__repr__",
-            eq=name == "__eq__",
-            unsafe_hash=name == "__hash__",
-            frozen=self._is_fixed,
-        )
-        method = vars(written)[name]
-        setattr(kind, name, method)
-        return method.__get__(made, owner)
+
+_FACTORY = _Factory()
+
+
+def _constructor(kind: type[Any], *, is_fixed: bool = False) -> Callable[..., None]:
+    """Return the `__init__` that `dataclass` would write.
+
+    Types and defaults are not in its source, because compiling them takes most of the time.
+    """
+    every = fields(kind)
+    scope: dict[str, Any] = {"__name__": kind.__module__}
+    scope |= {"_set": object.__setattr__, "_FACTORY": _FACTORY}
+    defaults: dict[str, object] = {}
+    lines = []
+    for each in every:
+        assert each.init, "use dataclass for a field that the constructor does not take"
+        name = value = each.name
+        if each.default_factory is not MISSING:
+            defaults[name], scope[f"_new_{name}"] = _FACTORY, each.default_factory
+            value = f"_new_{name}() if {name} is _FACTORY else {name}"
+        elif each.default is not MISSING:
+            defaults[name] = each.default
+        lines.append(f"_set(self, {name!r}, {value})" if is_fixed else f"self.{name} = {value}")
+    if hasattr(kind, "__post_init__"):
+        lines.append("self.__post_init__()")
+    placed = [each.name for each in every if not each.kw_only]
+    named = [each.name for each in every if each.kw_only]
+    optional = list(dropwhile(lambda name: name not in defaults, placed))
+    if not defaults.keys() >= set(optional):
+        raise TypeError(f"in {kind.__name__}, a field without a default follows one with it")
+    parameters = ", ".join(["self", *placed, *(["*", *named] if named else [])])
+    exec(f"def __init__({parameters}): {'; '.join(lines) or 'pass'}", scope)
+    made: FunctionType = scope["__init__"]
+    made.__qualname__ = f"{kind.__qualname__}.__init__"
+    made.__defaults__ = tuple(defaults[name] for name in optional) or None
+    made.__kwdefaults__ = {name: defaults[name] for name in named if name in defaults} or None
+    made.__annotations__ = {each.name: each.type for each in every} | {"return": None}
+    return made
+
+
+def _reader(names: Iterable[str]) -> Callable[[object], tuple[object, ...]]:
+    """Return a function that reads these fields of an object, as a tuple."""
+    wanted = tuple(names)
+    if not wanted:
+        return lambda _: ()
+    read = attrgetter(*wanted)
+    return read if len(wanted) > 1 else lambda made: (read(made),)
+
+
+def _hasher(kind: type[Any]) -> Callable[[object], int]:
+    """Return the `__hash__` that `dataclass` would write."""
+    read = _reader(f.name for f in fields(kind) if (f.compare if f.hash is None else f.hash))
+
+    def __hash__(self: object) -> int:  # noqa: N807 - it becomes the method
+        return hash(read(self))
+
+    return __hash__
 
 
 def _make(kind: type[Any], *, has_hash: bool) -> Any:
     # Without a text, `dataclass` would describe the constructor, which takes up to 4 ms.
     kind.__doc__ = kind.__doc__ or kind.__name__
     made: Any = dataclass(slots=True, init=False, eq=False, repr=False)(kind)
-    made.__init__ = _Late(made, "__init__")
-    made.__hash__ = _Late(made, "__hash__") if has_hash else None
+    made.__init__ = _constructor(made)
+    made.__hash__ = _hasher(made) if has_hash else None
     made.__eq__, made.__repr__ = _is_equal, _show
     made._values = attrgetter("__class__", *made.__slots__)
     return made
@@ -120,8 +162,17 @@ def _late_dataclass(
 
     def make(kind: type[Made]) -> type[Made]:
         made: Any = dataclass(slots=True, init=False, eq=False, repr=False, kw_only=kw_only)(kind)
-        for name in ("__init__", "__repr__", "__eq__", "__hash__"):
-            setattr(made, name, _Late(made, name, is_fixed=True))
+        compared = _reader(each.name for each in fields(made) if each.compare)
+        shown = [each.name for each in fields(made) if each.repr]
+
+        def is_equal(self: object, other: object) -> object:
+            if type(self) is not type(other):
+                return NotImplemented
+            return compared(self) == compared(other)
+
+        made.__init__, made.__eq__ = _constructor(made, is_fixed=True), is_equal
+        made.__repr__ = recursive_repr()(lambda self: _show(self, shown))
+        made.__hash__ = _hasher(made)
         made.__setattr__ = made.__delattr__ = _refuse_change
         made.__getstate__, made.__setstate__ = vars(_Fixed)["__getstate__"], _set_state
         # A program may derive a fixed dataclass of its own.

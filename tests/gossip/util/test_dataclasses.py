@@ -1,6 +1,7 @@
-"""Classes whose methods are written when they are first used."""
+"""Dataclasses that are cheap to import."""
 
 import copy
+import inspect
 from dataclasses import FrozenInstanceError, dataclass, field, replace
 
 import pytest
@@ -34,7 +35,7 @@ class Named(Point):
 
 
 def test_an_object_has_its_values_and_defaults() -> None:
-    """The first object is made as all later ones, and no two share a default list."""
+    """No two objects share a default list."""
     first, second = Basket("a", eggs=["egg"]), Basket(name="b")
     assert (first.name, first.size, first.eggs) == ("a", 3, ["egg"])
     assert (second.name, second.size, second.eggs) == ("b", 3, [])
@@ -49,7 +50,7 @@ def test_only_fixed_objects_have_a_hash() -> None:
 
 
 def test_a_subclass_may_call_the_constructor_first() -> None:
-    """The constructor that is written then belongs to the base."""
+    """The constructor of the base fills in its defaults."""
     assert (Named("a", 5).x, Named("b", 6).name) == (5, "b")
 
 
@@ -91,3 +92,40 @@ def test_a_late_dataclass_is_a_fixed_dataclass() -> None:
 def test_a_program_may_derive_a_fixed_dataclass() -> None:
     """It has the fields of both."""
     assert Express(item="tea", hours=2) == replace(Express(item="tea"), hours=2)
+
+
+def make_parcel() -> type:
+    class Parcel:
+        """Has a field with each option."""
+
+        item: str
+        size: int = 3
+        notes: list[str] = field(default_factory=list, hash=False)
+        to: str = field(kw_only=True)
+        secret: str = field(default="", kw_only=True, repr=False, compare=False)
+
+    return Parcel
+
+
+def test_the_methods_are_those_that_dataclass_writes() -> None:
+    """Users see the signature in `help`, and the rest in their own tests."""
+    ours = late_dataclass(frozen=True, slots=True)(make_parcel())
+    theirs = dataclass(frozen=True, slots=True)(make_parcel())
+    assert str(inspect.signature(ours)) == str(inspect.signature(theirs))
+    one, other = (kind("tea", notes=["hot"], to="a", secret="s") for kind in (ours, theirs))
+    assert (repr(one), hash(one)) == (repr(other), hash(other))
+    assert one == replace(one, secret="") != replace(one, notes=[])
+    assert one != other
+    with pytest.raises(TypeError, match=r"Parcel.__init__\(\) missing 1 required keyword-only"):
+        ours("tea")
+
+
+def test_a_field_without_a_default_must_come_first() -> None:
+    """Otherwise it would get the default of the field before it."""
+
+    class Wrong:
+        size: int = 3
+        name: str
+
+    with pytest.raises(TypeError, match="without a default"):
+        slotted(Wrong)

@@ -5,7 +5,8 @@ It handles events before the store, because keys may end with an instance.
 
 The store starts with the first key of the mesh, or when this peer first uses it.
 Each peer takes over the keys of peers that leave or die, so it must know all keys, also if its own
-program reads none.
+program reads none. Its code is imported with the peer: the first key would otherwise wait for
+that at each peer on its way.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from gossamer.gossip import STRICT, Event, Gossip, Malformed, PreviousLife, Quarantine
 from gossamer.peers.model import KEYS_ON_DISK, RegistryConfig
+from gossamer.peers.state.kv import Core, KeyValueStore
 from gossamer.peers.state.records import (
     KEY_NOTICE,
     KEY_VALUES,
@@ -28,7 +30,6 @@ from gossamer.peers.state.records import (
 from gossamer.peers.state.registry import OwnChange, Registry
 
 if TYPE_CHECKING:
-    from gossamer.peers.state.kv import Core, KeyValueStore
     from gossamer.peers.state.kv.compare_and_set import CompareAndSet
 
 # The store warns before this peer's quota is full. Without keys, instances and remote ops may use
@@ -71,8 +72,6 @@ def wire_stores(
     core, config = mesh or gossip, config or RegistryConfig()
 
     def make_store() -> KeyValueStore:
-        from gossamer.peers.state.kv import KeyValueStore
-
         store = KeyValueStore(
             core,
             wall=wall,

@@ -161,7 +161,7 @@ def parse_json(body: bytes) -> object:
         return json.loads(
             # From bytes, the parser would accept UTF-16 and UTF-32 too. Notepad begins files with
             # a byte order mark, which RFC 8259 lets parsers ignore.
-            body.decode("utf-8-sig"),
+            body.decode().removeprefix("\ufeff"),
             object_pairs_hook=_once_each,
             parse_constant=_refuse_constant,
             parse_float=_finite,

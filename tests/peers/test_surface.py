@@ -20,6 +20,9 @@ OF_FRONTS = {
     "securing",
     "set_maintenance",
     "each_service",
+    "peek",
+    "names_at",
+    "watch_names",
 }
 # Methods that only one form has, with the reason.
 BESIDES = {

@@ -66,8 +66,8 @@ _log = logging.getLogger("gossamer.dns")
 
 _KEPT_FOR = 1.0
 _SHARE = 50
-# Instances that are read in one slice, which takes a millisecond.
-_READ_SLICE = 1000
+# Instances that are read in one slice, which takes up to 5 ms.
+_READ_SLICE = 250
 # The most names of one address; a host with more names is unusual.
 _NAMES = 16
 
@@ -128,7 +128,7 @@ class Directory:
                     table.zones.add(member.zone.lower())
             yield
         for service in self._catalog.services(ALL_NAMESPACES):
-            for instance in self._catalog.lookup(service.name, all=True, portless=True):
+            for instance in self._catalog.peek(service.name):
                 if instance.status == "UP" and instance.ip is not None:
                     table.note(instance.ip, instance.service, "service")
                 if instance.status == "UP" and instance.zone:

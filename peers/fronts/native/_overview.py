@@ -1,8 +1,9 @@
 """All that an open dashboard keeps, in one answer: the peer, its problems, members and services.
 
 The state is read once for all callers with the same scopes, only when one asks, and at most twice
-a second. A caller that gives the `version` that it has gets only the rows that differ, from a state
-that was read after its request; so it sees its own changes. A first request never waits for that.
+a second; less often if it is large. A caller that gives the `version` that it has gets only the
+rows that differ, from a state that was read after its request; so it sees its own changes. A first
+request never waits for that.
 """
 
 import os
@@ -41,6 +42,8 @@ from ._attention import Lack, Past, ProblemJson, find_lack, find_problems
 
 PAUSE = 0.5
 """The least time between two readings of the state."""
+# Rows that are read in a second at most, so that a large mesh takes a few percent of a core.
+_ROWS = 2500
 PROBLEMS = 50
 REMOVED = 2000
 """The removed names that are remembered; a caller that has missed more gets all rows."""
@@ -134,6 +137,7 @@ class View:
         self._version = 0
         # When the latest reading began, and the latest one that is complete.
         self._began_at = self._read_at = -inf
+        self._pause = PAUSE
         self._members, self._services = Rows(), Rows()
         self._past = Past()
         self._place: str | None = None
@@ -148,9 +152,9 @@ class View:
         since = int(number) if is_known and int(number) <= self._version else 0
         asked_at = trio.current_time()
         if since:
-            await trio.sleep_until(self._began_at + PAUSE)
+            await trio.sleep_until(self._began_at + self._pause)
         async with self._lock:
-            if self._read_at <= (asked_at - PAUSE) or (since and self._read_at <= asked_at):
+            if self._read_at <= (asked_at - self._pause) or (since and self._read_at <= asked_at):
                 self._began_at = trio.current_time()
                 for _ in self._read():
                     await trio.lowlevel.checkpoint()
@@ -171,9 +175,11 @@ class View:
         yield from self._read_members(members, synced)
         services: list[ServiceSummary] = []
         yield from self._read_services(services)
+        self._pause = max(PAUSE, (len(members) + len(services)) / _ROWS)
         info = self._operator.info()
         lacks = [lack for _, lack in self._lacks.values() if lack]
         problems = find_problems(info, members, services, lacks, self._past)
+        yield
         cut_off = {name for each in problems if each.kind == "partition" for name in each.members}
         failing = Counter(x.owner for lack in lacks if not lack.is_planned for x in lack.instances)
         yield from self._put_members(members, synced, cut_off, failing)
@@ -198,8 +204,8 @@ class View:
                 self._place = watch.place
 
     def _read_members(self, members: list[MemberInfo], synced: set[str]) -> Iterator[None]:
-        # Each change anywhere changes the digest of all members that are in sync. The peer's own
-        # is read with theirs, in each slice.
+        # Each change anywhere changes the digest of all members that are in sync. They all get the
+        # peer's own, as it is when the first one is read.
         info = self._operator.info()
         for each in self._catalog.each_member():
             members.append(each)
@@ -207,7 +213,6 @@ class View:
                 synced.add(each.name)
             if len(members) % _SLICE == 0:
                 yield
-                info = self._operator.info()
 
     def _put_members(
         self, members: list[MemberInfo], synced: set[str], cut_off: set[str], failing: Counter[str]
@@ -240,9 +245,9 @@ class View:
             if each.up < each.instances:
                 index, kept = self._catalog.index(each.name), self._lacks.get(each.name)
                 if kept is None or kept[0] != index:
-                    found = self._catalog.lookup(each.name, all=True, portless=True)
+                    found = self._catalog.peek(each.name, lambda one: one.status != "UP")
                     kept = index, find_lack(each, found, self._past)
-                    work += each.instances // 4
+                    work += each.instances // 50 + each.instances - each.up
                 lacks[each.name] = kept
             if work >= _SLICE:
                 work = 0

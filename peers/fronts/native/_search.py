@@ -7,16 +7,20 @@
   `id:x`, `address:x` and `meta:x` a part of it.
 
 Each instance becomes one text, once, so that a search is mostly a test for a substring.
+The texts are kept in compressed blocks, and the instances not at all: a search of 200,000 must not
+leave them in memory. A block remembers what each search found, so a repeated one opens few blocks.
 """
 
+import marshal
 import re
+import zlib
 from collections import Counter
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import lru_cache
-from itertools import chain
-from typing import NamedTuple
+from operator import itemgetter
+from typing import Any, NamedTuple
 
-from gossamer.peers.model import Instance, format_address, one_name
+from gossamer.peers.model import Instance, ServiceSummary, format_address, one_name
 from gossamer.peers.model.api import BoundedMap
 
 # In the text of an instance, a value stands between the mark of its field and a line break.
@@ -33,10 +37,14 @@ _RANKS = {"DOWN": 0, "unverified": 1, "STARTING": 3, "OUT_OF_SERVICE": 4, "warni
 _RANK_OF_OTHERS = 2
 # The work between two pauses, about 3 ms; a test of one word on one instance counts 1.
 _SLICE = 10_000
-_NEW_ROW = 60
+_NEW_ROW = 120
+_KNOWN_ROW = 60
+_OPENED_ROW = 10
 _SERVICE = 30
-# The searches whose result a service keeps until it changes; open pages repeat theirs.
-_SEARCHES = 32
+# A block is full with so many rows, or characters.
+_BLOCK_ROWS, _BLOCK_TEXT = 250, 100_000
+# The searches whose result a block keeps; open pages repeat theirs.
+_SEARCHES = 16
 
 
 class Pace:
@@ -44,6 +52,10 @@ class Pace:
 
     def __init__(self) -> None:
         self._done = 0
+
+    def add(self, work: int) -> None:
+        """Count some work."""
+        self._done += work
 
     def is_due(self, work: int = _SERVICE) -> bool:
         """Count some work, by default that for one service; return whether a slice is full."""
@@ -100,65 +112,162 @@ def _line(field: str, value: str) -> str:
     return f"{_MARKS[field]}{_fold(value)}\n"
 
 
-class Row:
-    """An instance with its text, and the keys by which it is sorted."""
+# Plain tuples, since `marshal` reads these ten times as fast as any class could be built.
+Row = tuple[Any, ...]
+"""The text of an instance, its id, its owner, a hash of its values, and the keys of `ORDERS`."""
+TEXT, ID, OWNER, _HASH = range(4)
+ORDERS = ("instance", "status", "address", "zone", "member", "weight", "age")
+_FIRST_KEY = 4
 
-    __slots__ = ("address", "age", "id", "instance", "member", "state", "status", "text", "zone")
 
-    def __init__(self, instance: Instance) -> None:
-        self.instance = instance
-        self.text = "".join([_line(*each) for each in _fields(instance)])
-        self.state = _states(instance)[-1]
-        self.status = _RANKS.get(self.state, _RANK_OF_OTHERS)
-        self.id = natural(instance.id)
-        self.address = f"{_shared_natural(instance.address)} {instance.port:05}"
-        self.zone = _shared_natural(instance.zone or "")
-        self.member = _shared_natural(instance.owner)
-        self.age = -instance.registered_at
+def _hash(each: Instance) -> int:
+    """Return a number that changes with the row of an instance."""
+    values = each.address, each.ip, each.port, each.zone, each.owner, each.weight, each.tags
+    pairs = *each.ports.items(), None, *each.metadata.items()
+    return hash((values, pairs, each.registered_at, *_states(each)))
 
-    @property
-    def weight(self) -> int:
-        """The weight of the instance."""
-        return self.instance.weight
+
+def _row(instance: Instance) -> Row:
+    return (
+        "".join([_line(*each) for each in _fields(instance)]),
+        instance.id,
+        instance.owner,
+        _hash(instance),
+        natural(instance.id),
+        _RANKS.get(_states(instance)[-1], _RANK_OF_OTHERS),
+        f"{_shared_natural(instance.address)} {instance.port:05}",
+        _shared_natural(instance.zone or ""),
+        _shared_natural(instance.owner),
+        instance.weight,
+        -instance.registered_at,
+    )
+
+
+def key_of(order: str) -> Callable[[Row], Any]:
+    """Return the function that sorts rows by one of `ORDERS`."""
+    return itemgetter(_FIRST_KEY + ORDERS.index(order))
+
+
+class Selection(NamedTuple):
+    """The rows that a search wants, and their order."""
+
+    terms: "Terms"
+    member: str
+    """Apart from the terms, since two members may differ in their letter case alone."""
+    order: str
+    is_reversed: bool
+
+
+class Block:
+    """Some rows of one service."""
+
+    __slots__ = ("_found", "_packed", "_work", "size")
+
+    def __init__(self, rows: list[Row]) -> None:
+        plain = marshal.dumps(rows)
+        self._packed = zlib.compress(plain, 1)
+        self._work = _OPENED_ROW * len(rows) + len(plain) // 100
+        self._found = BoundedMap[Selection, tuple[int, Any]](_SEARCHES)
+        self.size = len(self._packed) + 1000
+
+    def rows(self, pace: Pace) -> list[Row]:
+        """Return all rows."""
+        pace.add(self._work)
+        rows: list[Row] = marshal.loads(zlib.decompress(self._packed))
+        return rows
+
+    def select(self, wanted: Selection, pace: Pace) -> list[Row]:
+        """Return the wanted rows, in their order."""
+        rows = self.rows(pace)
+        if wanted.member:
+            rows = [row for row in rows if row[OWNER] == wanted.member]
+        for part, pattern in wanted.terms:
+            rows = [row for row in rows if part in row[TEXT]]
+            if pattern and rows:
+                pace.add(self._work // 4)
+                rows = [row for row in rows if pattern.search(row[TEXT])]
+        return sorted(rows, key=key_of(wanted.order), reverse=wanted.is_reversed)
+
+    def count(self, wanted: Selection, pace: Pace) -> tuple[int, Any]:
+        """Return the number of the wanted rows, and the key of the first."""
+        if (found := self._found.get(wanted)) is None:
+            rows = self.select(wanted, pace)
+            found = len(rows), key_of(wanted.order)(rows[0]) if rows else None
+            self._found.keep(wanted, found)
+        return found
 
 
 class Service:
-    """The rows of one state of a service, by id, and their summary."""
+    """The numbers of a service, and its rows as they were at the last `read`."""
 
-    def __init__(self, name: str, index: int, rows: list[Row]) -> None:
-        self.name = name
-        self.index = index
-        self.rows = rows
-        self.key = natural(name)
-        self.selected = BoundedMap[Terms, list[Row]](_SEARCHES)
-        self.size = sum([len(row.text) + 500 for row in rows])
-        self.statuses = Counter([row.instance.status for row in rows])
-        self.unverified = [row.state for row in rows].count("unverified")
-        self.zones = Counter([row.instance.zone for row in rows if row.instance.zone])
-        self.tags = Counter(chain.from_iterable([row.instance.tags for row in rows]))
-        sure = self.statuses["UP"] - self.unverified
-        lost = self.statuses["DOWN"] + self.unverified
-        total = len(rows) or 1
-        self.health = (self.statuses["UP"] > 0, -lost / total, sure / total)
+    def __init__(self, summary: ServiceSummary) -> None:
+        self.name = summary.name
+        self.key = natural(self.name)
+        self.summary = summary
+        self.index = 0
+        """The index that belongs to `summary`."""
+        self.blocks: Sequence[Block] = ()
+        """In the order of ids."""
+        self.zones: Counter[str] = _NONE
+        self.tags: Counter[str] = _NONE
+        self._read_index: int | None = None
+        self._reading: Iterator[None] | None = None
+
+    @property
+    def health(self) -> tuple[bool, float, float]:
         """A key that puts the worst first."""
+        _, total, up = found = self.summary
+        lost = found.statuses.get("DOWN", 0) + found.unverified
+        return up > 0, -lost / (total or 1), (up - found.unverified) / (total or 1)
+
+    def read(self, peek: Callable[[str], Iterable[Instance]], pace: Pace) -> Iterator[None]:
+        """Make the rows at least as new as `summary`; searches share this work."""
+        # A reading that is under way may have begun before the last change.
+        wanted = self.index
+        while self._read_index is None or self._read_index < wanted:
+            reading = self._reading = self._reading or self._read(peek(self.name), pace)
+            for _ in reading:
+                yield
+
+    def _read(self, instances: Iterable[Instance], pace: Pace) -> Iterator[None]:
+        index, zones, tags = self.index, Counter[str](), Counter[str]()
+        try:
+            known, rows = {}, []
+            for block in self.blocks:
+                known.update({row[ID]: row for row in block.rows(pace)})
+                if pace.is_due():
+                    yield
+            for each in instances:
+                row, work = known.get(each.id), _KNOWN_ROW
+                if row is None or row[_HASH] != _hash(each):
+                    row, work = _row(each), _NEW_ROW
+                rows.append(row)
+                if each.zone:
+                    zones[each.zone] += 1
+                for tag in each.tags:
+                    tags[tag] += 1
+                if pace.is_due(work + len(row[TEXT]) // 10):
+                    yield
+            rows.sort(key=key_of("instance"))
+            self.blocks = yield from _pack(rows, pace)
+            self.zones, self.tags, self._read_index = zones, tags, index
+        finally:
+            self._reading = None
 
 
-def read_service(
-    name: str, index: int, instances: Iterable[Instance], before: Service | None, pace: Pace
-) -> Generator[None, None, Service]:
-    """Return a service for searches; instances that have not changed keep their rows."""
-    known = {row.instance.id: row for row in before.rows} if before else {}
-    rows = []
-    for instance in instances:
-        row, work = known.get(instance.id), 3
-        if row is None or row.instance is not instance:
-            row = Row(instance)
-            work = _NEW_ROW + len(row.text) // 10
-        rows.append(row)
-        if pace.is_due(work):
-            yield
-    rows.sort(key=lambda row: row.id)
-    return Service(name, index, rows)
+_NONE = Counter[str]()
+
+
+def _pack(rows: list[Row], pace: Pace) -> Generator[None, None, list[Block]]:
+    blocks, start, size = [], 0, 0
+    for end, row in enumerate(rows, 1):
+        size += len(row[TEXT])
+        if end - start == _BLOCK_ROWS or size >= _BLOCK_TEXT or end == len(rows):
+            blocks.append(Block(rows[start:end]))
+            if pace.is_due(_NEW_ROW + size // 10):
+                yield
+            start, size = end, 0
+    return blocks
 
 
 class Term(NamedTuple):
@@ -216,32 +325,11 @@ def read_word(word: str) -> Term:
     return Term(value, None if pattern == re.escape(value) else re.compile(pattern))
 
 
-def select(service: Service, terms: Terms, pace: Pace) -> Generator[None, None, list[Row]]:
-    """Return the rows that meet all conditions."""
-    if (kept := service.selected.get(terms)) is not None:
-        return kept
-    rows = service.rows
-    for part, pattern in terms:
-        # Long texts and patterns take longer.
-        work = (1 + service.size // (1000 * len(service.rows) or 1)) * (3 if pattern else 1)
-        step = max(1, _SLICE // work)
-        found: list[Row] = []
-        for start in range(0, len(rows), step):
-            some = rows[start : start + step]
-            fit = [row for row in some if part in row.text]
-            found += [row for row in fit if pattern.search(row.text)] if pattern else fit
-            if pace.is_due(work * len(some)):
-                yield
-        rows = found
-    service.selected.keep(terms, rows)
-    return rows
-
-
-def explain(row: Row, terms: Iterable[Term]) -> list[tuple[str, str]]:
+def explain(instance: Instance, terms: Iterable[Term]) -> list[tuple[str, str]]:
     """Return for each condition the first field that meets it, with its value."""
-    lines = list(zip(_fields(row.instance), row.text.split("\n"), strict=False))
+    lines = [(each, _line(*each)) for each in _fields(instance)]
     found = (
-        next((field for field, line in lines if term.is_in(f"{line}\n")), None)
+        next((field for field, line in lines if term.is_in(line)), None)
         for term in terms
         if term.part
     )

@@ -1,23 +1,32 @@
 """Routes that search all instances, and return one page of them, or of their services.
 
-- Nothing is prepared before the first search. Then only the services that changed are read again.
+- A service is read when a search needs its instances, and again when it has changed. The list of
+  services needs only those of its page, and the page of a member or a service only its own.
 - Equal requests share one answer, which is built in slices.
 - A plain request sees all earlier changes. Long polls share one new state a second, so that their
   cost does not grow with the rate of changes.
 """
 
 from collections import Counter
-from collections.abc import Callable, Generator, Hashable, Sequence
+from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, Sequence
 from functools import partial
-from heapq import nlargest, nsmallest
+from heapq import merge
 from itertools import chain
-from operator import attrgetter
-from typing import Annotated, Any, NamedTuple, TypedDict, TypeVar
+from operator import attrgetter, itemgetter
+from typing import Annotated, Any, NamedTuple, TypedDict
 
 import trio
 
-from gossamer.peers.model import DoubtJson, InstanceJson, Reason, show_reasons, split_name
-from gossamer.peers.model.api import Catalog
+from gossamer.peers.model import (
+    DoubtJson,
+    Instance,
+    InstanceJson,
+    Reason,
+    one_name,
+    show_reasons,
+    split_name,
+)
+from gossamer.peers.model.api import Catalog, unguarded
 from gossamer.peers.system.http import (
     Answer,
     Contract,
@@ -35,16 +44,18 @@ from gossamer.peers.system.http import (
 
 from ._read_routes import INDEX, EncodedList, read_index, respond
 from ._search import (
+    ID,
+    ORDERS,
+    Block,
     Pace,
-    Row,
+    Selection,
     Service,
     Term,
     explain,
+    key_of,
     natural,
     of_status,
-    read_service,
     read_word,
-    select,
     whole,
 )
 from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter
@@ -61,24 +72,21 @@ _NAMED = 12
 _PERIOD = 1.0
 # The work to encode one row, in the unit of `Pace`.
 _ENCODED = 150
+# The instances that are read only for the choices.
+_SAMPLE = 5000
 
 # Rows are in the order of their services before they are sorted.
-_INSTANCE_ORDERS: dict[str, Callable[[Row], Any] | None] = {
-    "status": attrgetter("status"),
-    "service": None,
-    "instance": attrgetter("id"),
-    **{name: attrgetter(name) for name in ("address", "zone", "member", "weight", "age")},
-}
-_SERVICE_ORDERS: dict[str, Callable[[Service], Any] | None] = {
+_INSTANCE_ORDERS = ("status", "service", *(each for each in ORDERS if each != "status"))
+_SERVICE_ORDERS: dict[str, Callable[[Service], Any]] = {
     "health": attrgetter("health"),
-    "service": None,
-    "instances": lambda service: len(service.rows),
+    "service": attrgetter("key"),
+    "instances": attrgetter("summary.instances"),
     "zones": lambda service: len(service.zones),
 }
 
 
 class ChoicesJson(TypedDict):
-    """The most frequent values for filters, among all instances."""
+    """The most frequent values for filters, among the first 5,000 instances and all searched."""
 
     zones: list[str]
     tags: list[str]
@@ -142,8 +150,17 @@ class _State(NamedTuple):
     reasons: tuple[Reason, ...]
     made_at: float
     services: dict[str, Service]
-    choices: ChoicesJson
+    namespaces: list[str]
     size: int
+
+
+class _Hit(NamedTuple):
+    """A block with the number of its rows that match, and the key of the first."""
+
+    service: Service
+    block: Block
+    number: int
+    first: Any
 
 
 class _Search(NamedTuple):
@@ -156,6 +173,14 @@ class _Search(NamedTuple):
     sort: str
     offset: int
     limit: int
+
+    @property
+    def selection(self) -> Selection:
+        """What it wants of each block."""
+        order = self.sort.removeprefix("-")
+        is_reversed = order != self.sort and not self.by_service
+        order = "instance" if self.by_service or order == "service" else order
+        return Selection((*self.filters, *self.words), self.member, order, is_reversed)
 
 
 def _parameters(orders: Sequence[str], wait: float) -> tuple[Parameter, ...]:
@@ -253,104 +278,184 @@ class SearchRoutes:
         catalog, pace = self._catalog, Pace()
         version, reasons = catalog.index(every), catalog.condition().reasons
         services = []
-        for name, *_ in catalog.each_service(namespace or None):
-            service = before.services.get(name) if before else None
-            # A lookup would be as quick, but the metrics count it.
-            if service is None or service.index != catalog.index(name):
-                index, found = catalog.index(name), catalog.lookup(name, all=True, portless=True)
-                service = yield from read_service(name, index, found, service, pace)
+        for each in catalog.each_service(namespace or None):
+            service = (before.services.get(each.name) if before else None) or Service(each)
+            service.summary, service.index = each, catalog.index(each.name)
             services.append(service)
             if pace.is_due():
                 yield
         services.sort(key=attrgetter("key"))
-        choices = ChoicesJson(
-            zones=_frequent(Counter(chain(*[each.zones for each in services])), _CHOICES),
-            tags=_frequent(Counter(chain(*[each.tags for each in services])), _CHOICES),
-            namespaces=_frequent(Counter(split_name(each.name)[0] for each in services), _CHOICES),
-        )
-        by_name, size = {each.name: each for each in services}, sum(each.size for each in services)
-        return _State(version, reasons, trio.current_time(), by_name, choices, size)
+        left = _SAMPLE
+        for service in services:
+            if service.summary.instances <= left:
+                left -= service.summary.instances
+                yield from service.read(self._peek, pace)
+        namespaces = _frequent(Counter(split_name(each.name)[0] for each in services), _CHOICES)
+        size = sum([500 + sum([block.size for block in each.blocks]) for each in services])
+        by_name = {each.name: each for each in services}
+        return _State(version, reasons, trio.current_time(), by_name, namespaces, size)
 
     def _find(self, state: _State, search: _Search) -> Generator[None, None, EncodedList]:
-        pace, terms = Pace(), (*search.filters, *search.words)
-        within = search.within
-        if within == "default" and within not in state.choices["namespaces"]:
-            within = "/"
-        found: dict[Service, list[Row]] = {}
-        for name, service in state.services.items():
-            if search.service not in {"", name}:
-                continue
-            if within and within != (split_name(name)[0] or "/"):
-                continue
-            rows = yield from select(service, terms, pace)
-            if search.member:  # two members may differ in their letter case alone
-                rows = [row for row in rows if row.instance.owner == search.member]
-            if rows:
-                found[service] = rows
-            if pace.is_due(5):
-                yield
-        pieces = []
+        pace, services = Pace(), self._candidates(state, search)
         if search.by_service:
-            kind, count, total = b"services", len(found), len(state.services)
-            offset, services = _page([*found], _SERVICE_ORDERS, search)
-            for service in services:
-                pieces.append(encode_json(_show(service, found[service], search.words)))
-                if pace.is_due(_ENCODED):
-                    yield
+            kind, total = b"services", len(state.services)
+            count, offset, pieces = yield from self._find_services(services, search, pace)
         else:
-            rows = [*chain(*found.values())]
-            kind, count = b"instances", len(rows)
-            total = sum([len(each.rows) for each in state.services.values()])
-            offset, rows = _page(rows, _INSTANCE_ORDERS, search)
-            for row in rows:
-                try:
-                    pieces.append(encode_json(row.instance.to_json()))
-                except Exception as error:  # noqa: BLE001 - it must not hide the others
-                    self._catalog.set_aside(row.instance, error, by="http")
-                if pace.is_due(_ENCODED):
-                    yield
-        head = {"found": count, "total": total, "offset": offset, "choices": state.choices}
+            kind = b"instances"
+            total = sum([each.summary.instances for each in state.services.values()])
+            count, offset, pieces = yield from self._find_instances(services, search, pace)
+        zones, tags = Counter[str](), Counter[str]()
+        for service in state.services.values():
+            zones.update(service.zones)
+            tags.update(service.tags)
+            if pace.is_due(10 + len(service.tags)):
+                yield
+        choices = ChoicesJson(
+            zones=_frequent(zones, _CHOICES),
+            tags=_frequent(tags, _CHOICES),
+            namespaces=state.namespaces,
+        )
+        head = {"found": count, "total": total, "offset": offset, "choices": choices}
         frame = encode_json({**show_reasons(state.reasons), **head})
         body = b'%b,"%b":[%b]}' % (frame[:-1], kind, b",".join(pieces))
         return EncodedList(state.version, state.reasons, body)
 
+    def _candidates(self, state: _State, search: _Search) -> list[Service]:
+        """Return the services that may match, without reading any."""
+        found: Iterable[Service] = state.services.values()
+        within = search.within
+        if within == "default" and within not in state.namespaces:
+            within = "/"
+        if search.service:
+            found = [each for each in found if each.name == search.service]
+        if within:
+            found = [each for each in found if within == (split_name(each.name)[0] or "/")]
+        if search.member:
+            spelled = {name for name, _ in unguarded(self._catalog).names_at(search.member)}
+            names = set(map(one_name, spelled))
+            found = [each for each in found if each.name in names]
+        return [*found]
 
-_Item = TypeVar("_Item")
+    def _count(
+        self, services: list[Service], wanted: Selection, pace: Pace
+    ) -> Generator[None, None, list[_Hit]]:
+        """Return the blocks that have wanted rows."""
+        hits = []
+        for service in services:
+            yield from service.read(self._peek, pace)
+            for block in service.blocks:
+                count, first = block.count(wanted, pace)
+                if count:
+                    hits.append(_Hit(service, block, count, first))
+                if pace.is_due(10):
+                    yield
+        return hits
+
+    def _find_services(
+        self, services: list[Service], search: _Search, pace: Pace
+    ) -> Generator[None, None, tuple[int, int, list[bytes]]]:
+        """Return how many services match, the offset of the page, and its rows."""
+        wanted, order = search.selection, search.sort.removeprefix("-")
+        if wanted.terms or wanted.member or order == "zones":
+            hits = yield from self._count(services, wanted, pace)
+            services = [*dict.fromkeys(each.service for each in hits)]
+        services.sort(key=_SERVICE_ORDERS[order], reverse=order != search.sort)
+        offset, pieces = _offset(len(services), search), []
+        for service in services[offset : offset + search.limit]:
+            hits = yield from self._count([service], wanted, pace)
+            matches = []
+            if search.words and hits:
+                first = hits[0].block.select(wanted, pace)[0][ID]
+                for each in self._instances_of(service, {first}, pace):
+                    matches = explain(each, search.words)
+            pieces.append(encode_json(_show(service, sum(x.number for x in hits), matches)))
+            if pace.is_due(_ENCODED):
+                yield
+        return len(services), offset, pieces
+
+    def _find_instances(
+        self, services: list[Service], search: _Search, pace: Pace
+    ) -> Generator[None, None, tuple[int, int, list[bytes]]]:
+        """Return how many instances match, the offset of the page, and its rows."""
+        hits = yield from self._count(services, search.selection, pace)
+        count = sum([each.number for each in hits])
+        offset = _offset(count, search)
+        page = yield from _page(hits, search, offset, pace)
+        ids: dict[Service, set[str]] = {}
+        for service, each in page:
+            ids.setdefault(service, set()).add(each)
+        pieces = {}
+        for service, wanted in ids.items():
+            for instance in self._instances_of(service, wanted, pace):
+                try:
+                    pieces[service, instance.id] = encode_json(instance.to_json())
+                except Exception as error:  # noqa: BLE001 - it must not hide the others
+                    self._catalog.set_aside(instance, error, by="http")
+                if pace.is_due(_ENCODED):
+                    yield
+        return count, offset, [pieces[each] for each in page if each in pieces]
+
+    def _peek(self, service: str) -> Iterator[Instance]:
+        # Its state has only services that the caller may read, and other callers share the work.
+        return unguarded(self._catalog).peek(service)
+
+    def _instances_of(self, service: Service, ids: set[str], pace: Pace) -> Iterator[Instance]:
+        """Yield some instances as they are now; those that have just ended are left out."""
+        pace.add(service.summary.instances)
+        return self._catalog.peek(service.name, lambda each: each.id in ids)
+
+
+def _offset(count: int, search: _Search) -> int:
+    """Return the offset of the wanted page; beyond the end, that of the last one."""
+    last = max(0, count - 1) // search.limit * search.limit
+    return search.offset if search.offset < count else last
 
 
 def _page(
-    items: list[_Item], orders: dict[str, Callable[[_Item], Any] | None], search: _Search
-) -> tuple[int, list[_Item]]:
-    """Return the offset of the wanted page, and its items."""
-    offset = search.offset
-    if offset >= len(items):
-        offset = max(0, len(items) - 1) // search.limit * search.limit
-    end, key = offset + search.limit, orders[search.sort.removeprefix("-")]
-    is_reversed = search.sort.startswith("-")
-    if key is None:
-        return offset, (items[::-1] if is_reversed else items)[offset:end]
-    if end * 10 > len(items):  # a heap is quicker only for the first pages
-        return offset, sorted(items, key=key, reverse=is_reversed)[offset:end]
-    return offset, (nlargest if is_reversed else nsmallest)(end, items, key)[offset:]
+    hits: list[_Hit], search: _Search, offset: int, pace: Pace
+) -> Generator[None, None, list[tuple[Service, str]]]:
+    """Return the services and ids of a page; a block is opened only when its first row is due."""
+    wanted, end = search.selection, offset + search.limit
+    key, is_reversed = key_of(wanted.order), wanted.is_reversed
+
+    def rows(hit: _Hit) -> Iterator[tuple[Any, Service, str | None]]:
+        yield hit.first, hit.service, None
+        yield from [(key(row), hit.service, row[ID]) for row in hit.block.select(wanted, pace)]
+
+    if search.sort.removeprefix("-") == "service":
+        ordered: Iterable[tuple[Any, Service, str | None]] = chain.from_iterable(
+            map(rows, hits[::-1] if is_reversed else hits)
+        )
+    else:
+        ordered = merge(*map(rows, hits), key=itemgetter(0), reverse=is_reversed)
+    page, place = [], 0
+    for _, service, each in ordered:
+        if each is not None:
+            if place >= offset:
+                page.append((service, each))
+            if (place := place + 1) == end:
+                break
+        if pace.is_due(5):
+            yield
+    return page
 
 
 def _frequent(counts: Counter[str], most: int) -> list[str]:
     return sorted([value for value, _ in counts.most_common(most)], key=natural)
 
 
-def _show(service: Service, rows: list[Row], words: Sequence[Term]) -> FoundServiceJson:
-    matches = explain(rows[0], words) if words else []
+def _show(service: Service, matching: int, matches: list[tuple[str, str]]) -> FoundServiceJson:
     return {
         "name": service.name,
-        "instances": len(service.rows),
-        "up": service.statuses["UP"],
-        "unverified": service.unverified,
-        "statuses": {str(status): count for status, count in service.statuses.items()},
+        "instances": service.summary.instances,
+        "up": service.summary.up,
+        "unverified": service.summary.unverified,
+        "statuses": {str(status): count for status, count in service.summary.statuses.items()},
         "zones": _frequent(service.zones, _NAMED),
         "tags": _frequent(service.tags, _NAMED),
         "zone_count": len(service.zones),
         "tag_count": len(service.tags),
-        "matching": len(rows),
+        "matching": matching,
         "matches": [{"field": field, "value": value} for field, value in matches],
     }
 

@@ -6,8 +6,8 @@ from collections import Counter
 import trio
 from google.protobuf.message import DecodeError
 
-from gossamer.peers.model import ALL_NAMESPACES, TRAFFIC_KEYS, BadInput, one_name, split_name
-from gossamer.peers.model.api import Catalog, KeyValueAccess
+from gossamer.peers.model import TRAFFIC_KEYS, BadInput, one_name, split_name
+from gossamer.peers.model.api import Catalog, KeyValueAccess, unguarded
 from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import HttpError, shorten
 
@@ -96,12 +96,10 @@ class Discovery:
             watch.close()
 
     async def _follow_services(self) -> None:
-        watch = self._catalog.watch(f"{ALL_NAMESPACES}/")
+        watch = unguarded(self._catalog).watch_names()
         try:
-            async for found in watch:
-                changed = {found.service}
-                while (more := watch.take()) is not None:
-                    changed.add(more.service)
+            async for first in watch:
+                changed = {first, *iter(watch.take, None)}
                 listed = set()
                 for service in sorted(changed):
                     await self._resources.pace.step()

@@ -126,11 +126,13 @@ _NOT_LEFT = "this peer has not left"
 PEER: Operations = {
     # Reading the registry
     "lookup": _reads(ANYONE, subject=Scope.SERVICE),
+    "peek": _asks(ANYONE, subject=Scope.SERVICE),
     "choose": _reads(),
     "knows": _reads(ANYONE, subject=Scope.SERVICE),
     "traffic": _reads(ANYONE, subject=Scope.SERVICE),
     "find": _asks(ANYONE, subject=Scope.SERVICE),
     "own": _asks(),
+    "names_at": _asks(),
     "silence": _asks(ANYONE, subject=Scope.SERVICE),
     "emptied": _asks(ANYONE, subject=Scope.NAMESPACE),
     "ended": _asks(ANYONE, subject=Scope.NAMESPACE),
@@ -148,6 +150,7 @@ PEER: Operations = {
     "events": _reads(),
     # Following it
     "watch": _acts(ANYONE, subject=Scope.SERVICE),
+    "watch_names": _acts(),
     "watch_events": _acts(ANYONE, subject=Scope.SEVERAL),
     "changed": _waits(ANYONE, late=_unchanged, subject=Scope.SERVICE),
     "wait_for": _waits(late=_too_few),

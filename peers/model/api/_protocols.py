@@ -95,6 +95,38 @@ class LookupWatch(Protocol):
         ...
 
 
+class NameWatch(Protocol):
+    """An iterator of names of services: all present ones, then each one that has changed."""
+
+    def __aiter__(self) -> Self: ...
+
+    async def __anext__(self) -> str: ...
+
+    def take(self) -> str | None:
+        """Return the next name if something has changed, without waiting."""
+        ...
+
+    def close(self) -> None:
+        """End the iterator."""
+        ...
+
+
+class InstanceOutline(Protocol):
+    """What a peer knows of an instance without decoding its record."""
+
+    @property
+    def id(self) -> str:
+        """As that of the instance."""
+
+    @property
+    def owner(self) -> str:
+        """As that of the instance."""
+
+    @property
+    def status(self) -> str:
+        """As that of the instance."""
+
+
 class HistoryWatch(Protocol):
     """An iterator of past events of a peer, and then of each new one.
 
@@ -133,6 +165,20 @@ class Reading(Protocol):
         `tag`, `metadata`, `zone` and `near` narrow and order the answer, as in
         `lookup("orders", tag=["v2", "!canary"], metadata={"team": "a"}, near="z1")`.
         Raises `BadInput` for a filter that makes no sense, and nothing else.
+        """
+        ...
+
+    def peek(
+        self,
+        service: str,
+        wanted: Callable[[InstanceOutline], bool] | None = None,
+        *,
+        foreign: str = "",
+    ) -> Iterator[Instance]:
+        """Yield all instances that a service has now, also those without a port.
+
+        Use it to read many services: after `lookup`, the peer keeps the instances as objects.
+        `wanted`, and a text that the field `foreign` must contain, save decoding the others.
         """
         ...
 
@@ -199,8 +245,12 @@ class Reading(Protocol):
         """
         ...
 
-    def each_member(self) -> Iterator[MemberInfo]:
-        """Yield all members by name; other tasks may run between two of them."""
+    def each_member(self, names: Iterable[str] | None = None) -> Iterator[MemberInfo]:
+        """Yield all members by name, or these; other tasks may run between two of them."""
+        ...
+
+    def names_at(self, owner: str) -> Sequence[tuple[str, str]]:
+        """Return the service and the id of each instance of a peer, also of a dead one."""
         ...
 
     def condition(self) -> Condition:
@@ -229,6 +279,10 @@ class Reading(Protocol):
         It begins with the present state. A slow reader misses states in between, never the last
         one, and delays nothing else.
         """
+        ...
+
+    def watch_names(self) -> NameWatch:
+        """As `watch("*/")`, but with only the names, so that no service is looked up."""
         ...
 
     @spelled_out(EventFilter.read)

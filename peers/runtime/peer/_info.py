@@ -1,7 +1,7 @@
 """A peer's report about itself, for `peer.info()`, `gossamer info` and `GET /v1/info`."""
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from gossamer.gossip import (
@@ -39,13 +39,14 @@ def each_member(
     gossip: Gossip,
     registry: Registry,
     kept: Mapping[str, Member],
+    names: Iterable[str] | None,
     *,
     zone: str | None,
     has_left: bool,
     began: float,
     quarantine: Quarantine,
 ) -> Iterator[MemberInfo]:
-    """Yield all members by name, with this peer, as users see them.
+    """Yield all members by name, with this peer, or those with `names`, as users see them.
 
     `zone`, `has_left` and `began`, a time on the monotonic clock, describe this peer.
     The members in `kept`, which only this peer's disk has, are shown as suspect.
@@ -70,7 +71,7 @@ def each_member(
         root=gossip.root.hex(),
         version=__version__,
     )
-    for name in sorted({gossip.name, *gossip.members, *kept}):
+    for name in sorted({gossip.name, *gossip.members, *kept}) if names is None else names:
         is_met = name in gossip.members
         member = gossip.members.get(name) or kept.get(name)
         if member is None:

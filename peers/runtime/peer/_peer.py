@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 import trio
@@ -198,11 +198,12 @@ class Peer(Lookups, Actions):
     def members(self) -> MemberList:
         return MemberList(self.each_member(), self._reasons)
 
-    def each_member(self) -> Iterator[MemberInfo]:
+    def each_member(self, names: Iterable[str] | None = None) -> Iterator[MemberInfo]:
         return each_member(
             self._gossip,
             self._registry,
             {} if self._restored is None else self._restored.kept,
+            names,
             zone=self.config.zone,
             has_left=self._life.has_departed,
             began=self._life.began,

@@ -2,7 +2,7 @@
 
 import sys
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from random import Random
@@ -13,6 +13,7 @@ import trio
 
 from gossamer.gossip import Metric, Reason, measured
 from gossamer.peers.model import (
+    ALL_NAMESPACES,
     EventFields,
     EventFilter,
     Filter,
@@ -33,14 +34,14 @@ from gossamer.peers.model import (
     spelled_out,
     split_name,
 )
-from gossamer.peers.model.api import Reading
+from gossamer.peers.model.api import InstanceOutline, NameWatch, Reading
 from gossamer.peers.state.history import EventLog, Reader
 from gossamer.peers.state.registry import DegradedAnswers, Registry
 
 from ._info import DEGRADED, LOOKUPS
 from ._lifecycle import Lifecycle
 from ._loop_lag import LoopHeartbeat
-from ._watches import EventWatch, Watch, Watches
+from ._watches import EventWatch, Following, Watch, Watches
 
 if TYPE_CHECKING:
     from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
@@ -135,6 +136,19 @@ class Lookups(Reading):
     ) -> Instance:
         return self._registry.get(full_name(service, namespace), id, owner)
 
+    def peek(
+        self,
+        service: str,
+        wanted: Callable[[InstanceOutline], bool] | None = None,
+        *,
+        foreign: str = "",
+    ) -> Iterator[Instance]:
+        found = self._registry.lookup(service, all=True, portless=True)
+        return (x for x in found if (wanted is None or wanted(x)) and foreign in x.foreign)
+
+    def names_at(self, owner: str) -> Sequence[tuple[str, str]]:
+        return self._registry.finding.names(owner)
+
     def own(self, source: str = "process") -> Iterator[Instance]:
         return self._registry.finding.own(source)
 
@@ -204,6 +218,11 @@ class Lookups(Reading):
             return self._follow(service, [service])
         present = [each.name for each in self._registry.services(service[:-1])]
         return self._follow(service or None, present)
+
+    def watch_names(self) -> NameWatch:
+        subscribe = partial(self._registry.subscribe, f"{ALL_NAMESPACES}/")
+        present = sorted(self._registry.snapshots)
+        return self._watches.open(lambda alarm: Following(subscribe, str, alarm, present))
 
     def _follow(self, service: str | None, present: Iterable[str] = ()) -> Watch:
         subscribe = partial(self._registry.subscribe, service)

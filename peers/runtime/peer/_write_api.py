@@ -186,9 +186,6 @@ class Actions(Changing, Operator):
     def _was_removed(self, instance: Instance) -> bool:
         return self._registry.finding.was_removed(instance)
 
-    def _names_at(self, owner: str) -> Sequence[tuple[str, str]]:
-        return self._registry.finding.names(owner)
-
     def report_check(
         self, service: str, id: str, check: str, status: CheckStatus, *, output: str | None = None
     ) -> None:

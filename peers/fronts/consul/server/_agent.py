@@ -105,7 +105,9 @@ class Agent:
         if (present := self._ids.recall(namespace, id)) is not None:
             return present.port
         own = self._nodes.own
-        return free_port(e.port for e in self._nodes.instances(ALL_NAMESPACES) if e.owner == own)
+        return free_port(
+            e.port for x in self._nodes.near(ALL_NAMESPACES) for e in x if e.owner == own
+        )
 
     def _register(self, sent: SentService, present: Instance | None) -> None:
         namespace, service = sent.fields.namespace or "", one_name(sent.fields.full_name)
@@ -246,7 +248,7 @@ class Agent:
         }
 
     def _node_checks(self) -> Sequence[Document]:
-        own = self._nodes.peers()[self._nodes.own]
+        own = self._nodes.this_peer()
         return [*own.checks[1:], *own.own_checks]
 
     def _sent_for(self, instance: Instance) -> SentService:

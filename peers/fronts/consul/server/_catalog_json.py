@@ -300,7 +300,7 @@ class ListCache:
 
     def _node_name(self, question: ListQuery) -> str:
         """Return the name of the node that is asked for, in its own case; empty without one."""
-        self._nodes.peers()  # with the latest round trips
+        self._nodes.renew()
         found = self._nodes.find(question.namespace, question.name)
         return "" if found is None else found.name
 
@@ -314,7 +314,7 @@ class ListCache:
             yield from self._of_services(self._spellings.of(question.service), question, fits)
             return
         if kind == "agent/checks":
-            own = self._nodes.peers()[self._nodes.own]
+            own = self._nodes.this_peer()
             records = self._nodes.index.checks("", own.name)
             checks = (*own.checks[1:], *self._nodes.with_reports(own.own_checks, records))
             yield from (ListItem(each["CheckID"], each) for each in checks if fits(each))
@@ -346,7 +346,7 @@ class ListCache:
         self, services: Sequence[str], question: ListQuery, fits: Predicate
     ) -> Iterator[ListItem | None]:
         if question.near and question.service is not None:
-            self._nodes.peers()  # with the latest round trips
+            self._nodes.renew()
         later: list[tuple[float, Sequence[ListItem]]] = []
         found_all: list[Iterable[Instance]] = [
             self._registry.lookup(each, all=True, portless=True) for each in services

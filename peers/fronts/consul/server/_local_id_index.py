@@ -12,6 +12,7 @@ instances can still have one id. Then a caller gets the one that it may change.
 
 import logging
 from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 from typing import NoReturn
 
 from gossamer.peers.model import ALL_NAMESPACES, Instance, NotFound, one_name, split_name
@@ -57,8 +58,9 @@ class IdIndex:
         return (each for each in self._loading)
 
     def _load(self) -> Iterator[None]:
-        for each in self._nodes.instances(ALL_NAMESPACES):
-            if is_from_client(each) and self._is_own(each):
+        # None is a step for each service, since most have no instance here.
+        for each in chain.from_iterable((*x, None) for x in self._nodes.near(ALL_NAMESPACES)):
+            if each is not None and is_from_client(each) and self._is_own(each):
                 key = split_name(each.service)[0], service_id(each)
                 first = self._recall(self._services, *key)
                 if first is None or each.registered_at < first.registered_at:
@@ -163,7 +165,7 @@ class IdIndex:
         self, namespace: str, may_fit: Callable[[Instance], bool], fits: Callable[[Instance], bool]
     ) -> list[Instance]:
         """Return the best of the instances that fit; `may_fit` saves unpacking most of them."""
-        near = filter(may_fit, self._nodes.instances(namespace))
+        near = filter(may_fit, chain.from_iterable(self._nodes.near(namespace)))
         found = [each for each in near if self._is_own(each) and fits(each)]
         for is_better in (may_change, is_from_client):
             found = list(filter(is_better, found)) or found

@@ -301,7 +301,7 @@ def _refusal(status: int, why: str) -> Handler:
 
 def _show_leader(catalog: Reading, peer: str, _: Request) -> Response:
     """Return this peer, which can take every change itself, as each other can."""
-    found = (each.address for each in catalog.each_member() if each.name == peer)
+    found = (each.address for each in catalog.each_member([peer]))
     return json_response(format_address(next(found)) if catalog.condition().answers else "")
 
 

@@ -69,7 +69,7 @@ class NodeIndex:
 
     def __init__(self, registry: Reading) -> None:
         self._registry = registry
-        self._watch = registry.watch("*/")
+        self._watch = registry.watch_names()
         self._of_service: dict[str, Mapping[str, tuple[Instance, NodeKey]]] = {}
         self._of_node: dict[NodeKey, dict[tuple[str, str], Instance]] = {}
         # By the `ID` of a node: for each node, the number of instances that give it this `ID`.
@@ -80,19 +80,18 @@ class NodeIndex:
     def refresh(self) -> Iterator[tuple[NodeKey, Instance]]:
         """Read the services that have changed; return the instances that came or went."""
         changed: list[tuple[NodeKey, Instance]] = []
-        while (found := self._watch.take()) is not None:
-            changed += self._read(found.service)
+        while (service := self._watch.take()) is not None:
+            changed += self._read(service)
         return iter(changed)
 
     def _read(self, service: str) -> Iterator[tuple[NodeKey, Instance]]:
         before, now = self._of_service.pop(service, {}), {}
-        for each in self._registry.lookup(service, all=True, portless=True):
-            if '"node":' in each.foreign:
-                known = before.get(each.id)
-                if known is not None and known[0] is each:
-                    now[each.id] = known
-                elif (key := _node_key(each)) is not None:
-                    now[each.id] = each, key
+        for each in self._registry.peek(service, foreign='"node":'):
+            known = before.get(each.id)
+            if known is not None and (known[0] is each or known[0] == each):
+                now[each.id] = known
+            elif (key := _node_key(each)) is not None:
+                now[each.id] = each, key
         if now:
             self._of_service[service] = now
         for name, known in before.items():

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import chain
 from typing import Protocol
 
 from gossamer.peers.model import (
@@ -9,6 +10,7 @@ from gossamer.peers.model import (
     BadInput,
     CheckDefinition,
     Instance,
+    MemberInfo,
     NotFound,
     clean_output,
     one_name,
@@ -44,14 +46,12 @@ class OwnRegistry(Catalog, Protocol):
     def _was_removed(self, instance: Instance) -> bool:
         """Whether a permanent instance was deregistered after it had these values."""
 
-    def _names_at(self, owner: str) -> Sequence[tuple[str, str]]:
-        """Return the service and the id of each instance of a peer, also of a dead one."""
-
 
 class Nodes:
     """All nodes, by name in any letter case, and their instances.
 
     A peer is a node of every namespace, and another host only of that of its services.
+    A change of a member costs the same in a mesh of any size: its node is made on demand.
     """
 
     def __init__(self, registry: OwnRegistry, own: str, region: str = DATACENTER) -> None:
@@ -63,10 +63,13 @@ class Nodes:
         self.failing: set[NodeKey] = set()
         """The nodes that have a critical check of their own."""
         self._changes = registry.watch_events(kind="member", last=0)
-        self._peers: Mapping[str, Node] = {}
-        self._small_names: Mapping[str, str] = {}
+        # The nodes that were asked for, and the names of those that are up to date.
+        self._peers: dict[str, Node] = {}
+        self._fresh: set[str] = set()
+        # The names of all peers, by their form in lower case.
+        self._small_names: dict[str, set[str]] = {}
         self._checks: dict[NodeKey, Sequence[Document]] = {}
-        self._dead: Sequence[str] = ()
+        self._dead: set[str] = set()
         # By the service in lower case: service, id and owner of the instances of dead peers.
         self._of_dead: dict[str, list[tuple[str, str, str]]] | None = None
         self._version = self._shared_version = 0
@@ -87,18 +90,21 @@ class Nodes:
 
     def refresh(self) -> None:
         """Read the changes of members, and of the registry."""
-        is_new = not self._version
-        while self._changes.take() is not None:
-            is_new = True
+        is_all, names = not self._version, set()
+        while (event := self._changes.take()) is not None:
+            if event.member is None:  # events were missed
+                is_all = True
+            else:
+                names.add(event.member)
         for key, is_check in {(key, each.service == CHECKS) for key, each in self.index.refresh()}:
             self._version += 1
-            is_new = is_new or key[1] in self._small_names
+            names.update(self._small_names.get(key[1], ()))
             if is_check:
                 self._read_checks(key)
-        if is_new:
+        if is_all or names:
             self._version += 1
             self._of_dead = None
-            self._read()
+            self._read(None if is_all else names)
 
     def _read_checks(self, key: NodeKey) -> None:
         records = self.index.checks(*key)
@@ -111,21 +117,36 @@ class Nodes:
             if any(each["Status"] == "critical" for each in checks):
                 self.failing.add(key)
 
-    def _read(self) -> None:
-        before, peers, dead = self._peers, {}, []
-        for each in self._registry.each_member():
+    def _read(self, names: set[str] | None) -> None:
+        """Read these members again, or all."""
+        gone = {*chain(*self._small_names.values()), *self._peers} if names is None else set(names)
+        for each in self._registry.each_member(names):
             if each.status != "left" or each.instances:
-                peers[each.name] = node = self._complete(
-                    show_peer(each, is_self=each.name == self.own, region=self.region)
-                )
-                if before.get(each.name, node).document["Meta"] != node.document["Meta"]:
-                    self._shared_version += 1
-            if each.status == "dead":
-                dead.append(each.name)
-        if dead != self._dead:
-            self._dead, self._of_dead = dead, None
+                gone.discard(each.name)
+                self._small_names.setdefault(each.name.lower(), set()).add(each.name)
+                self._note_death(each.name, is_dead=each.status == "dead")
+                if each.name in self._peers:
+                    self._show(each)
+        for name in gone:
+            self._note_death(name, is_dead=False)
+            self._peers.pop(name, None)
+            self._fresh.discard(name)
+            if others := self._small_names.pop(name.lower(), set()) - {name}:
+                self._small_names[name.lower()] = others
+
+    def _note_death(self, name: str, *, is_dead: bool) -> None:
+        if is_dead != (name in self._dead):
+            self._dead ^= {name}
             self._shared_version += 1
-        self._peers, self._small_names = peers, {name.lower(): name for name in peers}
+
+    def _show(self, member: MemberInfo) -> Node:
+        name = member.name
+        node = self._complete(show_peer(member, is_self=name == self.own, region=self.region))
+        if self._peers.get(name, node).document["Meta"] != node.document["Meta"]:
+            self._shared_version += 1
+        self._peers[name] = node
+        self._fresh.add(name)
+        return node
 
     def _complete(self, peer: Node) -> Node:
         """Return a peer with its own checks, and the metadata that the catalog has for its name."""
@@ -135,19 +156,33 @@ class Nodes:
         checks = self._checks.get(("", peer.name.lower()))
         return peer if checks is None else peer._replace(own_checks=checks)
 
-    def peers(self) -> Mapping[str, Node]:
-        """Return the peers by name, as they are at this moment."""
+    def renew(self) -> None:
+        """Let `peer` return the peers as they are at this moment, with the latest round trips."""
         self.refresh()
-        self._read()
-        return self._peers
+        self._fresh.clear()
+
+    def this_peer(self) -> Node:
+        """Return this peer, as it is at this moment."""
+        self.refresh()
+        return self._show(next(self._registry.each_member([self.own])))
 
     def peer(self, name: str) -> Node | None:
         """Return the peer with a name."""
-        return self._peers.get(name) or self._peers.get(self._small_names.get(name.lower(), ""))
+        if name not in self._fresh:
+            spellings = self._small_names.get(name.lower())
+            if spellings is None:
+                return None
+            name = name if name in spellings else max(spellings)
+            for each in () if name in self._fresh else self._registry.each_member([name]):
+                self._show(each)
+        return self._peers.get(name)
 
     def every(self, namespace: str) -> Iterator[Node]:
         """Yield the peers, and then the other hosts of a namespace."""
-        yield from self.peers().values()
+        self.refresh()
+        for each in self._registry.each_member():
+            if each.status != "left" or each.instances:
+                yield self._show(each)
         for name in self.index.names(namespace):
             if name not in self._small_names and (found := self.find(namespace, name)) is not None:
                 yield found
@@ -189,8 +224,8 @@ class Nodes:
     def _read_dead(self) -> Mapping[str, list[tuple[str, str, str]]]:
         if self._of_dead is None:
             self._of_dead = {}
-            for owner in self._dead:
-                for service, own_id in self._registry._names_at(owner):
+            for owner in sorted(self._dead):
+                for service, own_id in self._registry.names_at(owner):
                     name = one_name(service)
                     self._of_dead.setdefault(name.lower(), []).append((name, own_id, owner))
         return self._of_dead
@@ -198,7 +233,14 @@ class Nodes:
     def instances(self, namespace: str) -> Iterator[Instance]:
         """Yield all instances of a namespace."""
         for service in self._registry.services(namespace):
-            yield from self._registry.lookup(service.name, all=True, portless=True)
+            yield from self._registry.peek(service.name)
+
+    def near(self, namespace: str) -> Iterator[Sequence[Instance]]:
+        """Yield for each service of a namespace the instances that may be at home here."""
+        peek, own = self._registry.peek, self.own
+        for name, *_ in self._registry.each_service(namespace):
+            moved = peek(name, lambda each: each.owner != own, foreign='"peer":')
+            yield [*peek(name, lambda each: each.owner == own), *moved]
 
     def find_instance(self, service: str, id: str) -> Instance | None:
         """Return an instance, if there is one whose fields of Consul can be read."""

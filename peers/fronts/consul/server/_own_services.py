@@ -104,9 +104,13 @@ class OwnServices:
                 self._exposed.keep((each.service, each.id), None)
             yield
 
+    def is_exposed(self, service: str, id: str) -> bool:
+        """Whether `give_way` may concern an instance."""
+        return (service, id) in self._exposed
+
     def give_way(self, shown: Instance) -> None:
         """Move a service of this peer to a longer id, if another peer's instance hides it."""
-        if (shown.service, shown.id) not in self._exposed:
+        if not self.is_exposed(shown.service, shown.id):
             return
         self._exposed.pop((shown.service, shown.id), None)
         mine = self._nodes.own_record(shown)

@@ -63,7 +63,7 @@ class SelfHandlers:
                 "Coord": None,
                 "Member": self._show_member(own),
                 "Stats": stats,
-                "Meta": self._nodes.peers()[own.name].document["Meta"],
+                "Meta": self._nodes.this_peer().document["Meta"],
                 "xDS": None,
             }
         )
@@ -116,7 +116,7 @@ class SelfHandlers:
 
 def server_instance(registry: Reading, peer: str) -> Instance:
     """Return this peer as a server of Consul, for clients that ask for that service by name."""
-    own = next(each for each in registry.each_member() if each.name == peer)
+    own = next(registry.each_member([peer]))
     return Instance(
         service=SERVER,
         id=SERVER,

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import trio
 
-from gossamer.peers.model import ALL_NAMESPACES, one_name
+from gossamer.peers.model import one_name
 from gossamer.peers.model.api import Reading
 
 
@@ -18,7 +18,7 @@ class Spellings:
         """`on_change` is called when any service has changed."""
         self._registry = registry
         self._on_change = on_change
-        self._changes = registry.watch(f"{ALL_NAMESPACES}/")
+        self._changes = registry.watch_names()
         # By the name in lower case: those with capitals that have instances.
         self._capitals: dict[str, set[str]] = {}
         # By the name in lower case, and by the spelling that each request follows itself.
@@ -60,19 +60,19 @@ class Spellings:
 
     async def follow(self) -> None:
         """Wake the requests that wait, until the peer stops."""
-        async for found in self._changes:
-            self._note(found.service)
+        async for name in self._changes:
+            self._note(name)
             self._catch_up()
 
     def _catch_up(self) -> None:
-        while (found := self._changes.take()) is not None:
-            self._note(found.service)
+        while (name := self._changes.take()) is not None:
+            self._note(name)
 
     def _note(self, name: str) -> None:
         small = _lower(name)
         if name != small:
             names = self._capitals.pop(small, set()) - {name}
-            if self._registry.lookup(name, all=True, portless=True):
+            if self._registry.knows(name):
                 names.add(name)
             if names:
                 self._capitals[small] = names

@@ -3,10 +3,12 @@
 import logging
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
 import trio
 
 from gossamer.peers.model import ALL_NAMESPACES, IMPORT, GossamerError, Instance, split_name
+from gossamer.peers.model.api import InstanceOutline
 
 from ._mapping import service_id, unpack
 from ._node_checks import NodeChecks
@@ -53,12 +55,14 @@ async def _restore(registry: OwnRegistry, nodes: Nodes, entries: Sequence[Instan
 async def _follow(
     registry: OwnRegistry, nodes: Nodes, own: OwnServices, checks: NodeChecks, nursery: trio.Nursery
 ) -> None:
+    def concerns(service: str, each: InstanceOutline) -> bool:
+        return each.owner == nodes.own or own.is_exposed(service, each.id)
+
     failing = loaded_for = None
-    watch = registry.watch(f"{ALL_NAMESPACES}/")
+    watch = registry.watch_names()
     try:
         async for first in watch:
-            changed = {first.service: None}
-            changed |= dict.fromkeys(each.service for each in iter(watch.take, None))
+            changed = dict.fromkeys((first, *iter(watch.take, None)))
             condition = registry.condition()
             if loaded_for != (state := (condition.from_disk, condition.joined)):
                 loaded_for = state
@@ -78,7 +82,7 @@ async def _follow(
                 failing = frozenset(nodes.failing)
                 changed |= dict.fromkeys(each.name for each in registry.services(ALL_NAMESPACES))
             for service in changed:
-                found = registry.lookup(service, all=True, portless=True)
+                found = registry.peek(service, partial(concerns, service))
                 size = _SLICE if failing else 100 * _SLICE
                 for number, each in enumerate(found, 1):
                     if each.owner != nodes.own:

@@ -25,7 +25,6 @@ from gossamer.peers.fronts.nacos.codec import (
     split_name,
 )
 from gossamer.peers.model import (
-    ALL_NAMESPACES,
     IMPORT,
     BadInput,
     GossamerError,
@@ -396,10 +395,10 @@ class Naming:
     async def _follow(self) -> None:
         # One watch, however many namespaces clients name. It begins with the present state, so
         # that nothing is missed.
-        watch = self._own.watch(f"{ALL_NAMESPACES}/")
+        watch = self._own.watch_names()
         try:
-            async for found in watch:
-                self._subscribers.tell(found.service)
+            async for service in watch:
+                self._subscribers.tell(service)
         finally:
             watch.close()
 

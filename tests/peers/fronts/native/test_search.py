@@ -104,8 +104,8 @@ async def test_only_changed_instances_are_read_again(
 ) -> None:
     """A search sees a change at once, and pays only for that."""
     await ids(wire, "")
-    read, row = [], _search.Row
-    monkeypatch.setattr(_search, "Row", lambda each: read.append(each.id) or row(each))
+    read, row = [], _search._row
+    monkeypatch.setattr(_search, "_row", lambda each: read.append(each.id) or row(each))
     peer.register("web", id="new", port=1, tags=["fresh"])
     assert await ids(wire, "q=fresh") == "new"
     assert read == ["new"]

@@ -12,6 +12,8 @@ median of all trials; other programs run only in the first. Leave the machine al
 
 - change: the time from `register` in one process until the watch of another one has the instance.
   memberlist's time is that of a message which its members repeat to one another.
+  "At all" is the time until the last peer has it: the first change after the start, and later ones.
+- watched: the same with `gossamer run`, from a PUT until a watcher over HTTP has the event.
 - idle: peers of a small mesh. The start ends with the first answer over HTTP.
 - http: answers for each second of the server's processor time, with 32 clients.
   A PUT changes one of 1,000 instances; a lookup returns ten instances.
@@ -26,14 +28,16 @@ median of all trials; other programs run only in the first. Leave the machine al
 import argparse
 import json
 import os
+import selectors
 import socket
 import subprocess
 import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
+from http.client import HTTPConnection
 from itertools import product
 from pathlib import Path
 from statistics import median
@@ -41,14 +45,14 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 import others
-from checkouts import BUILT, HERE, Side, cpu, memory, released
+from checkouts import BUILT, HERE, Side, cpu, memory, quantile, released
 from http_load import Asked, ask, divided_cores, in_base64, keep_to, running_etcd, send
 
 from gossamer.cli.bench.peer_processes import real_mesh
 
 sys.path.insert(0, str(HERE.parent / "tests" / "support"))
 
-from real.processes import RunningPeer, eventually
+from real.processes import RunningPeer, eventually, everywhere
 
 PATIENCE = 60.0
 PROGRAM = "from gossamer.cli import main; main()"
@@ -63,6 +67,15 @@ Found = defaultdict[tuple[str, str], list[float]]
 
 LABELS = {
     "change": "a change is at another peer after, ms",
+    "change p99": "the same, 99th percentile",
+    "change first": "the first change is at all peers after, ms",
+    "change later": "a later change is at all peers after, ms",
+    "watched": "a change is at a watcher over HTTP, ms",
+    "watched p99": "the same over HTTP, 99th percentile",
+    "watched first": "the first change is at all watchers after, ms",
+    "watched later": "a later change is at all watchers after, ms",
+    "used first": "processor time of the first change at a peer, ms",
+    "used later": "processor time of a later change at a peer, ms",
     "resident": "memory of an idle peer, MiB",
     "private": "private memory of an idle peer, MiB",
     "start": "processor time of a start, ms",
@@ -98,7 +111,17 @@ class Row(NamedTuple):
 
 ROWS = (
     Row("change", 0.6),
-    Row("change", 0.2, "memberlist"),
+    Row("change", 0.15, "memberlist"),
+    Row("change p99", 0.2, "memberlist"),
+    Row("change first"),
+    Row("change later"),
+    Row("watched"),
+    Row("watched", None, "memberlist"),
+    Row("watched p99", None, "memberlist"),
+    Row("watched first"),
+    Row("watched later"),
+    Row("used first"),
+    Row("used later"),
     Row("resident", 0.75),
     Row("resident", None, "Serf"),
     Row("private", 0.75),
@@ -148,22 +171,84 @@ def running(side: Side, *flags: str) -> Iterator[RunningPeer]:
 
 def measure_change(side: Side, given: Given) -> Figures:
     """Measure the spread of registrations in a mesh."""
-    took: list[float] = []
+    took: list[list[float]] = []
     with real_mesh(given.peers, python=side.python, source=side.root / "src") as peers:
         time.sleep(5.0)
         for number in range(given.changes):
             owner = peers[number % given.peers]
-            # Irregular pauses, so that registrations do not follow the phase of the gossip rounds.
-            time.sleep(0.1 + 0.2 * (number * 0.618 % 1))
+            pause(number)
             name = f"i{number}"
             began = owner.ask("register", id=name)["at"]
             # The orders below would take the processors from the peers that spread the change.
             time.sleep(0.2)
-            for peer in peers:
-                if peer is not owner:
-                    seen = peer.ask("seen", id=name, patience=PATIENCE)["at"]
-                    took.append(1000 * (seen - began))
-    return {"change": took}
+            rest = [peer for peer in peers if peer is not owner]
+            seen = [peer.ask("seen", id=name, patience=PATIENCE)["at"] for peer in rest]
+            took.append([1000 * (each - began) for each in seen])
+    return spread("change", took)
+
+
+def pause(number: int) -> None:
+    """Wait irregularly, so that changes do not follow the phase of the gossip rounds."""
+    time.sleep(0.1 + 0.2 * (number * 0.618 % 1))
+
+
+def spread(part: str, took: Sequence[Sequence[float]]) -> Figures:
+    """Return the figures for the time that each change took to each other peer."""
+    every = [each for change in took for each in change]
+    first, *later = map(max, took)
+    ends = {f"{part} first": [first], f"{part} later": later}
+    return {part: every, f"{part} p99": [quantile(every, 0.99)], **ends}
+
+
+def measure_watched(side: Side, given: Given) -> Figures:
+    """Measure the spread of registrations to a watcher over HTTP at each peer."""
+    with ExitStack() as stack:
+        peers: list[RunningPeer] = []
+        watchers = stack.enter_context(selectors.DefaultSelector())
+        for _ in range(given.peers):
+            peer = stack.enter_context(
+                running(side, *(["--join", peers[0].gossip] if peers else []))
+            )
+            host, port = peer.http.rsplit(":", 1)
+            watcher = stack.enter_context(socket.create_connection((host, int(port))))
+            watcher.sendall(b"GET /v1/watch?service=measured HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            watchers.register(watcher, selectors.EVENT_READ, peer)
+            peers.append(peer)
+        arrivals(watchers, b"event: lookup")
+        everywhere(peers, lambda peer: len(peer.members("alive")) == given.peers, PATIENCE)
+        time.sleep(5.0)
+        took, used = [], []
+        for number in range(given.changes):
+            owner, name = peers[number % given.peers], f"i{number}"
+            pause(number)
+            before = sum(cpu(peer.process.pid) for peer in peers)
+            # The answer is read afterwards, so that it does not delay reading the events.
+            with closing(HTTPConnection(owner.http, timeout=PATIENCE)) as client:
+                began = time.monotonic()
+                path = f"/v1/services/measured/instances/{name}"
+                client.request("PUT", path, b'{"port": 80}', {"Content-Type": "application/json"})
+                seen = arrivals(watchers, f'"{name}"'.encode())
+                client.getresponse().read()
+            took.append([1000 * (at - began) for peer, at in seen.items() if peer is not owner])
+            time.sleep(0.2)
+            used.append(1000 * (sum(cpu(peer.process.pid) for peer in peers) - before) / len(peers))
+    return {**spread("watched", took), "used first": used[:1], "used later": used[1:]}
+
+
+def arrivals(watchers: selectors.BaseSelector, wanted: bytes) -> dict[RunningPeer, float]:
+    """Return when the watcher of each peer has received these bytes."""
+    received: defaultdict[RunningPeer, bytes] = defaultdict(bytes)
+    seen: dict[RunningPeer, float] = {}
+    end = time.monotonic() + PATIENCE
+    while len(seen) < len(watchers.get_map()):
+        assert time.monotonic() < end, f"only {len(seen)} watchers have received {wanted!r}"
+        for key, _ in watchers.select(1.0):
+            data = os.read(key.fd, 1 << 16)
+            assert data, f"{key.data.name} has ended the watch"
+            received[key.data] += data
+            if wanted in received[key.data]:
+                seen.setdefault(key.data, time.monotonic())
+    return seen
 
 
 def measure_idle(side: Side, given: Given) -> Figures:
@@ -269,7 +354,11 @@ def measure_memberlist(program: str, given: Given) -> Figures:
     command = [program, "-peers", str(given.peers), "-changes", str(given.changes)]
     # On a busy machine, members may lose contact with the others, and then it fails.
     done = subprocess.run(command, stdout=subprocess.PIPE, check=False)
-    return {"change": json.loads(done.stdout)} if done.returncode == 0 else {}
+    if done.returncode:
+        return {}
+    took = json.loads(done.stdout)
+    p99 = [quantile(took, 0.99)]
+    return {"change": took, "change p99": p99, "watched": took, "watched p99": p99}
 
 
 def measure_serf(program: str, _: Given) -> Figures:
@@ -319,6 +408,7 @@ def measure_etcd(program: str, given: Given) -> Figures:
 
 PARTS: Mapping[str, Callable[[Side, Given], Figures]] = {
     "change": measure_change,
+    "watched": measure_watched,
     "idle": measure_idle,
     "http": measure_http,
     "burst": measure_burst,
@@ -327,6 +417,7 @@ PARTS: Mapping[str, Callable[[Side, Given], Figures]] = {
 # The other program for a part, a function that finds or builds it, and its measurement.
 OTHERS: Mapping[str, tuple[str, Callable[[], str | None], Callable[[str, Given], Figures]]] = {
     "change": ("memberlist", others.memberlist, measure_memberlist),
+    "watched": ("memberlist", others.memberlist, measure_memberlist),
     "idle": ("Serf", others.serf, measure_serf),
     "http": ("etcd", others.etcd, measure_etcd),
 }
@@ -335,7 +426,8 @@ OTHERS: Mapping[str, tuple[str, Callable[[], str | None], Callable[[str, Given],
 def measure(part: str, sides: Sequence[Side], given: Given, found: Found) -> None:
     """Measure a part for both checkouts in turn, and for another program."""
     measured = [(side.label, partial(PARTS[part], side)) for side in sides]
-    if part in OTHERS:
+    # One run of memberlist serves two parts.
+    if part in OTHERS and (OTHERS[part][0], part) not in found:
         name, find, measure_other = OTHERS[part]
         if program := find():
             measured.append((name, partial(measure_other, program)))
@@ -351,16 +443,18 @@ def measure(part: str, sides: Sequence[Side], given: Given, found: Found) -> Non
 
 def show(found: Mapping[tuple[str, str], Sequence[float]], before: str) -> str:
     """Return the table, and the figure that is worst against its budget."""
-    lines = [f"{'':56}{before:>10}{'now':>10}{'ratio':>8}{'budget':>8}"]
+    lines = [f"{'':60}{before:>10}{'now':>10}{'ratio':>8}{'budget':>8}"]
     used: dict[str, float] = {}
     for row in ROWS:
         pair = found.get((row.other or before, row.figure)), found.get(("now", row.figure))
         if pair[0] and pair[1]:
             one, now = median(pair[0]), median(pair[1])
             budget = "" if row.budget is None else f"{row.budget:8.2f}"
-            lines.append(f"{row!s:56}{one:10.4g}{now:10.4g}{now / one:8.2f}{budget}")
+            lines.append(f"{row!s:60}{one:10.4g}{now:10.4g}{now / one:8.2f}{budget}")
             if row.budget is not None:
                 used[f"{row}: {now / one:.2f}, budget {row.budget}"] = row.used(now / one)
+    if not used:
+        return "\n".join([*lines, ""])
     worst = max(used, key=lambda each: used[each])
     return "\n".join([*lines, "", f"Worst against its budget: {worst}", ""])
 

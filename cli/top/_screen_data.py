@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping, Sequence
+from math import inf
 from threading import Event, Lock, Thread
 from time import monotonic
 from typing import Any
@@ -18,6 +19,8 @@ from gossamer.peers.system.inputs import Json, routes
 PERIOD = 1.0
 _AGAIN = 2.0
 _EVENTS = 200
+# Members and services that are fetched in a second at most: a large mesh must not occupy its peer.
+_ROWS = 1000
 # The rates on the screen, and the counters of which they are the growth.
 RATES = {
     "changes": ("records",),
@@ -48,6 +51,7 @@ class MeshView:
         self.rates: dict[str, float] = {}
         self.trouble: str | None = None
         self.asked_at = monotonic()
+        self._listed_at = -inf
         self._service: str | None = None
         self.changed = Event()
         """Set when there is new data."""
@@ -89,9 +93,17 @@ class MeshView:
     def _ask(self) -> None:
         client, service = self._client, self._service
         info = client.ask(routes.INFO)
-        members = _in_order(client.ask(routes.MEMBERS)["members"], "name")
-        listed = client.ask(routes.services())
-        services = _in_order(listed["services"], "name")
+        members, services, unverified = self.members, self.services, self.unverified
+        rows = len(members) + len(services)
+        is_due = rows <= _ROWS * PERIOD or monotonic() >= self._listed_at + rows / _ROWS
+        if is_due or info["members"] != self.info["members"]:
+            self._listed_at = monotonic()
+            members = _in_order(client.ask(routes.MEMBERS)["members"], "name")
+            listed = client.ask(routes.services())
+            services = _in_order(listed["services"], "name")
+            unverified = listed.get("unverified", {})  # earlier versions do not send it
+        else:
+            info["root"] = self.info["root"]  # the screen compares it with those of the members
         instances: Sequence[Json] = ()
         if service is not None:
             try:
@@ -101,7 +113,7 @@ class MeshView:
                 instances = ()  # its last instance has ended
         with self._lock:
             self.info, self.members, self.services = info, members, services
-            self.unverified = listed.get("unverified", {})  # earlier versions do not send it
+            self.unverified = unverified
             if service == self._service:
                 self.instances = instances
             self._measure(info["counters"])

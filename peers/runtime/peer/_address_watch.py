@@ -11,6 +11,7 @@ host.
 """
 
 from collections.abc import Callable, Sequence
+from itertools import islice
 from math import inf
 
 import trio
@@ -232,8 +233,8 @@ class AddressWatch:
     @property
     def _others(self) -> list[Address]:
         """The addresses of the seeds and of some members."""
-        living = [row.address for row in self._gossip.members.values() if row.status.living]
-        return [*self._seeds.addresses, *living[:_MEMBERS]]
+        living = (row.address for row in self._gossip.members.values() if row.status.living)
+        return [*self._seeds.addresses, *islice(living, _MEMBERS)]
 
     @property
     def _is_here(self) -> bool:

@@ -14,7 +14,10 @@ from gossamer.gossip import (
     EpochRaised,
     Event,
     Gossip,
+    MemberFailed,
+    MemberForgotten,
     MemberJoined,
+    MemberLeft,
     MemberReturned,
     MemberUpdated,
     NameTaken,
@@ -40,7 +43,7 @@ if TYPE_CHECKING:
 
 # The most names that one line of the log lists.
 _LISTED = 20
-_ARRIVALS = frozenset({MemberJoined, MemberReturned, MemberUpdated})
+_OF_MEMBERS = MemberJoined, MemberReturned, MemberUpdated, MemberFailed, MemberLeft
 
 
 def event_log(gossip: Gossip) -> Observer:
@@ -84,15 +87,26 @@ def earlier_members_log(gossip: Gossip) -> Observer:
     def handle(events: Sequence[Event], _: float) -> None:
         nonlocal named
         count = gossip.parts[gossip.name].taken(LARGE[INSTANCES]).records
-        if not count or (named is not None and not any(type(e) in _ARRIVALS for e in events)):
+        if not count and named is None:
             return
-        earlier = {
-            name
-            for name, each in gossip.members.items()
-            if each.status.living and Capability.LARGE_INSTANCES not in each.capabilities
-        }
-        new, named = sorted(earlier - (named or set())), earlier
-        if new:
+        members = gossip.members
+        if named is None:
+            named, changed = set(), list(members)
+        else:
+            changed = [each.member.name for each in events if isinstance(each, _OF_MEMBERS)]
+            named.difference_update(x.name for x in events if isinstance(x, MemberForgotten))
+        new: list[str] = []
+        for name in sorted(set(changed)):
+            each = members.get(name)
+            if each and each.status.living and Capability.LARGE_INSTANCES not in each.capabilities:
+                if name not in named:
+                    new.append(name)
+                named.add(name)
+            else:
+                named.discard(name)
+        if new and not count:
+            named = None  # they are named with the next such instance
+        elif new:
             more = f" and {len(new) - _LISTED} more" if len(new) > _LISTED else ""
             logger.warning(
                 "this peer has instances that are large or have no port (%d now), and members of"

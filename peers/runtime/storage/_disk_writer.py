@@ -125,6 +125,9 @@ _RETRY_LAST = 30.0
 # A disk that hangs must not keep the process from ending.
 _LAST_WRITE = 10.0
 
+# The records of other members in one write, and the number that each part counts as besides.
+_BATCH, _OF_PART = 1000, 10
+
 # In a forked process: the files of the other process. A reference keeps Python from closing them.
 _of_others: list[object] = []
 
@@ -202,6 +205,8 @@ class DiskWriter:
                     if owner == self._gossip.name:
                         self._note_own(owner, operations)
                         self.definitions.remove_ended(operations)
+                    elif self._is_whole(owner, operations):
+                        self._unwritten.note_all([owner])
                     else:
                         self._unwritten.note(owner, operations)
                 case PartDropped(owner):
@@ -225,6 +230,11 @@ class DiskWriter:
                     self._gossip.recall(0, 0)  # this disk has been in that mesh before
             if self._head is not None and self._gossip.joined:
                 self._note_own(self._gossip.name, ())
+
+    # Else a newcomer would note each key of the mesh.
+    def _is_whole(self, owner: str, operations: Sequence[Operation]) -> bool:
+        part = self._gossip.parts.get(owner)
+        return part is not None and len(operations) >= len(part.records)
 
     def statistics(self) -> dict[str, int]:
         """Return the number of writes, and whether the disk fails."""
@@ -423,22 +433,34 @@ class DiskWriter:
         epoch, version = self._head
         return change._replace(epoch=epoch, version=version)
 
-    # One part at a time, so that a change of the own part never waits for all of them.
+    # A few parts at a time, so that a change of the own part never waits for all of them.
     async def _write_view(self) -> None:
         if not self._gossip.joined:
             return  # the file still has records that this peer lacks
         if not await self._write_unplaced():
             return
-        for owner in self._unwritten:
+        owners = iter(self._unwritten)
+        while (batch := self._take_some(owners)) is not None:
+            if not await self._write(batch):
+                return
+        await self._write_members()
+
+    def _take_some(self, owners: Iterator[str]) -> WriteBatch | None:
+        """Return the changes of the next of these members; None if there are no more."""
+        changes, dropped, size = [], [], 0
+        for owner in owners:
             if owner in (*self._own, DEPARTED) or owner not in self._unwritten:
                 continue
             if owner in self.awaited():
                 continue
-            change = self._unwritten.pop_changes(owner)
-            batch = WriteBatch(dropped=(owner,)) if change is None else WriteBatch((change,))
-            if not await self._write(batch):
-                return
-        await self._write_members()
+            if (change := self._unwritten.pop_changes(owner)) is None:
+                dropped.append(owner)
+            else:
+                changes.append(change)
+            size += _OF_PART + (0 if change is None else len(change.operations))
+            if size >= _BATCH:
+                break
+        return WriteBatch(changes, dropped) if size else None
 
     async def _write_unplaced(self) -> bool:
         """Write the keys that the following writes would remove; return whether that succeeded."""

@@ -80,6 +80,7 @@ class RestoredMesh:
             f"answers are from this peer's disk, as they were {age:.0f} s before it started",
         )
         self._registry: Follower | None = None
+        self._has_compared = False
         if now < self._ends_at:
             for owner, address in kept.members.items():
                 part = kept.parts.get(owner)
@@ -122,7 +123,10 @@ class RestoredMesh:
         """Drop the records of owners that the mesh has; drop all if this peer left the mesh."""
         if self._members and any(isinstance(event, MeshLeft) for event in events):
             self.drop(now)
-        if self._members and self._gossip.joined:
+        # Most turns only change records, and what follows takes longer in a larger mesh.
+        is_usual = self._has_compared and all(type(each) is PartChanged for each in events)
+        if self._members and self._gossip.joined and not is_usual:
+            self._has_compared = True
             known = self._gossip.members
             self._unmet = {name: at for name, at in self._unmet.items() if name not in known}
             wait = self._config.preserve_for if self._may_be_cut_off() else 0.0

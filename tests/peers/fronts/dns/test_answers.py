@@ -384,6 +384,7 @@ async def test_a_fault_costs_one_answer(
     The peer logs the error and continues.
     """
     monkeypatch.setattr(peer, "lookup", lambda service, **_: 1 // 0)
+    monkeypatch.setattr(peer, "peek", lambda service: 1 // 0)
     peer.register("orders", address="10.0.0.1", port=80)
     resolver = open_resolver(peer)
     message = await resolver.ask(name, "PTR" if "arpa" in name else "A")

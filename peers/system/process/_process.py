@@ -31,7 +31,8 @@ def check_system() -> None:
 
 # The number of new objects before Python searches them for garbage; then the number of these
 # searches before one of older objects, and the number of those before one of all objects.
-_THRESHOLDS = 20_000, 20, 50
+# So a search of the older ones has about 20,000 objects, and takes 10 ms, also in a large join.
+_THRESHOLDS = 5_000, 2, 1_000
 
 
 def collect_rarely() -> None:

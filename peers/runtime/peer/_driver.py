@@ -6,9 +6,12 @@ core's outputs, in the order that `gossip.Runner` defines for all drivers.
 When a suspended process wakes, its deadlines have long passed, and the answers it waited for are in
 the socket's buffer. So the core receives them before the next tick.
 If the whole host slept, the loop's clock stood still; the mesh's time moves on before any input.
+
+A burst of datagrams is handled in slices, between which the loop runs other tasks.
 """
 
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from math import inf
 from typing import Protocol
@@ -192,6 +195,8 @@ _TICK_PAUSE = 0.001
 _SLEEP_LEAST = 0.1
 # Batches to read before a tick. After minutes of suspension, the socket's buffer may be full.
 _BATCHES_BEFORE_TICK = 64
+# In seconds: the core's time for a slice of datagrams. Followers take about four times as long.
+_SLICE = 0.003
 
 
 class Driver:
@@ -241,6 +246,8 @@ class Driver:
         places = min(INBOUND_LIMIT, max(spare_descriptors() // 4, _FEWEST_INBOUND))
         self._inbound = InboundStreams(gossip, places)
         self._received = trio.Event()
+        # Datagrams that were read from the socket, and wait for a later slice.
+        self._unheard = deque[tuple[bytes, Address]]()
         self._ticked_at = float("-inf")
         self._counters = dict.fromkeys((each.key for each in DRIVER), 0)
 
@@ -315,13 +322,23 @@ class Driver:
     async def _read_datagrams(self) -> None:
         while True:
             batch = await self._endpoint.receive()
+            self._unheard += batch
             await self._brake.released()
-            self._hear(batch)
+            self._hear()
+            while self._unheard:
+                await self._let_others_run()
+                self._hear()
 
-    def _hear(self, batch: Sequence[tuple[bytes, Address]]) -> None:
-        now, wall = self.now(), self._wall()
-        for datagram, sender in batch:
-            self._gossip.receive(datagram, sender, now, wall)
+    async def _let_others_run(self) -> None:
+        await trio.lowlevel.checkpoint()
+        await self._brake.released()
+
+    def _hear(self) -> None:
+        now, wall, unheard = self.now(), self._wall(), self._unheard
+        while unheard:
+            self._gossip.receive(*unheard.popleft(), now, wall)
+            if unheard and trio.current_time() > now + _SLICE:
+                break
         for address in self._endpoint.unreachable():
             self._gossip.unreachable(address, now)
         self._carry_out(self._runner.drain_input)
@@ -341,10 +358,7 @@ class Driver:
             if self._failure is not None:
                 raise self._failure
             await self._brake.released()
-            for _ in range(_BATCHES_BEFORE_TICK):
-                if not (batch := self._endpoint.pending()):
-                    break
-                self._hear(batch)
+            await self._hear_pending()
             if self._nursery is None:
                 return
             now = self.now()
@@ -353,6 +367,20 @@ class Driver:
             self._ticked_at = now
             self._counters["ticks"] += 1
             self._set_alarm(self._runner.tick(now))
+
+    async def _hear_pending(self) -> None:
+        """Give the core the datagrams that have arrived, so that it misses no answer."""
+        began = trio.current_time()
+        for _ in range(_BATCHES_BEFORE_TICK):
+            if not self._unheard:
+                self._unheard += self._endpoint.pending()
+            if not self._unheard:
+                return
+            while self._unheard:
+                self._hear()
+                if trio.current_time() > began + _SLICE:
+                    await self._let_others_run()
+                    began = trio.current_time()
 
     def _set_alarm(self, deadline: float) -> None:
         wanted = max(deadline, self._ticked_at + _TICK_PAUSE)

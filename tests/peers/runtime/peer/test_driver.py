@@ -162,6 +162,25 @@ async def test_after_a_stop_pending_datagrams_come_before_the_tick(
     assert bench.inputs == [*map(str, range(count)), "tick 20", "follower 20"]
 
 
+@pytest.mark.parametrize("is_tick_due", [False, True])
+async def test_other_tasks_run_between_the_slices_of_a_burst(
+    bench: Bench, mock_clock: MockClock, is_tick_due: bool
+) -> None:
+    """The datagrams keep their order, and come before the tick."""
+    bench.core.on_receive = lambda: mock_clock.jump(0.002)
+    bench.core.deadline = 0.0 if is_tick_due else inf
+    bench.driver.drain()
+    count = 2 * BATCH_LIMIT
+    bench.wire.arrived += [b"%d" % number for number in range(count)]
+    bench.wire.bell.set()
+
+    while (before := len(bench.inputs)) < count:
+        await trio.lowlevel.checkpoint()
+        assert len(bench.inputs) - before <= 8
+
+    assert bench.inputs[:count] == [*map(str, range(count))]
+
+
 async def test_a_deadline_that_moves_either_way_is_met_exactly(
     bench: Bench, autojump_clock: MockClock
 ) -> None:

@@ -106,10 +106,14 @@ async def be_peer(settings: dict[str, Any]) -> None:
         async for order in orders:
             shown = [len(peer.lookup(f"service-{number}")) for number in range(3)]
             state = {"address": "{}:{}".format(*peer.address), "shown": shown[0]}
-            os.write(1, json.dumps(state | (turns.take() if b"take" in order else {})).encode())
-            os.write(1, b"\n")
+            say(json.dumps(state | (turns.take() if b"take" in order else {})))
     signal.setitimer(signal.ITIMER_PROF, 0)
-    os.write(1, json.dumps(turns.take()).encode() + b"\n")
+    say(json.dumps(turns.take()))
+
+
+def say(line: str) -> None:
+    """Print a line at once."""
+    os.write(1, line.encode() + b"\n")
 
 
 class RealPeer:
@@ -148,7 +152,7 @@ class Run:
         self.given, self.stack, self.longest = given, stack, 0.0
         self.folder = Path(stack.enter_context(TemporaryDirectory()))
         self.meanwhile: Callable[[], object] = lambda: None
-        print(f"{'':36}{'longest turn':>14}{'over 50 ms':>12}{'collector':>12}{'memory':>10}")
+        say(f"{'':36}{'longest turn':>14}{'over 50 ms':>12}{'collector':>12}{'memory':>10}")
 
     def start(self, name: str, **settings: Any) -> RealPeer:
         """Start a peer."""
@@ -174,9 +178,9 @@ class Run:
         """Print the figures of a step."""
         self.longest = max(self.longest, turn := found["turn"])
         times = f"{turn * 1000:11.0f} ms{found['over']:12}{found['collector'] * 1000:9.0f} ms"
-        print(f"{title:36}{times}{resident}", flush=True)
+        say(f"{title:36}{times}{resident}")
         if found["where"] and turn > LIMIT / 2:
-            print("   ", ", ".join(f"{name} {count}" for name, count in found["where"]))
+            say("    " + ", ".join(f"{name} {count}" for name, count in found["where"]))
 
     def with_key(self) -> None:
         """Let a newcomer join a real owner."""

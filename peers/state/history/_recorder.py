@@ -54,7 +54,7 @@ from gossamer.peers.model import (
     shorten,
 )
 from gossamer.peers.state.records import Replication
-from gossamer.peers.state.registry import Contested, InstanceChange, Registry
+from gossamer.peers.state.registry import Contested, InstanceChange, Registry, unpacked
 
 from ._event_log import EventLog
 
@@ -85,7 +85,9 @@ def describe_instance(change: InstanceChange | Contested) -> dict[str, Any]:
     """Return the fields of an event for a change of an instance."""
     if isinstance(change, Contested):
         return _describe_contest(change)
-    shown = change.after or change.before
+    before = None if change.before is None else unpacked(change.before)
+    after = None if change.after is None else unpacked(change.after)
+    shown = after or before
     assert shown is not None
     count = change.number
     fields: dict[str, Any] = {
@@ -101,10 +103,8 @@ def describe_instance(change: InstanceChange | Contested) -> dict[str, Any]:
         "count": count,
         "text": f"{_name(shown, count)} {_sentence(change, shown)}",
     }
-    if change.before is not None and change.after is not None:
-        fields["changed"] = dict(
-            islice(_differences(change.before, shown, change.fields), _FIELDS_MOST)
-        )
+    if before is not None and after is not None:
+        fields["changed"] = dict(islice(_differences(before, after, change.fields), _FIELDS_MOST))
     return fields
 
 

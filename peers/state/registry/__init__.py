@@ -8,9 +8,10 @@ From a received record to the lookup:
     _wiring               passes each event of the core to the object that handles it
     _record_reader        decodes the changed records (formats: ../records, _remote_op_format)
     _entry                collects all owners' records of one instance
+    _packed               or keeps a plain instance as bytes, until its service is looked up
     _conflict_resolution  picks the record that lookups show: the last writer wins
     _overrides            makes the instance from it, with an override or a maintenance
-    _lookup_index         has the finished answers
+    _lookup_index         has the finished answers, as _snapshots
     _change_notifier      notifies subscribers and the history
 
 From `register` to the wire:
@@ -38,7 +39,8 @@ When other things change:
 
 from ._change_notifier import InstanceChange as InstanceChange, Subscription as Subscription
 from ._find_instance import check_stamp as check_stamp
-from ._lookup_index import DegradedAnswers as DegradedAnswers, bare as bare
+from ._lookup_index import bare as bare
+from ._packed import PackedInstance as PackedInstance, Shown as Shown, unpacked as unpacked
 from ._permanent_placement import PermanentInstances as PermanentInstances
 from ._reconcile import (
     Contested as Contested,
@@ -49,3 +51,4 @@ from ._reconcile import (
     Withdrawn as Withdrawn,
 )
 from ._registry import Registry as Registry
+from ._snapshots import DegradedAnswers as DegradedAnswers

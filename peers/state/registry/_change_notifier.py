@@ -21,13 +21,12 @@ from gossamer.peers.state.records import InstanceKey, Replication
 
 from ._conflict_resolution import RegistryView
 from ._lookup_index import LookupIndex
+from ._packed import FRESH, PackedInstance, Shown, unpacked
 from ._reconcile import Contested, Notify, OwnChange
 from ._remote_op_format import RemoteOpKind
 
 # If more instances of one service and owner come or go in one turn, they are reported together.
 TOLD_APART = 16
-# In seconds: an instance that was changed longer ago is "found", not "registered".
-_FRESH = 10.0
 # For how many seconds, and how many, ended instances are kept for fronts that list changes.
 _ENDED_FOR = 180.0
 _ENDED_MOST = 20_000
@@ -44,8 +43,8 @@ _OF_REPORTS = {"status", "own_status", "output"}
 class InstanceChange(NamedTuple):
     """A change of an instance in lookups; it is new without `before`, and ended without `after`."""
 
-    before: Instance | None
-    after: Instance | None
+    before: Shown | None
+    after: Shown | None
     why: str | None = None
     by: str | None = None
     """The peer, or the sender of a request, that caused it."""
@@ -66,7 +65,7 @@ class ChangeNotifier:
         self._view = view
         self._handler: ChangesHandler | None = None
         self._contests: list[Contested] = []
-        self._ended = deque[tuple[float, Instance]](maxlen=_ENDED_MOST)
+        self._ended = deque[tuple[float, Shown]](maxlen=_ENDED_MOST)
 
     def wrap(self, notify: Notify) -> Notify:
         """Return a wrapper of `notify` that also reports conflicts of ids to the follower."""
@@ -96,19 +95,25 @@ class ChangeNotifier:
 
     def ended(self, now: float) -> list[tuple[float, Instance]]:
         """Return the instances that ended in the last 3 minutes, each with the time of its end."""
+        self._forget_ended(now)
+        # Fronts ask again and again, so each is unpacked only once.
+        found = [(at, unpacked(each)) for at, each in self._ended]
+        self._ended = deque(found, _ENDED_MOST)
+        return found
+
+    def _forget_ended(self, now: float) -> None:
         while self._ended and self._ended[0][0] <= now - _ENDED_FOR:
             self._ended.popleft()
-        return list(self._ended)
 
     def _explain_all(
-        self, replaced: Mapping[InstanceKey, Instance | None], now: float
+        self, replaced: Mapping[InstanceKey, Shown | None], now: float
     ) -> list[InstanceChange]:
         services = self._view.services
-        self.ended(now)  # forgets the older ones
-        groups: dict[tuple[str, str, bool], list[tuple[Instance | None, Instance | None]]] = {}
+        self._forget_ended(now)
+        groups: dict[tuple[str, str, bool], list[tuple[Shown | None, Shown | None]]] = {}
         found = []
         for subject, before in replaced.items():
-            after = services.find(subject)
+            after = services.shown(subject)
             if before is None or after is None:
                 instance = after or before
                 if instance is not None:
@@ -132,19 +137,26 @@ class ChangeNotifier:
                 ):
                     found.append(InstanceChange(None, after, "unverified", number=number))
                 else:
-                    found.append(self._explain(before, after, now)._replace(number=number))
+                    found.append(self._explain(before, after, number, now))
         return found
 
     def _explain(
-        self, before: Instance | None, after: Instance | None, now: float
+        self, before: Shown | None, after: Shown | None, number: int, now: float
     ) -> InstanceChange:
-        if after is not None:
-            age = self._mesh.clock.time(now) / 1000 - after.updated_at
-            return InstanceChange(None, after, "found" if age > _FRESH else "registered")
-        assert before is not None
-        return InstanceChange(before, None, *self._end(before))
+        if after is None:
+            assert before is not None
+            return InstanceChange(before, None, *self._end(unpacked(before)), (), number)
+        if isinstance(after, PackedInstance):
+            is_fresh = after.is_fresh
+        else:
+            is_fresh = self._mesh.clock.time(now) / 1000 - after.updated_at <= FRESH
+        return InstanceChange(None, after, "registered" if is_fresh else "found", None, (), number)
 
-    def _change(self, before: Instance, after: Instance, now: float) -> InstanceChange | None:
+    def _change(self, before: Shown, after: Shown, now: float) -> InstanceChange | None:
+        # After a restart, the mesh confirms nearly all instances from the disk.
+        if isinstance(after, PackedInstance) and after.confirms(before):
+            return InstanceChange(before, after, "verified", None, ("verified",))
+        before, after = unpacked(before), unpacked(after)
         old, new = _values(before), _values(after)
         if old == new:
             return None

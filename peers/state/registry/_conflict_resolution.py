@@ -16,7 +16,7 @@ The cost is one step per changed instance, and one per changed service; many cha
 slices (_record_reader.py).
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from math import inf
 from types import MappingProxyType
 
@@ -34,6 +34,7 @@ from gossamer.peers.state.records import (
     Replication,
     StateFromDisk,
     instance_key_in,
+    instance_record_key,
     remote_op_record_key,
     written_at,
 )
@@ -42,6 +43,7 @@ from ._entry import Decision, Entry, Owner, OwnerStatus, Rank, Variants
 from ._hide_until_synced import ReturningOwners
 from ._lookup_index import LookupIndex
 from ._overrides import Expiries, Maintenances, show
+from ._packed import PackedRecords, Shown
 from ._quarantine import QuarantinedRecords
 from ._record_reader import (
     SHOWN_SLICE,
@@ -81,11 +83,14 @@ class RegistryView:
         self._is_preserved = is_preserved
         self._owners: dict[str, Owner] = {}
         self._entries: dict[InstanceKey, Entry] = {}
+        self._packed = PackedRecords(self._owners, self._entries, mesh.clock, self._needs_entry)
+        self.followed: tuple[Container[InstanceKey], ...] = ()
+        """Instances of which every change must be in `touched`, so that none is packed."""
         self._due: Deadlines[InstanceKey] = Deadlines()
         self.backlog = Backlog()
         self.returns = ReturningOwners(mesh, self.backlog)
         # The results of the slices of a part so far; lookups show them after the last slice.
-        self._found: dict[InstanceKey, Instance | None] = {}
+        self._found: dict[InstanceKey, Shown | None] = {}
         self._is_reading_on = False
         self._expiries = Expiries(mesh.clock)
         self._tombstones = tombstones
@@ -94,11 +99,13 @@ class RegistryView:
         self._instances = InstanceRecords(
             self._owners,
             self._entries,
+            self._packed,
             me=mesh.name,
             limit=owners_limit,
             observe=observe,
             arrived=arrived,
             touch=self._resolve,
+            show=self._show,
             tombstones=tombstones,
         )
         self._remote_ops = {
@@ -111,6 +118,7 @@ class RegistryView:
                 observe=observe,
                 touch=self._resolve,
                 tombstones=tombstones,
+                unpack=self._packed.unpack,
             )
             for family in (REMOTE_OPS, REPORTS)
         }
@@ -118,7 +126,13 @@ class RegistryView:
         self.services = LookupIndex(int(wall() * 1000), quarantine)
         self.variants = Variants()
         self.quarantined = QuarantinedRecords(
-            quarantine, mesh, self._owners, self._entries, self.services, show=self._show_entry
+            quarantine,
+            mesh,
+            self._owners,
+            self._entries,
+            self.services,
+            packed=self._packed,
+            show=self._show_entry,
         )
         self._reading = RecordReader(
             {
@@ -149,8 +163,9 @@ class RegistryView:
         """Return the size of each table; the sizes of the parts limit all of them."""
         entries = self._entries.values()
         tables = {
-            "entries": len(entries),
-            "competing": sum(len(each.records) for each in entries),
+            "entries": len(entries) + len(self._packed),
+            "packed": len(self._packed),
+            "competing": sum(len(each.records) for each in entries) + len(self._packed),
             "waiting": sum(len(each.waiting) for each in entries)
             + sum(each.waiting for each in self._remote_ops.values()),
             "deadlines": len(self._due) + len(self._expiries),
@@ -170,8 +185,8 @@ class RegistryView:
         }
 
     def entry(self, subject: InstanceKey) -> Entry | None:
-        """Return the entry of an instance, with the records of all its owners."""
-        return self._entries.get(subject)
+        """Return the entry of an instance, with the records of all its owners; read only."""
+        return self._entries.get(subject) or self._packed.entry(subject)
 
     def find(self, subject: InstanceKey) -> Instance | None:
         """Return an instance of exactly this spelling, of any status, if lookups show it."""
@@ -191,7 +206,7 @@ class RegistryView:
 
     def find_at(self, subject: InstanceKey, name: str) -> Instance | None:
         """Return the instance that an owner has registered, even if lookups do not show it."""
-        entry = self._entries.get(subject)
+        entry = self.entry(subject)
         record = None if entry is None else entry.records.get(name)
         if entry is None or record is None or entry.has_ended(record):
             return None
@@ -204,7 +219,7 @@ class RegistryView:
 
         The owner may return with it as long as other peers keep its part.
         """
-        entry = self._entries.get(subject)
+        entry = self.entry(subject)
         records = {} if entry is None else entry.records
         gone = [(each.stamp, name) for name, each in records.items() if not each.leased]
         return self.find_at(subject, max(gone)[1]) if gone else None
@@ -242,10 +257,12 @@ class RegistryView:
         owner = self._owners.get(name)
         return owner is not None and owner.standing is OwnerStatus.HERE
 
-    def instances_of(self, name: str) -> Iterable[InstanceKey]:
+    def instances_of(self, name: str) -> Collection[InstanceKey]:
         """Return the instances in an owner's part, which must not change during the iteration."""
         owner = self._owners.get(name)
-        return () if owner is None else owner.stamps
+        if owner is None:
+            return ()
+        return [*owner.stamps, *self._packed.of(owner)] if owner.packed else owner.stamps
 
     def apply(self, name: str, keys: Iterable[str], now: float) -> None:
         """Read the present values of `keys` in the part of `name`; many keys are read in slices."""
@@ -342,7 +359,7 @@ class RegistryView:
         was_lost = owner.standing is OwnerStatus.LOST
         if self._update_owner_status(owner, now):
             if was_lost and owner.standing is OwnerStatus.HERE:
-                hidden = {each for each in owner.stamps if self.find(each) is None}
+                hidden = {each for each in self.instances_of(name) if self.find(each) is None}
                 self.returns.hide(name, hidden, now)
             self._refresh_all(owner, now)
 
@@ -370,6 +387,11 @@ class RegistryView:
         """Hide instances whose time without their owner is over, and end expired overrides."""
         self._update(self._due.pop_due(now), now)
 
+    def retry_failed(self, now: float) -> None:
+        """Give an entry to each instance that a lookup failed to unpack, for the quarantine."""
+        while self.services.failed:
+            self._update((self.services.failed.popleft(),), now)
+
     def _enter(self, name: str, epoch: int, now: float) -> None:
         owner = self._owners.setdefault(name, Owner(name, epoch))
         owner.epoch = epoch
@@ -383,10 +405,11 @@ class RegistryView:
         return owner.update_status(self._mesh.members.get(owner.name), now)
 
     def _refresh_all(self, owner: Owner, now: float) -> None:
-        if len(owner.stamps) > SLICE or owner.name in self.backlog:
-            self.backlog.add(owner.name, now, subjects=owner.stamps)
+        subjects = self.instances_of(owner.name)
+        if len(subjects) > SLICE or owner.name in self.backlog:
+            self.backlog.add(owner.name, now, subjects=subjects)
             return
-        self._update(list(owner.stamps), now)
+        self._update(list(subjects), now)
 
     # Called while a record is read. An error leads to the record, which `RecordReader` takes out.
     def _resolve(self, subject: InstanceKey, now: float) -> None:
@@ -397,26 +420,58 @@ class RegistryView:
 
     def _update(self, subjects: Iterable[InstanceKey], now: float) -> None:
         for subject in subjects:
+            if subject not in self._entries and self._update_packed(subject):
+                continue
             self.touched[subject] = None
             entry = self._entries.get(subject)
             if entry is not None:
                 self.quarantined.show(subject, entry, now)
 
+    def _update_packed(self, subject: InstanceKey) -> bool:
+        """Update an instance in lookups if it is packed, and stays so; return whether it is."""
+        try:
+            packed = self._packed.update(subject)
+            if packed is not None:
+                self._show(subject, packed)
+        except Exception as error:  # noqa: BLE001 - one record must not stop all peers
+            self._quarantine.set_aside(error, "registry", key=instance_record_key(subject))
+            self._packed.unpack(subject)
+            return False
+        return packed is not None
+
     def _show_entry(self, subject: InstanceKey, entry: Entry, now: float) -> None:
+        if packed := self._instances.pack(subject, entry, now):
+            self._due.discard(subject)
+            self._expiries.forget(subject)
+            self._show(subject, packed)
+            return
         instance, due = self._choose(subject, entry, now)
         if due < inf:
             self._due.set(subject, due)
         else:
             self._due.discard(subject)
-        name, shown = self.variants.show(subject, instance, exists=not entry.empty)
+        self._show(*self.variants.show(subject, instance, exists=not entry.empty))
+        if entry.empty:
+            self._entries.pop(subject, None)
+            self._expiries.forget(subject)
+
+    def _show(self, name: InstanceKey, shown: Shown | None) -> None:
         if self._is_reading_on:
             self._found[name] = shown
         else:
             self._found.pop(name, None)
             self.services.show(name, shown)
-        if entry.empty:
-            self._entries.pop(subject, None)
-            self._expiries.forget(subject)
+
+    def _needs_entry(self, subject: InstanceKey, owner: str) -> bool:
+        """Whether an instance is used, or more than its owner's record matters for it."""
+        if owner == self._mesh.name or self.services.is_used(subject[0]):
+            return True
+        if owner in self.returns.hidden or self._maintenances[owner] is not None:
+            return True
+        for each in self.followed:
+            if subject in each:
+                return True
+        return self._tombstones.has(subject)
 
     # Returns the instance to show, and the time at which that may change.
     def _choose(
@@ -481,11 +536,14 @@ class RegistryView:
     def is_registered(self, subject: InstanceKey, name: str) -> bool:
         """Whether the part of an owner has an instance."""
         owner = self._owners.get(name)
-        return owner is not None and subject in owner.stamps
+        if owner is None:
+            return False
+        packed = self._packed.get(subject) if owner.packed else None
+        return subject in owner.stamps or (packed is not None and packed.owner == name)
 
     def is_over(self, subject: InstanceKey, stamp: int, now: float) -> bool:
         """Whether the present override of an instance has this stamp, and has expired."""
-        entry = self._entries.get(subject)
+        entry = self._entries.get(subject)  # a packed instance has no override
         if entry is None or (decision := entry.decision()).stamp != stamp:
             return False
         expiry = self._expiries.of(subject, decision, now)

@@ -55,7 +55,9 @@ class Owner:
     values: dict[str, bytes] = field(default_factory=dict)
     """The value that this peer read under each record key."""
     stamps: dict[InstanceKey, int] = field(default_factory=dict)
-    """The instances of the part, with the stamp of each registration."""
+    """The instances of the part that have an entry, with the stamp of each registration."""
+    packed: int = 0
+    """The number of its other instances; see _packed.py."""
 
     def update_status(self, member: Member | None, now: float) -> bool:
         """Derive the standing from the member; return whether anything about it changed."""

@@ -83,8 +83,8 @@ class InstanceFinder:
         if owner is None:
             return 0
         if owner.standing is not OwnerStatus.GONE:
-            return len(owner.stamps)
-        shown = map(self._view.find, owner.stamps)
+            return len(owner.stamps) + owner.packed
+        shown = map(self._view.find, self._view.instances_of(name))
         return sum(each is not None and each.owner == name for each in shown)
 
     def goes_on(self, subject: InstanceKey) -> bool:

@@ -6,25 +6,23 @@ Here an instance without a host counts as one without a port.
 """
 
 from bisect import bisect_left, insort
-from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import field, replace
+from collections import deque
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 
-from gossamer.gossip import STRICT, BoundedMap, Quarantine, Reason, frozen
+from gossamer.gossip import STRICT, BoundedMap, Quarantine, Reason
 from gossamer.peers.model import (
     SERVICE_LENGTH,
     Instance,
-    InstanceStatus,
     Lookup,
-    ServiceSummary,
     can_be_called,
     left_out,
     one_name,
 )
 from gossamer.peers.state.records import InstanceKey
 
-# The services whose degraded answers are cached; a program calls fewer.
-_KEPT = 4096
+from ._packed import PackedInstance, Shown
+from ._snapshots import DegradedAnswers, Snapshot, is_unverified
 
 
 class Listing:
@@ -36,122 +34,32 @@ class Listing:
 
     __slots__ = ("_instances",)
 
-    def __init__(self, instances: Iterable[Instance] = ()) -> None:
+    def __init__(self, instances: Iterable[Shown] = ()) -> None:
         self._instances = sorted(instances, key=_rank)
 
-    def add(self, instance: Instance) -> None:
+    def add(self, instance: Shown) -> None:
         """Add an instance; its id must not be in the list."""
         insort(self._instances, instance, key=_rank)
 
-    def remove(self, instance: Instance) -> None:
+    def remove(self, instance: Shown) -> None:
         """Remove an instance; it must be in the list."""
         del self._instances[bisect_left(self._instances, _rank(instance), key=_rank)]
 
     def unverified(self) -> int:
         """Return the number of unverified instances."""
-        return len(self._instances) - bisect_left(self._instances, True, key=_is_unverified)
+        return len(self._instances) - bisect_left(self._instances, True, key=is_unverified)
 
-    def freeze(self) -> tuple[Instance, ...]:
+    def freeze(self) -> tuple[Shown, ...]:
         """Return the instances as they are now."""
         return tuple(self._instances)
 
 
-def _rank(instance: Instance) -> tuple[bool, str]:
+def _rank(instance: Shown) -> tuple[bool, str]:
     return not instance.verified, instance.id
 
 
-def _is_unverified(instance: Instance) -> bool:
-    return not instance.verified
-
-
-@frozen
-class Snapshot:
-    """The answers to lookups without filters; they never change, so any thread may read them."""
-
-    every: Lookup
-    up: Lookup
-    with_portless: "Snapshot | None" = None
-    """The same answers with the instances that have no port; None if there are none."""
-    _statuses: dict[InstanceStatus, int] = field(default_factory=dict, compare=False)
-
-    @property
-    def statuses(self) -> Mapping[InstanceStatus, int]:
-        """The number of instances with each status, counted on first use."""
-        if not self._statuses:
-            if self.up is self.every:  # as usual; a list of all services counts for each one
-                self._statuses["UP"] = len(self.up)
-            else:
-                self._statuses.update(Counter(each.status for each in self.every))
-        return self._statuses
-
-    @property
-    def unverified(self) -> int:
-        """The number of unverified instances among those that are `UP`; they come last."""
-        if not self.up or self.up[-1].verified:
-            return 0
-        return len(self.up) - bisect_left(self.up, True, key=_is_unverified)
-
-    def summary(self, name: str) -> ServiceSummary:
-        """Return the numbers of its instances."""
-        return ServiceSummary(name, len(self.every), len(self.up), self.statuses, self.unverified)
-
-
-def _with_port(found: Lookup) -> Lookup:
-    instances = [each for each in found if can_be_called(each.address, each.port)]
-    return Lookup(found.service, instances, reasons=found.reasons, index=found.index)
-
-
-class DegradedAnswers(Mapping[str, Snapshot]):
-    """Snapshots with one more reason why they may be out of date.
-
-    Any thread may read them.
-    Each is made when it is first read, so that a program can stop a peer, or fork, without waiting
-    for 100,000 instances.
-    It is cached, because balancers recognise an unchanged answer by its identity.
-    """
-
-    def __init__(
-        self, snapshots: Mapping[str, Snapshot], reason: Reason, *, verified: bool
-    ) -> None:
-        """If `verified` is false, show all instances as unverified."""
-        self._snapshots = snapshots
-        self._reason = reason
-        self._verified = verified
-        # Each with the snapshot from which it was made.
-        self._kept: dict[str, tuple[Snapshot, Snapshot]] = {}
-
-    def __getitem__(self, service: str) -> Snapshot:
-        present = self._snapshots[service]
-        kept = self._kept.get(service)
-        if kept is None or kept[0] is not present:
-            if len(self._kept) >= _KEPT:
-                self._kept.clear()
-            kept = self._kept[service] = present, self._degrade(present)
-        return kept[1]
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self._snapshots)
-
-    def __len__(self) -> int:
-        return len(self._snapshots)
-
-    def __contains__(self, service: object) -> bool:
-        return service in self._snapshots
-
-    def _degrade(self, snapshot: Snapshot) -> Snapshot:
-        every: Sequence[Instance] = snapshot.every
-        if not self._verified:
-            every = [replace(each, verified=False) for each in every]
-        up = [each for each in every if each.status == "UP"]
-        return Snapshot(
-            every=self._answer(snapshot.every, every),
-            up=self._answer(snapshot.up, up),
-            with_portless=snapshot.with_portless and self._degrade(snapshot.with_portless),
-        )
-
-    def _answer(self, answer: Lookup, instances: Iterable[Instance]) -> Lookup:
-        reasons = (*answer.reasons, self._reason)
-        return Lookup(answer.service, instances, reasons=reasons, index=answer.index)
+def _has_port(instance: Shown) -> bool:
+    return isinstance(instance, PackedInstance) or can_be_called(instance.address, instance.port)
 
 
 # Other registries write names in capitals, or separate the words by other signs.
@@ -215,6 +123,10 @@ def bare(name: str) -> str:
 
 # Services without instances whose last index is kept by name.
 _EMPTIED = 1024
+# Those beyond this number are reported again by a later lookup.
+_FAILED = 1024
+# If less than one in so many instances of a service changes, sorting all of them again is slower.
+_FEW = 4
 
 _UNVERIFIED = Reason(
     "unverified",
@@ -223,10 +135,12 @@ _UNVERIFIED = Reason(
 
 
 class _ServiceInstances:
-    __slots__ = ("every", "hidden", "portless", "shown", "unverified", "up")
+    __slots__ = ("every", "hidden", "packed", "portless", "shown", "unverified", "up", "was_used")
 
     def __init__(self) -> None:
-        self.shown: dict[str, Instance] = {}
+        self.shown: dict[str, Shown] = {}
+        self.packed = 0
+        self.was_used = False
         self.every = Listing()
         # The same object as `every` if all instances are `UP`, as is usual.
         self.up = self.every
@@ -234,12 +148,13 @@ class _ServiceInstances:
         self.portless = 0
         self.unverified = 0
 
-    def show(self, id: str, instance: Instance | None) -> None:
+    def show(self, id: str, instance: Shown | None) -> None:
         old = self.shown.pop(id, None)
         if old is not None:
             self.every.remove(old)
             self.unverified -= not old.verified
-            self.portless -= not can_be_called(old.address, old.port)
+            self.portless -= not _has_port(old)
+            self.packed -= type(old) is PackedInstance
             if old.status != "UP":
                 self.hidden -= 1
             elif self.up is not self.every:
@@ -248,7 +163,8 @@ class _ServiceInstances:
             self.shown[id] = instance
             self.every.add(instance)
             self.unverified += not instance.verified
-            self.portless += not can_be_called(instance.address, instance.port)
+            self.portless += not _has_port(instance)
+            self.packed += type(instance) is PackedInstance
             if instance.status != "UP":
                 self.hidden += 1
             elif self.up is not self.every:
@@ -261,7 +177,7 @@ class _ServiceInstances:
         self.hidden = len(self.shown) - len(up)
         self.up = Listing(up) if self.hidden else self.every
 
-    def show_all(self, changes: Mapping[str, Instance | None]) -> bool:
+    def show_all(self, changes: Mapping[str, Shown | None]) -> bool:
         """Show many instances, or hide those that are None; return whether anything changed."""
         shown = {**self.shown, **changes}
         after = {key: instance for key, instance in shown.items() if instance is not None}
@@ -270,11 +186,22 @@ class _ServiceInstances:
         self.replace(after)
         return True
 
-    def replace(self, shown: dict[str, Instance]) -> None:
+    def unpack(self) -> None:
+        """Replace packed instances by their objects, as far as that succeeds."""
+        shown = dict(self.shown)
+        for key, each in self.shown.items():
+            if isinstance(each, PackedInstance):
+                with suppress(Exception):  # the next lookup reports it
+                    shown[key] = each.kept()
+        self.replace(shown)
+
+    def replace(self, shown: dict[str, Shown]) -> None:
         """Show exactly these instances."""
         self.every, self.shown = Listing(shown.values()), shown
         self.unverified = sum(not each.verified for each in shown.values())
-        self.portless = sum(not can_be_called(each.address, each.port) for each in shown.values())
+        objects = [each for each in shown.values() if not isinstance(each, PackedInstance)]
+        self.portless = sum(not can_be_called(each.address, each.port) for each in objects)
+        self.packed = len(shown) - len(objects)
         self._list_up()
 
 
@@ -300,22 +227,41 @@ class LookupIndex:
         # By service: the number of records that were set aside.
         self._left_out: dict[str, int] = {}
         self._snapshots: dict[str, Snapshot] = {}
+        # The services whose last snapshot was made with packed instances.
+        self._packed: set[str] = set()
         self.snapshots: Mapping[str, Snapshot] = self._snapshots
         self.spellings = Spellings()
-        self.replaced: dict[InstanceKey, Instance | None] | None = None
+        self.replaced: dict[InstanceKey, Shown | None] | None = None
         """The instances before the unreported changes; None if there is no follower."""
+        self.failed = deque[InstanceKey](maxlen=_FAILED)
+        """The packed instances that lookups failed to unpack; any thread adds to it."""
 
     def find(self, subject: InstanceKey) -> Instance | None:
         """Return an instance as lookups show it."""
         service = self._services.get(subject[0])
+        found = None if service is None else service.shown.get(subject[1])
+        return found.kept() if isinstance(found, PackedInstance) else found
+
+    def shown(self, subject: InstanceKey) -> Shown | None:
+        """As `find`, but leave a packed instance as it is."""
+        service = self._services.get(subject[0])
         return None if service is None else service.shown.get(subject[1])
 
-    def show(self, subject: InstanceKey, instance: Instance | None) -> None:
+    def is_used(self, name: str) -> bool:
+        """Whether a lookup has unpacked a service, since it last had no instance."""
+        service = self._services.get(name)
+        if service is None:
+            return False
+        if not service.was_used and name in self._packed:
+            service.was_used = not self._snapshots[name].is_packed
+        return service.was_used
+
+    def show(self, subject: InstanceKey, instance: Shown | None) -> None:
         """Show an instance in lookups, or hide it if it is None."""
         name, key = subject
         service = self._services.get(name)
         old = None if service is None else service.shown.get(key)
-        if instance == old:
+        if instance is old or (old is not None and instance == old):
             return
         if self.replaced is not None:
             self.replaced.setdefault(subject, old)
@@ -333,13 +279,19 @@ class LookupIndex:
             self.instances += len(service.shown) - instances
             self.unverified += service.unverified - unverified
 
-    def show_all(self, found: Mapping[InstanceKey, Instance | None]) -> None:
+    def show_all(self, found: Mapping[InstanceKey, Shown | None]) -> None:
         """Do the same as `show` for many instances."""
-        by_service: dict[str, dict[str, Instance | None]] = {}
+        by_service: dict[str, dict[str, Shown | None]] = {}
         for (name, key), instance in found.items():
             by_service.setdefault(name, {})[key] = instance
         for name, changes in by_service.items():
-            service = self._services.setdefault(name, _ServiceInstances())
+            service = self._services.get(name)
+            if service is None:
+                service = self._services[name] = _ServiceInstances()
+            if len(changes) * _FEW < len(service.shown):
+                for key, instance in changes.items():
+                    self.show((name, key), instance)
+                continue
             instances, unverified, before = len(service.shown), service.unverified, service.shown
             if service.show_all(changes):
                 self._dirty[name] = None
@@ -366,7 +318,7 @@ class LookupIndex:
         service = one_name(service)
         snapshot = self.snapshots.get(service)
         if snapshot is not None:
-            return snapshot.up.index
+            return snapshot.index
         # Indices are unique, so any index that was never this service's means "empty".
         return self._emptied.get(service, self._unknown_index)
 
@@ -455,19 +407,28 @@ class LookupIndex:
             self._emptied.pop(name, None)
             if name not in self._snapshots:
                 self.spellings.add(name)
-            reasons = self._reasons_of(name, service.unverified)
-            every = Lookup(name, service.every.freeze(), reasons=reasons, index=self.index)
-            up = every
-            if service.hidden:
-                up = Lookup(name, service.up.freeze(), reasons=reasons, index=self.index)
-            snapshot = Snapshot(every=every, up=up)
-            if service.portless:
-                snapshot = Snapshot(_with_port(every), _with_port(up), with_portless=snapshot)
-            self._snapshots[name] = snapshot
+            if self.is_used(name) and service.packed:
+                service.unpack()
+            self._snapshots[name] = self._make_snapshot(name, service)
+            (self._packed.add if service.packed else self._packed.discard)(name)
             return
         self._services.pop(name, None)
+        self._packed.discard(name)
         if self._snapshots.pop(name, None) is not None:
             self.spellings.remove(name)
             forgotten = self._emptied.keep(name, self.index)
             if forgotten is not None:
                 self._unknown_index = forgotten[1]
+
+    def _make_snapshot(self, name: str, service: _ServiceInstances) -> Snapshot:
+        reasons = self._reasons_of(name, service.unverified)
+        failed = self.failed.append if service.packed else None
+        every = service.every.freeze()
+        up = service.up.freeze() if service.hidden else every
+        whole = Snapshot(name, every, up, reasons=reasons, index=self.index, failed=failed)
+        if not service.portless:
+            return whole
+        every, up = tuple(filter(_has_port, every)), tuple(filter(_has_port, up))
+        return Snapshot(
+            name, every, up, reasons=reasons, index=self.index, with_portless=whole, failed=failed
+        )

@@ -7,6 +7,7 @@ A changed record is tried again. `Quarantine` has the list of these records, and
 """
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 
 from gossamer.gossip import Quarantine
 from gossamer.peers.model import Filter, Instance, Lookup, MemberInfo
@@ -25,6 +26,7 @@ from gossamer.peers.state.records import (
 
 from ._entry import Entry, Owner
 from ._lookup_index import LookupIndex
+from ._packed import PackedRecords
 
 _BY = "registry"
 
@@ -46,8 +48,10 @@ class QuarantinedRecords:
         entries: Mapping[InstanceKey, Entry],
         services: LookupIndex,
         *,
+        packed: PackedRecords,
         show: Callable[[InstanceKey, Entry, float], object],
     ) -> None:
+        self._packed = packed
         self._quarantine = quarantine
         self._mesh = mesh
         self._owners = owners
@@ -65,6 +69,8 @@ class QuarantinedRecords:
             return
         subject = names_in(key, self._owners[owner].values.get(key))
         # This uses as little of the registry's code as possible, since any of it may be at fault.
+        with suppress(Exception):
+            self._packed.unpack(subject)
         if family == INSTANCES:
             self._owners[owner].stamps.pop(subject, None)
         entry = self._entries.get(subject)

@@ -144,7 +144,7 @@ class CompetingOwners:
 
     def above(self, subject: InstanceKey) -> CompetingOwner | None:
         """Return the record that lookups show in place of this peer's, if there is one."""
-        entry = self._view.entry(subject)
+        entry = self._view.entry(subject) if self._view.is_registered(subject, self._me) else None
         mine = None if entry is None else entry.records.get(self._me)
         if entry is None or mine is None or len(entry.records) == 1:
             return None  # the usual case

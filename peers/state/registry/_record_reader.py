@@ -40,6 +40,7 @@ from gossamer.peers.state.records import (
 )
 
 from ._entry import Entry, Owner, OwnerStatus, make_wait
+from ._packed import PackedInstance, PackedRecords
 from ._quarantine import QuarantinedRecords
 from ._remote_op_format import RemoteOp, RemoteOpKind, decode_remote_op
 from ._statistics import DELAY, DELAY_BOUNDS
@@ -260,14 +261,18 @@ class InstanceRecords:
         self,
         owners: dict[str, Owner],
         entries: dict[InstanceKey, Entry],
+        packed: PackedRecords,
         *,
         me: str,
         limit: int,
         observe: Callable[[int, float], object],
         arrived: Arrived,
         touch: Touch,
+        show: Callable[[InstanceKey, PackedInstance], None],
         tombstones: InstanceTombstones,
     ) -> None:
+        self._packed = packed
+        self._show = show
         self._owners = owners
         self._entries = entries
         self._me = me
@@ -288,8 +293,10 @@ class InstanceRecords:
             values = self._owners[owner].values
             if (latest := instance_key_in(values, subject)) in values:
                 key, value = latest, values[latest]
+        is_small, of = not is_large_key(key), self._owners[owner]
+        self._packed.unpack(subject, key if is_small else None)
         before = None
-        if subject in self._owners[owner].stamps:
+        if subject in of.stamps:
             self._remember(owner, subject, value is None, now)
             before = self._forget(owner, subject)
         try:
@@ -299,15 +306,30 @@ class InstanceRecords:
                 self._touch(subject, now)
             raise
         if record is not None:
-            self._admit(self._entries.setdefault(subject, Entry()), owner, record)
-            self._owners[owner].stamps[subject] = record.stamp
             if record.stamp != before and owner != self._me:
-                self._arrived(self._owners[owner], record.stamp, now)
+                self._arrived(of, record.stamp, now)
             self._observe(max(record.stamp, record.override_stamp, record.report_stamp), now)
+            is_new = is_small and subject not in self._entries
+            if is_new and (packed := self._packed.pack(subject, of, key, record, now)):
+                self._show(subject, packed)
+                return
+            self._admit(self._entries.setdefault(subject, Entry()), owner, record)
+            of.stamps[subject] = record.stamp
         self._touch(subject, now)
+
+    def pack(self, subject: InstanceKey, entry: Entry, now: float) -> PackedInstance | None:
+        """Pack an instance that has an entry, if it is plain."""
+        alone = entry.alone
+        if alone is None or entry.waiting or alone[0] == self._me:
+            return None
+        owner = self._owners[alone[0]]
+        if self._large and is_large_key(instance_key_in(owner.values, subject)):
+            return None
+        return self._packed.pack(subject, owner, instance_record_key(subject), alone[1], now)
 
     def keep_orphan(self, subject: InstanceKey, record: Record) -> None:
         """Give a permanent record to `NO_PEER`, unless that has a later one."""
+        self._packed.unpack(subject)
         owner = self._owners.setdefault(NO_PEER, Owner(NO_PEER, 0, OwnerStatus.GONE))
         if subject in owner.stamps:
             key = instance_key_in(owner.values, subject)
@@ -376,11 +398,13 @@ class RemoteOpRecords:
         observe: Callable[[int, float], object],
         touch: Touch,
         tombstones: InstanceTombstones,
+        unpack: Callable[[InstanceKey], object] = lambda _: None,
     ) -> None:
         self._owners = owners
         self._entries = entries
         self._me = me
         self._limit = limit
+        self._unpack = unpack
         self._reports = reports
         self._key_of = report_key if reports else remote_op_record_key
         # Stamps and writers, the highest last, by instance and whether they are removals.
@@ -396,6 +420,7 @@ class RemoteOpRecords:
     def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
         """Replace a writer's remote op in the entry of its instance; None removes it."""
         subject = self._large.read(owner, key, value)
+        self._unpack(subject)
         was_there = self._forget(owner, subject)
         try:
             remote_op = None if value is None else decode_remote_op(_checked(key, value))

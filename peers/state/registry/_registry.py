@@ -40,9 +40,10 @@ from gossamer.peers.state.records import (
 
 from ._change_notifier import Subscription
 from ._find_instance import check_stamp
-from ._lookup_index import Snapshot
+from ._packed import Shown
 from ._reconcile import Notify
 from ._record_builder import read_override, read_registration
+from ._snapshots import Snapshot
 from ._statistics import registry_metrics
 from ._wiring import RegistryObjects, handle_event, run_due, update_reasons
 
@@ -57,8 +58,8 @@ class Registry:
     `families` read the records of other packages, by the first word of their keys.
     `readiness_changed` is called when `readiness` changes its reasons; the core has no event then.
 
-    Any thread may call `lookup`, `knows` and `services`, since they only read references that are
-    replaced as a whole; all other methods belong to the thread that drives the core.
+    Any thread may call `lookup`, `peek`, `knows` and `services`, since they only read references
+    that are replaced as a whole; all other methods belong to the thread that drives the core.
     """
 
     def __init__(
@@ -140,6 +141,17 @@ class Registry:
         `freeze` replaces the mapping.
         """
         return self._services.snapshots
+
+    def peek(
+        self, service: str, wanted: Callable[[Shown], bool] | None = None
+    ) -> Iterator[Instance]:
+        """Return the instances of a service at this moment, of any status, also without a port.
+
+        Unlike a lookup, it keeps no objects, so it suits code that passes over all services.
+        `wanted` sees each instance before it is unpacked.
+        """
+        snapshot = self._services.snapshots.get(one_name(service))
+        return iter(()) if snapshot is None else (snapshot.with_portless or snapshot).peek(wanted)
 
     def knows(self, service: str) -> bool:
         """Whether a service has an instance, of any status."""
@@ -527,6 +539,7 @@ class Registry:
             self._inside.heartbeats.replay(now)
 
     def _preserve(self, now: float) -> None:
+        self._view.retry_failed(now)
         for name in (
             *self._inside.preservation.evaluate_losses(),
             *self.maintenances.changed(),

@@ -1,0 +1,201 @@
+"""Packed instances: those of services that nobody has looked up stay the bytes of their records.
+
+A program calls a few services, and a mesh has thousands. Objects for all their instances would take
+most of a peer's memory, and most of the time of a join.
+
+- Only a plain instance is packed: another peer owns it alone and is here, and nothing else decides
+  on it. So its record alone says what lookups show.
+- A record is checked when it arrives, as any other.
+- An instance has an entry or is packed, never both. Code that changes an entry calls `unpack`
+  first, and the view packs the instance again when it is plain.
+- No answer depends on what is packed, nor does any index.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import TypeAlias
+
+from gossamer.peers.model import Instance, InstanceStatus, can_be_called
+from gossamer.peers.state.records import (
+    InstanceKey,
+    Record,
+    SharedClock,
+    decode_record,
+    instance_record_key,
+    read_tail,
+)
+
+from ._entry import NO_DECISION, Entry, Owner, OwnerStatus
+from ._overrides import show
+
+FRESH = 10.0
+"""In seconds: an instance that was changed longer ago is "found", not "registered"."""
+# The bytes of a packed instance, and of the heads of its id and its record.
+_OVERHEAD = 200
+
+
+class PackedInstance:
+    """An instance as its record, with the fields that lists and counts need.
+
+    Any thread may use it. It equals the `Instance` that it stands for.
+    """
+
+    __slots__ = ("_kept", "id", "is_fresh", "owner", "service", "status", "value", "verified")
+
+    def __init__(
+        self,
+        subject: InstanceKey,
+        owner: str,
+        value: bytes,
+        status: InstanceStatus,
+        verified: bool,
+        *,
+        is_fresh: bool,
+    ) -> None:
+        self.service, self.id = subject
+        self.owner = owner
+        self.value = value
+        self.status = status
+        self.verified = verified
+        self.is_fresh = is_fresh
+        """Whether it arrived within `FRESH` seconds of its last change."""
+        self._kept: Instance | None = None
+
+    @property
+    def size(self) -> int:
+        """About the bytes that it keeps in memory."""
+        return _OVERHEAD + len(self.id) + len(self.value)
+
+    def holds(self, data: bytes) -> bool:
+        """Whether its record has these bytes; if not, none of its texts has them."""
+        return data in self.value
+
+    def unpacked(self) -> Instance:
+        """Return the instance, without keeping it."""
+        if self._kept is not None:
+            return self._kept
+        record = decode_record(self.value)
+        return show((self.service, self.id), self.owner, record, None, NO_DECISION, self.verified)
+
+    def kept(self) -> Instance:
+        """Return the instance, and keep it for later calls."""
+        self._kept = found = self.unpacked()
+        return found
+
+    def confirms(self, before: "Shown") -> bool:
+        """Whether it is verified, and `before` is the same record packed as unverified."""
+        if not isinstance(before, PackedInstance) or before.verified or not self.verified:
+            return False
+        return (before.owner, before.value) == (self.owner, self.value)
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, PackedInstance | Instance):
+            return NotImplemented
+        if _summary(self) != _summary(other):
+            return False
+        if isinstance(other, PackedInstance) and self.value == other.value:
+            return True
+        return self.unpacked() == unpacked(other)
+
+    def __hash__(self) -> int:
+        return hash(self.unpacked())
+
+
+Shown: TypeAlias = Instance | PackedInstance
+"""An instance that lookups show, in either form."""
+
+
+def _summary(instance: Shown) -> tuple[object, ...]:
+    return instance.service, instance.id, instance.owner, instance.status, instance.verified
+
+
+def unpacked(instance: Shown) -> Instance:
+    """Return an instance of either form as an object."""
+    return instance.unpacked() if isinstance(instance, PackedInstance) else instance
+
+
+class PackedRecords:
+    """The packed instances of a view.
+
+    `needs_entry` says whether more than its record matters for an owner's instance.
+    """
+
+    def __init__(
+        self,
+        owners: Mapping[str, Owner],
+        entries: dict[InstanceKey, Entry],
+        clock: SharedClock,
+        needs_entry: Callable[[InstanceKey, str], bool],
+    ) -> None:
+        self._owners = owners
+        self._entries = entries
+        self._clock = clock
+        self._needs_entry = needs_entry
+        # By the keys of their records, which the parts have anyway.
+        self._by_key: dict[str, PackedInstance] = {}
+
+    def __len__(self) -> int:
+        return len(self._by_key)
+
+    def get(self, subject: InstanceKey) -> PackedInstance | None:
+        """Return an instance if it is packed."""
+        return self._by_key.get(instance_record_key(subject)) if self._by_key else None
+
+    def of(self, owner: Owner) -> list[InstanceKey]:
+        """Return the packed instances of an owner."""
+        found = map(self._by_key.get, owner.values if owner.packed else ())
+        return [(each.service, each.id) for each in found if each and each.owner == owner.name]
+
+    def entry(self, subject: InstanceKey) -> Entry | None:
+        """Return an entry for reading, if the instance is packed; it stays so."""
+        found = self.get(subject)
+        return None if found is None else Entry((found.owner, decode_record(found.value)))
+
+    def pack(
+        self, subject: InstanceKey, owner: Owner, key: str, record: Record, now: float
+    ) -> PackedInstance | None:
+        """Pack an instance if it is plain; `record` is its only one, and has the small `key`."""
+        if not self._may_pack(subject, owner) or record.override or not key.isascii():
+            return None
+        tail = read_tail(record.tail)
+        if tail.lives_with or tail.held_since or not can_be_called(record.address, record.port):
+            return None
+        is_fresh = self._clock.time(now) - record.updated_ms <= FRESH * 1000
+        value, verified = owner.values[key], not owner.is_remembered
+        found = self._by_key[key] = PackedInstance(
+            subject, owner.name, value, record.status, verified, is_fresh=is_fresh
+        )
+        owner.packed += 1
+        if self._entries.pop(subject, None) is not None:
+            del owner.stamps[subject]
+        return found
+
+    def update(self, subject: InstanceKey) -> PackedInstance | None:
+        """Return a packed instance as it is now; unpack one that is not plain any more."""
+        key = instance_record_key(subject)
+        found = self._by_key.get(key)
+        if found is None:
+            return None
+        owner = self._owners[found.owner]
+        if not self._may_pack(subject, owner):
+            self.unpack(subject)
+            return None
+        if found.verified != owner.is_verified:
+            found = self._by_key[key] = PackedInstance(
+                subject, owner.name, found.value, found.status, owner.is_verified, is_fresh=False
+            )
+        return found
+
+    def unpack(self, subject: InstanceKey, key: str | None = None) -> None:
+        """Give an instance an entry, if it is packed; `key` is its small key, if that is known."""
+        found = self._by_key.pop(key or instance_record_key(subject), None)
+        if found is not None:
+            owner = self._owners[found.owner]
+            owner.packed -= 1
+            # First, so that the quarantine finds an entry if the rest fails.
+            entry = self._entries[subject] = Entry()
+            record = decode_record(found.value)
+            entry.admit(owner.name, record, "", 1)
+            owner.stamps[subject] = record.stamp
+
+    def _may_pack(self, subject: InstanceKey, owner: Owner) -> bool:
+        return owner.standing is OwnerStatus.HERE and not self._needs_entry(subject, owner.name)

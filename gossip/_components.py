@@ -85,7 +85,7 @@ class Components:
     ) -> None:
         self.context, rng = context, context.rng
         self.clock_skew = ClockSkewMonitor(context)
-        self.probe_order = ProbeOrder(rng)
+        self.probe_order = ProbeOrder(rng, context.me.zone)
         self.broadcaster = Broadcaster(context)
         self.local_member = LocalMember(context, self.broadcaster)
         self.reach = SelfReachability(context, renew=self.local_member.renew)
@@ -101,7 +101,11 @@ class Components:
             left_by=self.absent_owners.epoch,
         )
         self.paths = PathFaults(
-            context, self.broadcaster, sequence, probe_soon=self.probe_order.hasten
+            context,
+            self.broadcaster,
+            sequence,
+            probe_soon=self.probe_order.hasten,
+            stand_ins=self.probe_order.stand_ins,
         )
         self.relays = Relays(context, self.broadcaster, sequence)
         self.responder = PingResponder(context, self.broadcaster, self.membership, self.paths)
@@ -114,7 +118,9 @@ class Components:
         self.replicas = Replicas(
             context, self.broadcaster, self.local_state, self.absent_owners, now
         )
-        self.name_claims = NameClaims(context, self.broadcaster, sequence)
+        self.name_claims = NameClaims(
+            context, self.broadcaster, sequence, self.membership.round_trips
+        )
         self.handshake = Handshake(context, self.name_claims)
         self.mesh_ids = mesh_ids
         self.seeds = Seeds(context, earlier_mesh)

@@ -360,7 +360,7 @@ class Gossip:
         own = self.own_update
         table = self._context.table
         table.fill((update for update in members if update != own), now)
-        self._components.probe_order.fill(table.rows)
+        self._components.probe_order.fill(table)
         # They are all in one mesh, so all of them must derive the same id: from the first member.
         first = table.rows.get(table.ring[0])
         self._components.mesh_ids.share([self._context.me.nonce if first is None else first.nonce])

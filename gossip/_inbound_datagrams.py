@@ -224,7 +224,7 @@ class InboundDatagrams(Component):
                     self._signals.challenged(message.rival, now)
                 self._responder.on_ping(message, sender, epoch, row, now)
             case Ack(sequence, digest):
-                self._prober.on_clock(message, source, now)
+                self._prober.measure(message, source, now)
                 handler = self._pending_acks.handler(sequence)
                 if handler is not None:
                     if message.source is not None:

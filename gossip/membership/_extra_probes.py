@@ -1,11 +1,14 @@
 """Extra probes, out of turn; SWIM has only the regular one of each period.
 
 A healthy mesh has none.
-When members fail, two questions are urgent:
+When members fail, three questions are urgent:
 
 - Who else is dead? The cause often affects a whole host, deployment or zone. So a peer that finds a
   member dead probes some of its neighbours, and each death found that way leads to the next ones,
   until a neighbour answers.
+- Is a whole zone gone? For each suspect in another zone, a few peers probe other members there, and
+  each new suspect leads to the next ones. So the whole zone is suspect before its first member is
+  dead, and self-preservation keeps all its instances.
 - How much of the mesh is left? A few random members show that (`ProbeOutcomes`).
 
 When many members are gone, each remaining one probes more, but all together send at most four times
@@ -17,7 +20,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from gossamer.gossip.context import Component, Context
-from gossamer.gossip.state import Address, ConditionChanged, Member
+from gossamer.gossip.state import Address, ConditionChanged, Member, Status
 from gossamer.gossip.util import BoundedMap, Timer
 
 from ._probe_order import ProbeOrder
@@ -86,6 +89,8 @@ _DRAWN = 4
 _NEIGHBOURS = 2
 # More than one suspect, and more than this share of all members, is no coincidence.
 _CHANCE = 0.1
+# Peers that probe the zone of a suspect, besides its accuser.
+_ZONE_PROBERS = 8
 
 
 class UrgentProbe(NamedTuple):
@@ -94,6 +99,7 @@ class UrgentProbe(NamedTuple):
     name: str
     drawn: bool
     """Whether it was chosen at random, and not because of something known about it."""
+    in_suspect_zone: bool = False
 
 
 class UrgentProbes(Component):
@@ -121,7 +127,7 @@ class UrgentProbes(Component):
         self._begun = 0
         self._has_drawn = False
         self._period: Timer | None = None
-        context.signals.suspected.listen(self._on_suspicion)
+        suspicions.begun.listen(self._on_suspicion)
         context.signals.died.listen(self._on_death)
 
     def __len__(self) -> int:
@@ -164,10 +170,26 @@ class UrgentProbes(Component):
         """Drop all queued members: this process was suspended."""
         self._waiting.clear()
 
-    def _on_suspicion(self, now: float) -> None:
+    def _on_suspicion(self, row: Member, accuser: str, now: float) -> None:
+        if self._is_enabled and row.zone not in ("", self._me.zone):
+            self._probe_zone(row.zone, accuser)
+            if accuser in self._probe_order.draw_at_home(_ZONE_PROBERS):
+                self.draw()  # this peer's own zone may be the one that is cut off
+            self.start(now)
         if len(self._suspicions) > max(1.0, _CHANCE * self._table.living):
             self.draw()
             self.start(now)
+
+    def _probe_zone(self, zone: str, accuser: str) -> None:
+        """Queue members of a suspect's zone, if this peer is one of the few that do."""
+        chance = _ZONE_PROBERS / (self._table.living * self._answers.share)
+        if accuser != self._me.name and self._rng.random() >= chance:
+            return
+        alive = [row.name for row in self._table if row.zone == zone and row.status is Status.ALIVE]
+        for name in self._rng.sample(alive, min(_NEIGHBOURS, len(alive))):
+            if len(self._waiting) < _QUEUE_LIMIT:
+                drawn = name in self._waiting and self._waiting[name].drawn
+                self._waiting[name] = UrgentProbe(name, drawn, in_suspect_zone=True)
 
     def probe_neighbours(self, name: str, now: float) -> None:
         """Probe the neighbours of a member whose host reported it as gone."""

@@ -39,7 +39,8 @@ from gossamer.gossip.state import (
 from gossamer.gossip.util import BoundedMap, Metric, measured
 
 from ._local_member import LocalMember
-from ._probe_order import ProbeOrder
+from ._probe_order import ProbeOrder, probing_zone
+from ._round_trips import RoundTrips
 from ._statistics import MEMBERS
 from ._suspicions import DeferredSuspicions, Suspicions
 from ._tombstones import Removals, Tombstones
@@ -75,6 +76,7 @@ class Membership(Component):
         self._broadcaster = broadcaster
         self._probe_order = probe_order
         self._local_member = local_member
+        self.round_trips = RoundTrips(context)
         self.suspicions = Suspicions(
             context, broadcaster, probe_order, time_is_over=self._declare_timed_out
         )
@@ -312,7 +314,7 @@ class Membership(Component):
         if update.status is Status.SUSPECT:
             self.suspicions.start_timeout(row, update.accuser, now)
         if row.status.living:
-            self._probe_order.add(row.name)
+            self._probe_order.add(row.name, probing_zone(row))
             self._events.append(MemberJoined(row))
             self._signals.revived(row.name, row.epoch, now)
         self._broadcast(update, payload, source, now)
@@ -344,8 +346,8 @@ class Membership(Component):
         self._put(update, payload, now)
         status, events = row.status, self._events
         if status.living:
+            self._probe_order.add(row.name, probing_zone(row))
             if not before.living or row.epoch != epoch:
-                self._probe_order.add(row.name)
                 if row.hearsay:
                     self.unverified_members.listed(row)
                 if before is Status.DEAD:

@@ -16,6 +16,8 @@ from gossamer.gossip.messages import Ping
 from gossamer.gossip.state import Address, Member, MemberUpdate
 from gossamer.gossip.util import BoundedMap, Timer, slotted
 
+from ._round_trips import RoundTrips
+
 # Members that can be asked at the same time.
 _QUERIES_LIMIT = 64
 # Several pings, because a single lost one would give away the name of a running peer.
@@ -48,7 +50,11 @@ class NameClaims(Component):
     """Asks members whether they still run, and caches the results for a moment."""
 
     def __init__(
-        self, context: Context, broadcaster: Broadcaster, sequence: SequenceNumbers
+        self,
+        context: Context,
+        broadcaster: Broadcaster,
+        sequence: SequenceNumbers,
+        round_trips: RoundTrips,
     ) -> None:
         super().__init__(context)
         self._endpoint = context.endpoint
@@ -56,6 +62,7 @@ class NameClaims(Component):
         self._calls = context.calls
         self._broadcaster = broadcaster
         self._sequence = sequence
+        self._round_trips = round_trips
         self._queries = BoundedMap[str, _NameQuery](_QUERIES_LIMIT)
 
     def __len__(self) -> int:
@@ -63,7 +70,7 @@ class NameClaims(Component):
 
     @property
     def patience(self) -> float:
-        """How many seconds a member has to answer."""
+        """How many seconds a near member has to answer."""
         return self._config.probe_timeout
 
     @staticmethod
@@ -134,6 +141,8 @@ class NameClaims(Component):
         if forgotten is not None:
             self._close(forgotten[1])
         address, epoch, name = row.address, row.epoch, row.name
+        # The last ping, and the stream with its two round trips, must have time for their answers.
+        deadline = now + self.patience + 2 * self._round_trips.patience(row)
 
         def ping(number: int) -> Callable[[float], None]:
             def send(_: float) -> None:
@@ -149,7 +158,7 @@ class NameClaims(Component):
         def give_up(when: float) -> None:
             self._conclude(query, NameVerdict.SILENT, when)
 
-        query.timers.append(self._timers.at(now + self.patience, give_up))
+        query.timers.append(self._timers.at(deadline, give_up))
 
         def report(answer: ProbeResult, when: float) -> None:
             if answer == "alive":
@@ -158,7 +167,6 @@ class NameClaims(Component):
                 self._is_gone(query, when, by_datagram=False)
 
         # Ask by stream too: datagrams alone may be blocked, and only both ways can prove an end.
-        deadline = now + self.patience
         self._calls.append(ProbeExchange(self._endpoint, row, numbers[0], deadline, report))
         return query
 

@@ -4,11 +4,23 @@ So each member is probed within 2n - 1 periods.
 New members enter at a random position, so that peers do not all probe the same one after a mass
 join.
 Probes out of turn, mostly of suspects, take at most every second period.
+
+Most probes stay in the zone: a member of another zone keeps only a share of its turns, and the
+others go to this peer's zone, in a round robin of their own.
+The share is one divided by the size of the smaller of the two zones, and at least an eighth. So
+
+- each member is still probed about once a period, since two zones give each other the same share;
+- a whole zone is probed from outside, and probes the outside, about as often as a single member;
+- a member that is alone in its zone, or has none, keeps all its turns.
 """
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Iterator
 from random import Random
 
+from gossamer.gossip.state import Member
+
+_LEAST_SHARE = 1 / 8
 # While both kinds wait, one of four probes goes to an unverified member.
 _ONE_OF = 4
 # Unverified members can save up this many turns, so that a few newcomers in a row need not wait.
@@ -55,89 +67,186 @@ class UnverifiedQueue:
         return True
 
 
-class ProbeOrder:
-    """The order in which members are probed."""
+class Round:
+    """Names in a random order, which is shuffled again after each pass."""
 
     def __init__(self, rng: Random) -> None:
         self._rng = rng
+        self.listed: dict[str, None] = {}
+        self.order: list[str] = []
+        """The names of this pass, including removed ones."""
+        self.position = 0
+
+    def add(self, name: str) -> None:
+        """Add a name at a random place in the rest of this pass."""
+        if name not in self.listed:
+            self.listed[name] = None
+            if len(self.order) > 2 * len(self.listed) + 64:  # many came and went in one pass
+                waiting = dict.fromkeys(self.order[self.position :])
+                self.order = [known for known in waiting if known in self.listed]
+                self.position = 0
+            self.order.insert(self._rng.randint(self.position, len(self.order)), name)
+
+    def remove(self, name: str) -> None:
+        """Remove a name."""
+        # Its position stays: `turns` skips it, and the next pass leaves it out.
+        self.listed.pop(name, None)
+
+    def shuffle(self) -> None:
+        """Begin a new pass."""
+        self.order = list(self.listed)
+        self._rng.shuffle(self.order)
+        self.position = 0
+
+    def draw(self, count: int) -> list[str]:
+        """Return up to `count` random names, without changing anybody's turn."""
+        drawn = self._rng.sample(self.order, min(2 * count, len(self.order)))
+        return [name for name in drawn if name in self.listed][:count]
+
+    def turns(self) -> Iterator[str]:
+        """Take the next names one by one, up to the end of the next pass."""
+        for _ in range(2):
+            while self.position < len(self.order):
+                name = self.order[self.position]
+                self.position += 1
+                if name in self.listed:
+                    yield name
+            self.shuffle()
+
+
+class ProbeOrder:
+    """The order in which members are probed."""
+
+    def __init__(self, rng: Random, zone: str = "") -> None:
+        """`zone` is this peer's own."""
+        self._rng = rng
+        self._zone = zone
         self.unverified = UnverifiedQueue()
         """The members that share a fixed part of the probes."""
-        self._order: list[str] = []
-        self._position = 0
-        self._listed: dict[str, None] = {}
+        self._all = Round(rng)
+        self._home = Round(rng)
+        # Only members with a zone, and only if this peer has one.
+        self._zone_of: dict[str, str] = {}
+        self._sizes = Counter[str]()
+        # For each other zone, the part of a probe that its turns have earned.
+        self._earned: dict[str, float] = {}
         self._hastened: dict[str, None] = {}
         self._was_hastened = False
 
     def __len__(self) -> int:
         """Return the length of the list, including removed members that `next` has yet to skip."""
-        return len(self._order)
+        return len(self._all.order)
 
     @property
     def left_in_round(self) -> int:
         """How many positions of this round are left."""
-        return len(self._order) - self._position
+        return len(self._all.order) - self._all.position
 
     @property
     def hastened(self) -> list[str]:
         """The members to probe out of turn, the next one first."""
         return list(self._hastened)
 
-    def add(self, name: str) -> None:
-        """Probe `name` from now on."""
-        if name not in self._listed:
-            self._listed[name] = None
-            if len(self._order) > 2 * len(self._listed) + 64:  # many came and went in one round
-                waiting = dict.fromkeys(self._order[self._position :])
-                self._order = [known for known in waiting if known in self._listed]
-                self._position = 0
-            place = self._rng.randint(self._position, len(self._order))
-            self._order.insert(place, name)
+    def add(self, name: str, zone: str = "") -> None:
+        """Probe `name` from now on, or note its new zone; `zone` is from `probing_zone`."""
+        self._all.add(name)
+        if self._place(name, zone):
+            self._home.add(name)
 
-    def fill(self, names: Iterable[str]) -> None:
+    def fill(self, members: Iterable[Member]) -> None:
         """Probe all these from now on, in a random order."""
-        self._listed.update(dict.fromkeys(names))
-        self._order = list(self._listed)
-        self._rng.shuffle(self._order)
-        self._position = 0
+        for row in members:
+            self._all.listed[row.name] = None
+            if self._place(row.name, probing_zone(row)):
+                self._home.listed[row.name] = None
+        self._all.shuffle()
+        self._home.shuffle()
 
     def remove(self, name: str) -> None:
         """Stop probing `name`."""
-        # Its position stays: `next` skips it, and the next round leaves it out.
-        self._listed.pop(name, None)
+        self._all.remove(name)
+        self._place(name, "")
         self._hastened.pop(name, None)
         self.unverified.discard(name)
 
     def hasten(self, name: str) -> None:
         """Probe `name` soon, out of turn."""
-        if name in self._listed:
+        if name in self._all.listed:
             self._hastened[name] = None
 
     def draw(self, count: int) -> list[str]:
         """Return up to `count` random members, without changing anybody's turn."""
-        known = [
-            name
-            for name in self._rng.sample(self._order, min(2 * count, len(self._order)))
-            if name in self._listed
-        ]
-        return known[:count]
+        return self._all.draw(count)
 
-    def next(self) -> str | None:
-        """Return the name to probe now, or None if there are no members."""
+    def draw_at_home(self, count: int) -> list[str]:
+        """Return up to `count` random members of this peer's zone."""
+        return self._home.draw(count)
+
+    def stand_ins(self, name: str, count: int) -> list[str]:
+        """Return members of this peer's zone to take another one's turn; none if it keeps it."""
+        share = self._share(name)
+        return [] if share == 1 or self._rng.random() < share else self._home.draw(count)
+
+    def next(self, *, everywhere: bool = False) -> str | None:
+        """Return the name to probe now, or None if there are no members.
+
+        With `everywhere`, other zones get all their turns.
+        """
         self._was_hastened = bool(self._hastened) and not self._was_hastened
         if self._was_hastened:
             name = next(iter(self._hastened))
             del self._hastened[name]
             return name
         waits: str | None = None
-        for _ in range(2):
-            while self._position < len(self._order):
-                name = self._order[self._position]
-                self._position += 1
-                if name in self._listed:
-                    if self.unverified.has_turn(name):
-                        return name
-                    waits = name
-            self._order = list(self._listed)
-            self._rng.shuffle(self._order)
-            self._position = 0
+        for due in self._all.turns():
+            name = due if everywhere or self._keeps_turn(due) else next(self._home.turns())
+            if self.unverified.has_turn(name):
+                return name
+            waits = name
         return waits
+
+    # Zones
+
+    def _place(self, name: str, zone: str) -> bool:
+        """Note a member's zone; return whether it has entered this peer's."""
+        before = self._zone_of.get(name, "")
+        if zone == before or not self._zone:
+            return False
+        if before:
+            del self._zone_of[name]
+            self._home.remove(name)
+            self._sizes[before] -= 1
+            if not self._sizes[before]:
+                del self._sizes[before]
+                self._earned.pop(before, None)
+        if zone:
+            self._zone_of[name] = zone
+            self._sizes[zone] += 1
+        return zone == self._zone
+
+    def _share(self, name: str) -> float:
+        """Return the share of its turns that a member keeps; 1 in this peer's zone."""
+        zone = self._zone_of.get(name)
+        if zone is None or zone == self._zone:
+            return 1.0
+        return max(_LEAST_SHARE, 1 / min(self._sizes[zone], self._sizes[self._zone] + 1))
+
+    def _keeps_turn(self, name: str) -> bool:
+        """Whether to probe a member whose turn has come, and not the next one at home."""
+        zone = self._zone_of.get(name)
+        if zone is None:
+            return True
+        if zone == self._zone:
+            return False  # the order at home has all turns of the zone, so that they stay even
+        # A zone's first turn counts, so that its round trip is known soon. The next one is random,
+        # or peers that start together would probe abroad together.
+        share = self._share(name)
+        earned = self._earned.get(zone)
+        earned = 1 + self._rng.random() if earned is None else earned + share
+        self._earned[zone] = earned % 1
+        return earned >= 1
+
+
+def probing_zone(row: Member) -> str:
+    """Return a member's zone; none if it probes all members alike, as peers before 0.9.0 do."""
+    return row.zone if row.zone and row.capabilities & 32 else ""

@@ -23,7 +23,8 @@ If a relay turns out to be gone itself, the prober asks another one.
 
 Silence can also be the prober's own fault: see `LocalHealth` and `Isolation`.
 A probe out of turn never counts against the prober.
-It counts against its target only if the target's host has answered, or if many members are missing.
+It counts against its target only if the target's host has answered, if many members are missing, or
+if the target's zone has a suspect, and is silent as a whole.
 """
 
 from collections.abc import Iterator
@@ -110,6 +111,8 @@ class ActiveProbe:
     """Whether it is the period's regular probe; only these count for this peer's own health."""
     drawn: bool
     """Whether its target was chosen at random, so that the result is a sample of the mesh."""
+    in_suspect_zone: bool = False
+    """Whether its target was chosen because another member of its zone is suspect."""
     timers: list[Timer] = field(default_factory=list)
     relays: dict[str, Address] = field(default_factory=dict)
     """The relays that were asked, except those whose hosts report that they are gone."""
@@ -213,10 +216,16 @@ class ProbeResults(Component):
             self._accuse(probe, row, now)
         else:
             self._sample_mesh(probe, False, now)
-            if self._answers.is_loss and probe.nacks:
+            if probe.nacks and (self._answers.is_loss or self._zone_is_silent(probe, row)):
                 # With so many losses, do not wait for each member's turn. A relay's nack confirms
                 # the silence.
                 self._accuse(probe, row, now)
+
+    def _zone_is_silent(self, probe: ActiveProbe, row: Member) -> bool:
+        # On a link that only loses packets, each wrong suspicion must not lead to several more.
+        return probe.in_suspect_zone and not any(
+            each.zone == row.zone and each.heard >= probe.began_at for each in self._table
+        )
 
     def _mark_verified(self, row: Member) -> None:
         if row.hearsay:
@@ -244,6 +253,9 @@ class ProbeResults(Component):
         # Like memberlist: with relays, only missing nacks count against ourselves.
         asked = len(probe.relays) if self._config.nacks else 0
         missing = asked - len(probe.nacks)
+        if any(self._is_at_home(name) for name in probe.nacks):
+            # This peer works, so silent relays elsewhere are a fault between the zones.
+            missing = sum(self._is_at_home(name) for name in probe.relays.keys() - probe.nacks)
         self._health.note(missing if asked else 1)
         # A working relay always answers, so several silent relays mean that this peer cannot
         # receive. Without this check, a peer behind a slow link would accuse several members before
@@ -252,6 +264,10 @@ class ProbeResults(Component):
         self._update_isolation(probe, False, now, silence=silence)
         self._urgent.draw()
         self._urgent.start(now)
+
+    def _is_at_home(self, name: str) -> bool:
+        row = self._table.get(name)
+        return row is not None and bool(row.zone) and row.zone == self._me.zone
 
     def _sample_mesh(self, probe: ActiveProbe, answered: bool, now: float) -> None:
         """Record a sample of the mesh, which says nothing about this peer's own health."""

@@ -9,6 +9,11 @@ Each period has one probe, in up to three steps:
 2. After the timeout it asks k relays to ping the target, and opens a stream to it.
 3. At the end of the period it evaluates the result (_probe_results.py).
 
+On a long path each step gets the time of its round trips (_round_trips.py), and the probe may last
+beyond its period.
+Most probes stay in the zone (_probe_order.py), but not while members are missing: then probes must
+be a fair sample of the mesh.
+
 A relay that gets no answer sends a nack after 80 % of its time.
 If relays stay silent too, the prober concludes that it is slow itself, and becomes more patient.
 
@@ -25,6 +30,7 @@ A process that was suspended drops its probes, because it may have missed the an
 from collections.abc import Iterable, Iterator
 from functools import partial
 from heapq import nlargest
+from itertools import zip_longest
 
 from gossamer.gossip.context import Component, Context, ProbeExchange, ProbeResult, SequenceNumbers
 from gossamer.gossip.dissemination import Broadcaster
@@ -57,10 +63,15 @@ class RelayPicker(Component):
     Members that were heard within the last few periods come first, so that a peer that has lost
     most of the mesh does not ask dead ones.
     Random members follow, because a peer of a large, quiet mesh hears from few others.
+
+    A target in this peer's zone gets relays of that zone.
+    For a target in another zone, relays of this zone, of a third one and of the target's take
+    turns: the first shows that this peer works, and the others go around a broken link.
     """
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, probe_order: ProbeOrder) -> None:
         super().__init__(context)
+        self._probe_order = probe_order
         self._lately = _LATELY * context.config.probe_interval
         # The last relay that reached each member: it may be one of the few that can.
         self._proven = BoundedMap[str, str](_LIMIT)
@@ -82,9 +93,25 @@ class RelayPicker(Component):
         heard = [name for name in ring if name != self._me.name and rows[name].heard > since]
         drawn = nlargest(_DRAWN, heard, key=lambda name: rows[name].heard)
         drawn += rng.sample(ring, min(_DRAWN, len(ring)))
+        if self._me.zone:
+            drawn = self._by_zones(drawn + self._probe_order.draw_at_home(_DRAWN), target)
         proven = self._proven.get(target.name)
         names = dict.fromkeys(drawn if proven is None else [proven, *drawn])
         return (name for name in names if self._can_relay(name, target))
+
+    def _by_zones(self, names: list[str], target: Member) -> list[str]:
+        home: list[str] = []
+        third: list[str] = []
+        theirs: list[str] = []
+        groups = {target.zone: theirs, self._me.zone: home}
+        for name in dict.fromkeys(names):
+            if self._can_relay(name, target):
+                groups.get(self._table.rows[name].zone, third).append(name)
+        if target.zone == self._me.zone:
+            return home + third
+        # A single relay must be able to go around.
+        kinds = (home, third, theirs) if self._config.indirect_probes > 1 else (third, home, theirs)
+        return [name for turn in zip_longest(*kinds) for name in turn if name is not None]
 
     def _can_relay(self, name: str, target: Member) -> bool:
         row = self._table.get(name)
@@ -103,6 +130,10 @@ _LOOK_UPS = 10
 # One of this many probes asks for the target's clock; every probe does until the mesh's time is
 # known.
 _CLOCK_PERIODS = 8
+# From this share of suspects on, all zones are probed alike.
+_MANY_SUSPECTS = 0.01
+# Unanswered pings that are remembered, to measure a round trip that is longer than a probe.
+_OVERDUE_LIMIT = 16
 
 
 class Prober(Component):
@@ -131,13 +162,16 @@ class Prober(Component):
         self._membership = membership
         self._unreached = membership.unreached
         self._probe_order = probe_order
-        self._relay_picker = RelayPicker(context)
+        self._relay_picker = RelayPicker(context, probe_order)
         self._deaths = RecentDeaths(context)
         self._urgent = UrgentProbes(
             context, membership.suspicions, self._deaths, probe_order, self._probe_urgent
         )
         self._verdicts = ProbeResults(context, membership, paths, self._deaths, self._urgent)
-        self._round_trips = Histogram(ROUND_TRIP_BOUNDS)
+        self._round_trips = membership.round_trips
+        self._histogram = Histogram(ROUND_TRIP_BOUNDS)
+        # The target and the time of each, by sequence number.
+        self._overdue = BoundedMap[int, tuple[str, float]](_OVERDUE_LIMIT)
         self.probe: ActiveProbe | None = None
         """The regular probe of this period."""
         # All open probes, by sequence number.
@@ -160,6 +194,7 @@ class Prober(Component):
         self._counters.add("probes_abandoned", self.probe is not None)
         for probe in list(self._under_way.values()):
             self._end(probe)
+        self._overdue.clear()
         self._urgent.clear()
         self._paths.abandon()
         self._isolation.forget()
@@ -168,7 +203,7 @@ class Prober(Component):
 
     def metrics(self) -> Iterator[Metric]:
         """Return the distribution of round-trip times."""
-        return measured((ROUND_TRIPS,), {ROUND_TRIPS.key: self._round_trips.distribution})
+        return measured((ROUND_TRIPS,), {ROUND_TRIPS.key: self._histogram.distribution})
 
     @property
     def under_way(self) -> Iterable[ActiveProbe]:
@@ -177,10 +212,19 @@ class Prober(Component):
 
     # Answers
 
-    def on_clock(self, ack: Ack, source: str, now: float) -> None:
-        """Note the target's clock, if its answer contains it."""
+    def measure(self, ack: Ack, source: str, now: float) -> None:
+        """Note the round trip of any ack that answers a probe, however late, and its clock."""
         probe = self._asked(ack.sequence, source)
-        if ack.clock is not None and probe is not None and not probe.by_datagram:
+        if probe is None:
+            target, sent_at = self._overdue.pop(ack.sequence, ("", now))
+        elif probe.by_datagram:
+            return
+        else:
+            target, sent_at = probe.target, probe.began_at
+        if target == source and (row := self._table.get(source)) is not None:
+            self._histogram.observe(now - sent_at)
+            self._round_trips.note(row, sent_at, now)
+        if ack.clock is not None and probe is not None:
             self._clock.record(source, ack.clock, (probe.began_at + now) / 2)
             self._signals.clock_heard(source, now)
 
@@ -189,11 +233,6 @@ class Prober(Component):
         probe = self._asked(sequence, source)
         if probe is not None:
             if not probe.by_datagram:
-                took = now - probe.began_at
-                self._round_trips.observe(took)
-                row = self._table.get(source)
-                if row is not None:
-                    row.rtt = took
                 self._signals.answered(source, now)
             probe.by_datagram = True
             self._succeed(probe, now)
@@ -307,7 +346,8 @@ class Prober(Component):
 
     def _period(self, now: float) -> None:
         if self.probe is not None:
-            self._conclude(self.probe, now)
+            probe, self.probe = self.probe, None
+            self._conclude(probe, now)
         # After the verdict, so that the new health score already applies to this period.
         interval = self._health.scale(self._config.probe_interval)
         self._arm(now + interval)
@@ -317,17 +357,21 @@ class Prober(Component):
         if self._me.aside:
             return  # no member answers a peer that has lost its name
         self._paths.period(now)
-        name = self._probe_order.next()
+        suspects = len(self._membership.suspicions) / self._table.living
+        everywhere = self._answers.share < 1 or suspects >= _MANY_SUSPECTS
+        name = self._probe_order.next(everywhere=everywhere)
         for _ in range(len(self._table.foreign)):
             if name not in self._table.foreign:
                 break
-            name = self._probe_order.next()
+            name = self._probe_order.next(everywhere=everywhere)
         if name is not None:
             self.probe = self._start_probe(name, now, in_turn=True, drawn=True)
 
     def _probe_urgent(self, wanted: UrgentProbe, now: float) -> None:
-        if all(probe.target != wanted.name for probe in self._under_way.values()):
-            self._start_probe(wanted.name, now, in_turn=False, drawn=wanted.drawn)
+        probe = next((each for each in self.under_way if each.target == wanted.name), None)
+        probe = probe or self._start_probe(wanted.name, now, in_turn=False, drawn=wanted.drawn)
+        if probe is not None and wanted.in_suspect_zone:
+            probe.in_suspect_zone = True
 
     def _start_probe(
         self, name: str, now: float, *, in_turn: bool, drawn: bool
@@ -339,6 +383,10 @@ class Prober(Component):
         # missing.
         scale = self._health.scale if in_turn else float
         interval = scale(self._config.probe_interval)
+        timeout = min(scale(self._config.probe_timeout), interval)
+        if patience := self._round_trips.patience(row):
+            timeout = max(timeout, patience)
+            interval = max(interval, timeout + 2 * patience)  # a stream needs two round trips
         probe = ActiveProbe(
             self._sequence.next(), row.name, row.epoch, row.address, now, now + interval,
             in_turn=in_turn, drawn=drawn,
@@ -347,7 +395,6 @@ class Prober(Component):
         self._pending_acks.open(probe.sequence, self)
         if not in_turn:
             probe.timers.append(self._timers.at(probe.ends_at, partial(self._conclude, probe)))
-        timeout = min(scale(self._config.probe_timeout), interval)
         probe.timers.append(self._timers.at(now + timeout, partial(self._ask_others, probe)))
         self._periods += 1
         asks = self._periods % _CLOCK_PERIODS == 0 or not self._clock.is_sure
@@ -357,7 +404,7 @@ class Prober(Component):
 
     def _ask_others(self, probe: ActiveProbe, now: float) -> None:
         """Ask relays, and try a stream, because the target has not answered in time."""
-        if probe.in_turn or self._answers.is_loss:
+        if probe.in_turn or probe.in_suspect_zone or self._answers.is_loss:
             self._ask_relays(probe, now)
         self._ask_by_stream(probe, now)
 
@@ -368,14 +415,22 @@ class Prober(Component):
             return
         if probe.candidates is None:
             probe.candidates = self._relay_picker.candidates(row, now)
-        budget = max(0, int((probe.ends_at - now) * 1000))
-        message = PingReq(probe.sequence, row.name, row.epoch, row.address, budget)
         while len(probe.relays) < self._config.indirect_probes:
             name = next(probe.candidates, None)
             if name is None:
                 return
             relay = self._table.rows[name]
             probe.relays[name] = relay.address
+            budget = probe.ends_at - now
+            if way := self._round_trips.patience(relay):
+                # The relay's own way to the target is unknown; it is about the longer of ours.
+                onward = max(way, self._round_trips.patience(row))
+                probe.ends_at = max(probe.ends_at, now + way + onward)
+                # Its nack must be back in time.
+                left = probe.ends_at - now
+                budget = min(left, (left - way) / self._config.nack_share)
+            milliseconds = max(0, int(budget * 1000))
+            message = PingReq(probe.sequence, row.name, row.epoch, row.address, milliseconds)
             self._broadcaster.send(relay.address, relay.epoch, [message])
 
     def _ask_by_stream(self, probe: ActiveProbe, now: float) -> None:
@@ -404,8 +459,13 @@ class Prober(Component):
         if not probe.in_turn:
             self._end(probe)
         self._verdicts.answered(probe, now)
+        if probe.in_turn and probe is not self.probe:
+            self._conclude(probe, now)  # its period is over
 
     def _conclude(self, probe: ActiveProbe, now: float) -> None:
+        if now < probe.ends_at and not probe.answered:
+            probe.timers.append(self._timers.at(probe.ends_at, partial(self._conclude, probe)))
+            return
         self._end(probe)
         self._verdicts.conclude(probe, now)
 
@@ -414,5 +474,7 @@ class Prober(Component):
             timer.cancel()
         self._pending_acks.close(probe.sequence, self)
         self._under_way.pop(probe.sequence, None)
+        if not probe.by_datagram:
+            self._overdue.keep(probe.sequence, (probe.target, probe.began_at))
         if self.probe is probe:
             self.probe = None

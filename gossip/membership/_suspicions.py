@@ -23,7 +23,7 @@ from math import log, log10
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import MEMBERSHIP, Broadcaster
 from gossamer.gossip.state import Member, MemberSuspected, MemberUpdate, Status
-from gossamer.gossip.util import Timer
+from gossamer.gossip.util import Signal, Timer
 
 from ._overload import OverloadGrace
 from ._probe_order import ProbeOrder
@@ -185,6 +185,8 @@ class Suspicions(Component):
         self._time_is_over = time_is_over
         self._patience = OverloadGrace(context)
         self._under_way: dict[str, tuple[Suspicion, Timer]] = {}
+        self.begun: Signal[[Member, str, float]] = Signal()
+        """A member became suspect; the name is its accuser's."""
 
     def __len__(self) -> int:
         return len(self._under_way)
@@ -223,7 +225,7 @@ class Suspicions(Component):
         self._arm(row.name, suspicion, now)
         self._counters.add("suspicions_begun")
         self._events.append(MemberSuspected(row, accuser))
-        self._signals.suspected(now)
+        self.begun(row, accuser, now)
         # A few random peers probe the suspect next, instead of when its turn comes. So the
         # suspicion is confirmed or refuted within one period, without additional probes.
         if not config.witnesses or accuser == self._me.name:

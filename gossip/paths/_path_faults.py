@@ -9,7 +9,8 @@ Regular probes cover small datagrams only. A path is tested (_path_test.py) when
 - three probes in a row reached living members, but not by datagram,
 - an exchange with the member failed,
 - the member asks for a test, or
-- it has not been tested for long. A test by either side counts for both.
+- it has not been tested for long. A test by either side counts for both. Like probes, most of
+  these tests stay in the zone.
 
 For a reported member, the peer keeps asking for what did not pass.
 The first answer ends the report.
@@ -106,10 +107,13 @@ class PathFaults(Component):
         sequence: SequenceNumbers,
         *,
         probe_soon: Callable[[str], None],
+        stand_ins: Callable[[str, int], list[str]],
     ) -> None:
+        """`stand_ins` returns members of this peer's zone, if they take another one's turn."""
         super().__init__(context)
         self._broadcaster = broadcaster
         self._probe_soon = probe_soon
+        self._stand_ins = stand_ins
         self._probes = PathProbes(context, broadcaster, sequence, self._answered)
         self.faults: dict[str, Fault] = {}
         """The reported faults, by member."""
@@ -234,20 +238,28 @@ class PathFaults(Component):
                 self._start_test(self._table.rows[name], now)
                 return
         waited = self._period - self._last_begun
-        row = self._least_tested() if waited >= _HASTE else None
+        if waited < _HASTE:
+            return
+        ring = self._table.ring
+        row = self._least_tested(ring if len(ring) <= _DRAWN else self._rng.sample(ring, _DRAWN))
         if row is None:
             return
         is_urgent = row.tested < self._changed_at
         if waited < (_HASTE if is_urgent else _SPACING):
             return
-        if is_urgent or now - row.tested >= _REST * self._config.probe_interval:
-            self._last_begun = self._period
-            self._start_test(row, now)
+        rest = _REST * self._config.probe_interval
+        if not is_urgent and now - row.tested < rest:
+            return
+        self._last_begun = self._period
+        if not is_urgent and (at_home := self._stand_ins(row.name, _DRAWN)):
+            row = self._least_tested(at_home)
+            if row is None or now - row.tested < rest:
+                return
+        self._start_test(row, now)
 
-    def _least_tested(self) -> Member | None:
-        """Return the least recently tested of a few random members."""
-        ring, rows = self._table.ring, self._table.rows
-        drawn = ring if len(ring) <= _DRAWN else self._rng.sample(ring, _DRAWN)
+    def _least_tested(self, drawn: list[str]) -> Member | None:
+        """Return the least recently tested of a few members."""
+        rows = self._table.rows
         found = (rows[name] for name in drawn if self._can_test(name))
         return min(found, key=lambda row: row.tested, default=None)
 

@@ -3,7 +3,7 @@
     python benchmarks/between_zones.py [--against DIR] [--peers 150] [--zones 3] [--loss 0.01]
 
 The zones are 80, 110 and 150 ms apart, each way. Bytes include the headers of IP and UDP or TCP.
-The bytes of a change are those of a period with changes, less those of an idle one.
+The bytes of a change are those of a period with changes, less those of the same period without.
 All figures are virtual, so the load of the machine does not change them.
 """
 
@@ -54,8 +54,8 @@ class Meter(Rule):
             self.bytes += size + (28 if udp else 40 * (-(-size // 1460) or 1))
 
 
-def measure(given: argparse.Namespace) -> dict[str, float]:
-    """Return the figures of the code that this process has imported."""
+def settled(given: argparse.Namespace) -> tuple[Mesh, Meter]:
+    """Return a mesh that has run for a while, and a meter that begins now."""
     names = [f"zone{number}" for number in range(given.zones)]
     zones = {host_address(each)[0]: names[each % given.zones] for each in range(given.peers)}
     delays = cycle(DELAYS)
@@ -64,16 +64,24 @@ def measure(given: argparse.Namespace) -> dict[str, float]:
     }
     latency = ZoneLatency(zones, paths, UniformLatency(0.000_25, 0.000_75))
     mesh = Mesh(given.seed, latency=latency, trace=False, keep_history=False)
-    peers = mesh.settle(given.peers, zone_of=lambda number: names[number % given.zones])
+    mesh.settle(given.peers, zone_of=lambda number: names[number % given.zones])
     meter = Meter(zones)
     mesh.fabric.add(Loss(given.loss))
     mesh.fabric.add(meter)
     # The first tests of paths are no part of an idle second.
     mesh.run_for(given.seconds)
-
     meter.bytes = 0
+    return mesh, meter
+
+
+def measure(given: argparse.Namespace) -> dict[str, float]:
+    """Return the figures of the code that this process has imported."""
+    mesh, meter = settled(given)
     mesh.run_for(given.seconds + AFTERMATH)
-    idle, meter.bytes = meter.bytes, 0
+    idle = meter.bytes
+
+    mesh, meter = settled(given)
+    peers, zones = list(mesh), meter.zones
 
     # By key: the zone and the time of each arrival, beginning with the owner.
     arrivals: dict[str, list[tuple[str, float]]] = {}

@@ -215,7 +215,7 @@ class Context:
         clock: MeshClock,
         counters: Counters,
     ) -> Self:
-        table = MemberTable(me.name, me.families)
+        table = MemberTable(me.name, me.families, me.zone)
         events: list[Event] = []
         refusals = RefusalCounts(counters, events)
         health = LocalHealth(config.awareness_limit)

@@ -43,6 +43,8 @@ class Rumor:
     sends: int = 0
     rounds: int = 0
     """How many rounds chose their members for this rumor."""
+    at_gateway: bool = False
+    """Whether it begins to spread in this zone at this peer."""
 
 
 class RumorQueue:

@@ -13,10 +13,16 @@ So the peer sends the whole burst to a few random members instead, in full datag
 Each update is sent a limited number of times (_rumors.py).
 The remaining sends happen in rounds, every `gossip_interval`, and in the free space of pings and
 acks.
+
+In a mesh with zones, all of this stays inside the zone for the changes of records, and gateways
+carry them to the other zones (_gateways.py).
+This needs `Capability.ZONE_TREE` at all members, and `MemberFlags.PATH_FAULT` at none.
+Updates about members ignore zones: they are rare, and a refutation must take every path.
 """
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
 from math import gcd, inf
 from zlib import crc32
 
@@ -26,16 +32,19 @@ from gossamer.gossip.messages import (
     LaterUpdate,
     Message,
     Ping,
+    ReceiptRequest,
     encode_body,
     messages_size,
     update_cost,
 )
-from gossamer.gossip.state import Address
+from gossamer.gossip.state import Address, Member, MemberFlags, read_tail
 from gossamer.gossip.util import PACKET_LEAST, BoundedMap, Metric, measured
 
+from ._gateways import Gateways
 from ._rumors import (
     CLASSES,
     MEMBERSHIP,
+    REGISTRY,
     RUMORS,
     UNKNOWN,
     Lane,
@@ -74,6 +83,21 @@ def children(
     position = place * pow(step, -1, n) % n
     first = arity * position + 1
     return [ring[(start + child * step) % n] for child in range(first, min(first + arity, n))]
+
+
+def children_in_zone(
+    near: Sequence[str], own_name: str, payload: bytes, arity: int, *, gateway: bool
+) -> list[str]:
+    """Return the members of its zone, `near`, to which `own_name` sends a change.
+
+    A change can enter a zone at any member, so this tree has no root: each gateway takes its place.
+    """
+    n = len(near)
+    start, step = crc32(payload, n), _step(payload, n)
+    position = (bisect_left(near, own_name) - start) * pow(step, -1, n) % n
+    first = arity * (position + 1)
+    positions = [*range(arity if gateway else 0), *range(first, first + arity)]
+    return [near[(start + each * step) % n] for each in positions if each < n and each != position]
 
 
 def _step(payload: bytes, n: int) -> int:
@@ -126,6 +150,11 @@ class Broadcaster(Component):
         self._lanes = tuple(Lane(kind, limit) for kind in CLASSES)
         self._lane = {lane.kind: lane for lane in self._lanes}
         self._membership = self._lane[MEMBERSHIP]
+        self._registry = self._lane[REGISTRY]
+        # The lanes whose rumors ignore zones.
+        self._far_lanes = tuple(lane for lane in self._lanes if lane is not self._registry)
+        self._zones = context.table.zones
+        self._gateways = Gateways(context, self.send, self._split)
         # Accusations from a burst. They only get the space that the classes leave.
         self.accusations = RumorQueue(limit)
         # Set while a newcomer merges the state of the mesh, which all others have already.
@@ -144,6 +173,17 @@ class Broadcaster(Component):
         # The epoch, and the space for updates in a datagram without messages.
         self._space_for: tuple[int, int] = (-1, 0)
         self._round_waits = False
+
+    @property
+    def by_zones(self) -> bool:
+        """Whether the changes of records stay in their zone, except at its gateways."""
+        return (
+            self._zones.have_tree
+            and self._config.eager
+            # Without a common version of IP, this peer may reach no gateway of a zone.
+            and not self._table.foreign
+            and MemberFlags.PATH_FAULT not in read_tail(self._me.tail).marks
+        )
 
     @property
     def has_storm(self) -> bool:
@@ -169,7 +209,7 @@ class Broadcaster(Component):
         """Return the number of waiting rumors by class, and of dropped ones."""
         waiting = {f"rumors_{lane.kind.name}": len(lane.queue) for lane in self._lanes}
         waiting[f"rumors_{MEMBERSHIP.name}"] += len(self.accusations)
-        dropped = sum(queue.dropped for queue in self._queues())
+        dropped = sum(queue.dropped for queue in self._queues()) + self._gateways.dropped
         return measured(RUMORS, {**waiting, "rumors_dropped": dropped})
 
     def broadcast(
@@ -211,6 +251,8 @@ class Broadcaster(Component):
         lane.queue.add(rumor)
         if not self._config.eager:
             return
+        if kind is REGISTRY and self.by_zones:
+            rumor.at_gateway = self._gateways.take(rumor)
         if kind is UNKNOWN and key not in self._fresh:
             if self._fresh_unknown >= _FRESH_UNKNOWN:
                 return
@@ -236,22 +278,31 @@ class Broadcaster(Component):
         fresh = list(self._fresh.values())
         self._fresh.clear()
         self._fresh_unknown = 0
+        if self.by_zones:
+            self._flush([each for each in fresh if each[0] is not self._registry], in_zone=False)
+            self._flush([each for each in fresh if each[0] is self._registry], in_zone=True)
+        else:
+            self._flush(fresh, in_zone=False)
+        self._gateways.flush(now)
+
+    def _flush(self, fresh: list[tuple[Lane, Rumor]], *, in_zone: bool) -> None:
         if not fresh:
-            return  # all of them have become accusations, which can wait
+            return
         pouring = self._pause >= _LONGEST_PAUSE * self._config.gather
         if len(fresh) >= (_POURING if pouring else _BURST) or self.has_storm:
-            self._flush_together(fresh)
+            self._flush_together(fresh, self._zones.near if in_zone else self._table.ring)
         else:
-            self._flush_apart(fresh)
+            self._flush_apart(fresh, self._targets_in_zone if in_zone else self._targets)
 
-    def _flush_apart(self, fresh: list[tuple[Lane, Rumor]]) -> None:
+    def _flush_apart(
+        self, fresh: list[tuple[Lane, Rumor]], targets: Callable[[Rumor], list[str]]
+    ) -> None:
         """Send each rumor to its children in its tree."""
         self._adapt()
         storm = self.has_storm
         by_target: dict[str, list[bytes]] = {}
         for lane, rumor in fresh:
-            targets = self._targets(rumor)
-            for name in targets:
+            for name in targets(rumor):
                 by_target.setdefault(name, []).append(rumor.payload)
             limit = lane.limit_in_storm if storm else lane.limit
             # Peers at the edge of the tree have no children, but need no more rounds than others.
@@ -259,11 +310,11 @@ class Broadcaster(Component):
         for name, payloads in by_target.items():
             self._send_all([name], payloads)
 
-    def _flush_together(self, fresh: list[tuple[Lane, Rumor]]) -> None:
-        """Send a burst to a few random members."""
+    def _flush_together(self, fresh: list[tuple[Lane, Rumor]], ring: list[str]) -> None:
+        """Send a burst to a few random members of `ring`."""
         self._adapt()
         storm = self.has_storm
-        names = self._at_random()
+        names = self._at_random(ring)
         if self._lane[UNKNOWN].queue:
             # The flush has a limit, so the updates that this version understands come first.
             fresh = sorted(fresh, key=lambda each: each[0].kind is UNKNOWN)
@@ -306,7 +357,15 @@ class Broadcaster(Component):
         # address would make this peer send many times its size to a third party. Without an epoch,
         # the receiver would ignore them anyway.
         if to_epoch and self._table.lives_at(address):
-            updates += self._piggyback(space)
+            lanes = self._lanes
+            # The request for a write ack brings the change along, or it would have to be repeated.
+            if (
+                self.by_zones
+                and self._zones.is_far(address)
+                and not any(isinstance(message, ReceiptRequest) for message in messages)
+            ):
+                lanes = self._far_lanes
+            updates += self._piggyback(lanes, space)
         self._outbox.send(address, to_epoch, messages, updates)
 
     def send_alone(
@@ -333,9 +392,14 @@ class Broadcaster(Component):
         targets = children(ring, own, rumor.origin, rumor.payload, arity)
         return [name for name in targets if name != rumor.received_from]
 
-    def _at_random(self) -> list[str]:
+    def _targets_in_zone(self, rumor: Rumor) -> list[str]:
+        near, arity = self._zones.near, self._config.tree_arity
+        own = self._me.name
+        targets = children_in_zone(near, own, rumor.payload, arity, gateway=rumor.at_gateway)
+        return [name for name in targets if name != rumor.received_from]
+
+    def _at_random(self, ring: list[str]) -> list[str]:
         """Return the few random members that get a burst directly."""
-        ring = self._table.ring
         wanted = self._config.tree_arity + 1 if len(ring) <= _SMALL_MESH else _LARGE_FANOUT
         chosen = self._rng.sample(ring, min(wanted + 1, len(ring)))
         return [name for name in chosen if name != self._me.name][:wanted]
@@ -357,11 +421,13 @@ class Broadcaster(Component):
         space = self._space_for[1]
         return space - messages_size(messages) + 1 if messages else space
 
-    def _piggyback(self, space: int, *, accusations: bool = True) -> list[bytes]:
+    def _piggyback(
+        self, lanes: tuple[Lane, ...], space: int, *, accusations: bool = True
+    ) -> list[bytes]:
         """Take rumors for `space` bytes; accusations only get the space that the classes leave."""
         self._adapt()
         storm = self.has_storm
-        taken = share_space(self._lanes, space, _OVERHEAD, storm=storm)
+        taken = share_space(lanes, space, _OVERHEAD, storm=storm)
         if accusations and self.accusations:
             space -= sum(map(len, taken)) + _OVERHEAD * len(taken)
             lane = self._membership
@@ -372,19 +438,24 @@ class Broadcaster(Component):
     def _send_all(self, names: list[str], payloads: list[bytes]) -> None:
         """Send the same updates to several members, in as few datagrams as possible."""
         members = [self._table.rows[name] for name in names]
-        space = full = self._free_space([]) - self._excess(*(member.address for member in members))
-        batches: list[list[bytes]] = [[]]
+        for batch in islice(self._split(payloads, [], members), _FLUSH_DATAGRAMS):
+            self._outbox.send_to_all(members, batch)
+
+    def _split(
+        self, payloads: list[bytes], messages: list[Message], members: list[Member]
+    ) -> Iterator[list[bytes]]:
+        """Divide updates into those of single datagrams, each with these messages."""
+        excess = self._excess(*(member.address for member in members))
+        space = full = self._free_space(messages) - excess
+        batch: list[bytes] = []
         for payload in payloads:
             cost = update_cost(payload)
-            if cost > space and batches[-1]:
-                if len(batches) == _FLUSH_DATAGRAMS:
-                    break
-                batches.append([])
-                space = full
-            batches[-1].append(payload)
+            if cost > space and batch:
+                yield batch
+                batch, space = [], full
+            batch.append(payload)
             space -= cost
-        for batch in batches:
-            self._outbox.send_to_all(members, batch)
+        yield batch
 
     def _schedule_round(self, now: float) -> None:
         if not self._round_waits and self._config.rounds:
@@ -400,27 +471,39 @@ class Broadcaster(Component):
             for queue in self._queues():
                 queue.clear()
             return
-        waiting = [rumor for queue in self._queues() if (rumor := queue.first) is not None]
-        if not waiting:
-            return
-        newest = min(waiting, key=lambda rumor: rumor.sends)
-        for number, name in enumerate(self._partners(newest)):
-            member = self._table.rows[name]
-            space = self._free_space([]) - self._excess(member.address)
-            updates = self._piggyback(space, accusations=number == 0)
-            if updates:
-                self._outbox.send(member.address, member.epoch, [], updates)
+        if self.by_zones:
+            self._send_round(self._far_lanes, self._table.ring, accusations=True)
+            if len(self._zones.near) > 1:
+                self._send_round((self._registry,), self._zones.near, accusations=False)
+            else:
+                self._registry.queue.clear()
+        else:
+            self._send_round(self._lanes, self._table.ring, accusations=True)
         if self._waiting:
             self._round_waits = True
             self._timers.at(now + self._config.gossip_interval, self._round)
 
-    def _partners(self, rumor: Rumor) -> list[str]:
+    def _send_round(self, lanes: tuple[Lane, ...], ring: list[str], *, accusations: bool) -> None:
+        """Send the rumors of some lanes to a few members of `ring`."""
+        queues = [lane.queue for lane in lanes] + ([self.accusations] if accusations else [])
+        waiting = [rumor for queue in queues if (rumor := queue.first) is not None]
+        if not waiting:
+            return
+        newest = min(waiting, key=lambda rumor: rumor.sends)
+        for number, name in enumerate(self._partners(newest, ring)):
+            member = self._table.rows[name]
+            space = self._free_space([]) - self._excess(member.address)
+            updates = self._piggyback(lanes, space, accusations=accusations and number == 0)
+            if updates:
+                self._outbox.send(member.address, member.epoch, [], updates)
+
+    def _partners(self, rumor: Rumor, ring: list[str]) -> list[str]:
         """Return the members to which a round sends.
 
         For the same rumor, all peers choose members at the same distances in the ring.
         So each member gets it from equally many others; random choices would leave some out.
         """
-        ring, nodes = self._table.ring, self._config.gossip_nodes
+        nodes = self._config.gossip_nodes
         n, place = len(ring), bisect_left(ring, self._me.name)
         most = n - 1  # distances
         step = _step(rumor.payload, most) if most > 1 else 1

@@ -47,6 +47,8 @@ class Capability(IntFlag):
     """The peer shows instances that exceed the limits of the first families of records."""
     COMPARE_AND_SET = 16
     """The peer knows the frames of questions, and decides about conditional writes of keys."""
+    ZONE_TREE = 32
+    """The peer can spread the changes of records by zones, and be a gateway of its zone."""
 
 
 class MemberFlags(IntFlag):
@@ -59,12 +61,15 @@ class MemberFlags(IntFlag):
     """The member reports that no peer can reach it at its address."""
     OVERLOADED = 4
     """The member reports that it is too busy to answer in time."""
+    PATH_FAULT = 8
+    """The member reports that datagrams do not pass between it and another living member, so that
+    spreading by zones may miss members."""
 
 
 OWN_CAPABILITIES = ~Capability(0)
 # Unknown bits of other peers are cleared, because Python caches every combination of flags.
 _KNOWN = int(OWN_CAPABILITIES)
-_KNOWN_MARKS = int(MemberFlags.VOUCHED | MemberFlags.UNREACHED | MemberFlags.OVERLOADED)
+_KNOWN_MARKS = int(~MemberFlags(0))
 
 
 class MemberExtensions(NamedTuple):

@@ -7,6 +7,7 @@ from hashlib import blake2b
 
 from ._address import Address, family_of
 from ._member import Member, MemberUpdate, Status, decode_member_update
+from ._zones import Zones
 
 
 @lru_cache(maxsize=4096)
@@ -23,10 +24,13 @@ def fingerprint(name: str, epoch: int, incarnation: int, nonce: int) -> int:
 class MemberTable:
     """All members except this peer itself, with ordered views that each change updates."""
 
-    def __init__(self, own_name: str, families: frozenset[int] = frozenset({4, 6})) -> None:
+    def __init__(
+        self, own_name: str, families: frozenset[int] = frozenset({4, 6}), own_zone: str = ""
+    ) -> None:
         self.rows: dict[str, Member] = {}
         # Names of all living members and this peer, sorted: the order of the dissemination trees.
         self.ring = [own_name]
+        self.zones = Zones(own_name, own_zone)
         # XOR of the fingerprints of all living members; equal at all peers that know the same ones.
         self.digest = 0
         # Names of dead and of departed members, each in the order in which this peer learned of it.
@@ -91,7 +95,11 @@ class MemberTable:
             # Almost all updates: the member stays alive, and only its fingerprint changes.
             if row.status is not Status.ALIVE or row.epoch != update.epoch:
                 row.since = now
-            row.zone, row.nonce, row.tail = update.zone, update.nonce, update.tail
+            if row.zone != update.zone or row.tail != update.tail:
+                self.zones.remove(row)
+                row.zone, row.tail = update.zone, update.tail
+                self.zones.add(row)
+            row.nonce = update.nonce
             row.epoch, row.incarnation, row.status = update.epoch, update.incarnation, update.status
             mark = fingerprint(row.name, row.epoch, row.incarnation, row.nonce)
             self.digest ^= row.fingerprint ^ mark
@@ -120,6 +128,7 @@ class MemberTable:
             )  # fmt: skip
             self.digest ^= row.fingerprint
             self.ring.append(row.name)
+            self.zones.add(row)
             self._residents[row.address] = self._residents.get(row.address, 0) + 1
         self.ring.sort()
 
@@ -149,6 +158,7 @@ class MemberTable:
             position = bisect_left(self.ring, row.name)
             if position == len(self.ring) or self.ring[position] != row.name:
                 insort(self.ring, row.name)
+            self.zones.add(row)
             row.fingerprint = fingerprint(row.name, row.epoch, row.incarnation, row.nonce)
             self.digest ^= row.fingerprint
             self._residents[row.address] = self._residents.get(row.address, 0) + 1
@@ -164,6 +174,7 @@ class MemberTable:
             position = bisect_left(self.ring, row.name)
             if position < len(self.ring) and self.ring[position] == row.name:
                 del self.ring[position]
+            self.zones.remove(row)
             self.digest ^= row.fingerprint
             self._residents[row.address] -= 1
             if not self._residents[row.address]:

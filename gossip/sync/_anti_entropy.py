@@ -93,6 +93,9 @@ class ContactPings(Component):
 # Digests are compared with the probed members. Under constant change they never agree, so after
 # this number of settling times without agreement, a sync is due in any case.
 _UNSETTLED = 8
+# A whole zone can lack a change, so agreement inside it proves too little. The same time without
+# agreement with another zone makes a sync due with this chance; one member syncs for its zone.
+_FAR_CHANCE = 1 / 8
 # A peer stops sending a rumor when this number of random members in a row have it. If one member
 # in a hundred lacks it, this happens in 97 of 100 cases; that member then learns of the difference
 # from its own next probe.
@@ -136,6 +139,7 @@ class AntiEntropy(Component):
         self._exchanges = exchanges
         self._contacts = contacts
         self._patient_since = now
+        self._patient_with_far_since = now
         self._next_sync_at = now
         self._fruitless = 0
         self._by_stream_from = now
@@ -203,10 +207,13 @@ class AntiEntropy(Component):
 
     def on_digest(self, row: Member, digest: bytes, now: float) -> None:
         """Compare a living member's digest with this peer's; sync if a difference lasts."""
+        far = row.zone != self._me.zone and self._broadcaster.by_zones
         if digest == self._digest.value:
             row.digest, row.agrees, row.differences = digest, True, 0
             self._counters.add("roots_equal")
             self._patient_since = now
+            if far:
+                self._patient_with_far_since = now
             # A peer without room for all records keeps another digest, which no sync can change.
             if not self._replicas.full:
                 self._fruitless = 0
@@ -228,6 +235,8 @@ class AntiEntropy(Component):
             if row.differences == _LASTING:
                 row.digest, row.agrees = digest, False
         overdue = now - self._patient_since >= _UNSETTLED * settle
+        if far and now - self._patient_with_far_since >= _UNSETTLED * settle:
+            overdue = overdue or self._rng.random() < _FAR_CHANCE
         if (
             (quiet or overdue)
             and now >= self._next_sync_at
@@ -239,6 +248,8 @@ class AntiEntropy(Component):
             self._next_sync_at = now + wait * (1 + self._rng.random())
             self._synced_at = self._digest.changed_at
             self._patient_since = now
+            if far:
+                self._patient_with_far_since = now
             self._sync_with(row, now)
 
     def by_stream(self, row: Member, now: float) -> None:

@@ -199,6 +199,10 @@ class SyncExchange(Exchange):
             # A newcomer passes nothing on, because all other members already have its news.
             self._newcomer = context.table.living < 2
             self._parts.rumors = 0 if self._newcomer else _RUMORS[purpose]
+            far = row is not None and row.zone != context.me.zone
+            if purpose == "fetch" and far and sync_context.broadcaster.by_zones:
+                # This peer is a gateway, so its zone lacks the change too.
+                self._parts.rumors = len(owners or ())
             self.state = ExchangeState.OPENED
             greeting = self._admission.greet(self, self.expected, now)
             self._put(Open(self._me.update().encode(), greeting))

@@ -65,7 +65,7 @@ class GossipConfig:
     cluster: str = "default"
     """Peers ignore datagrams of other clusters."""
     zone: str = ""
-    """A label for the place where the peer runs; the protocol only transmits it."""
+    """A label for the place where the peer runs; most gossip stays inside it."""
 
     probe_interval: float = 1.0
     """Time between two probes, and the deadline of each probe."""

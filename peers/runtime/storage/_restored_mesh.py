@@ -7,9 +7,13 @@ The core itself does not have the records from disk, so it never sends outdated 
 Records from disk end when this peer has joined and the mesh has their owner. The others stay for
 some seconds more, because their owners may be starting too, for instance after a loss of power.
 If so many are missing that this peer may be cut off, they stay as long as preserved instances do.
+
+The records of many owners end in slices, one in each turn. For the registry, this peer has joined
+only with the last slice: until then, lookups may show instances that the mesh no longer has.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from itertools import islice
 from math import ceil, inf
 from typing import TypeVar
 
@@ -55,6 +59,8 @@ class LayeredMapping(Mapping[str, V]):
 
 # In seconds after this peer has joined: how long it waits for owners that start later.
 _FOR_LATE_ONES = 30.0
+# The owners in a slice.
+_SLICE = 128
 
 
 class RestoredMesh:
@@ -87,6 +93,8 @@ class RestoredMesh:
                 if owner != gossip.name and part is not None and part.records:
                     self._parts[owner] = _restore(owner, part)
                     self._members[owner] = _as_member(owner, part.epoch, address, now)
+        self._delays_join = len(self._members) > _SLICE
+        self._next_slice = inf
 
     @property
     def kept(self) -> Mapping[str, Member]:
@@ -105,19 +113,21 @@ class RestoredMesh:
     def show(self, registry: Follower, now: float) -> None:
         """Send the records from disk to the registry that reads the mesh through this object."""
         self._registry = registry
-        registry.handle_all([_changed(part) for part in self._parts.values()], now)
+        registry.handle_all([_changed(part, {}) for part in self._parts.values()], now)
 
     # As a follower of the core, which must receive events after the registry
 
     @property
     def deadline(self) -> float:
         """When to call `tick` next."""
-        return self._ends_at if self._members else inf
+        return min(self._ends_at, self._next_slice) if self._members else inf
 
     def tick(self, now: float) -> None:
-        """Drop records that are too old."""
-        if now >= self.deadline:
-            self.drop(now)
+        """Drop a slice of the records that are too old, or whose owners the mesh has."""
+        if now >= self._ends_at:
+            self._forget(list(islice(self._members, _SLICE)), now)
+        elif now >= self._next_slice:
+            self._forget_known(now)
 
     def handle_all(self, events: Sequence[Event], now: float) -> None:
         """Drop the records of owners that the mesh has; drop all if this peer left the mesh."""
@@ -131,7 +141,17 @@ class RestoredMesh:
             self._unmet = {name: at for name, at in self._unmet.items() if name not in known}
             wait = self._config.preserve_for if self._may_be_cut_off() else 0.0
             self._ends_at = min(self._ends_at, now + max(wait, _FOR_LATE_ONES))
-            self._forget([name for name in self._members if name in known], now)
+            if self._next_slice == inf:
+                self._forget_known(now)
+
+    def _forget_known(self, now: float) -> None:
+        known = self._gossip.members
+        owners = list(islice((name for name in self._members if name in known), _SLICE + 1))
+        self._next_slice = now if len(owners) > _SLICE else inf
+        if self._delays_join and len(owners) <= _SLICE:
+            self._delays_join = False
+            self._gossip.add_event(ConditionChanged())
+        self._forget(owners[:_SLICE], now)
 
     # By the threshold of self-preservation.
     def _may_be_cut_off(self) -> bool:
@@ -148,8 +168,9 @@ class RestoredMesh:
             known = self._gossip.members
             # There is no other event for members that left before this peer joined.
             events = [MemberUpdated(known[owner]) for owner in owners if owner in known]
+            changes = [_changed(part, self._gossip.parts) for part in gone]
             # `reasons` is shorter when the last owner has gone.
-            self._registry.handle_all([*map(_changed, gone), *events, ConditionChanged()], now)
+            self._registry.handle_all([*changes, *events, ConditionChanged()], now)
 
     # The methods of a core that the registry calls
 
@@ -178,7 +199,7 @@ class RestoredMesh:
     @property
     def joined(self) -> bool:
         """Whether the core has received the state of a mesh, or has begun one."""
-        return self._gossip.joined
+        return self._gossip.joined and not (self._delays_join and self._members)
 
     @property
     def reasons(self) -> tuple[Reason, ...]:
@@ -239,6 +260,9 @@ def _as_member(name: str, epoch: int, address: Address, now: float) -> MemberFro
     )
 
 
-# None as the values, because the registry reads the records itself.
-def _changed(part: OwnerState) -> PartChanged:
-    return PartChanged(part.owner, tuple((key, None) for key in part.records))
+def _changed(part: OwnerState, of_mesh: Mapping[str, OwnerState]) -> PartChanged:
+    """Return the event for the records of a part, without those that the core has announced."""
+    announced = of_mesh[part.owner].records if part.owner in of_mesh else {}
+    # None as the values, because the registry reads the records itself.
+    changes = tuple((key, None) for key in part.records if key not in announced)
+    return PartChanged(part.owner, changes)

@@ -453,3 +453,29 @@ async def test_the_disk_of_the_owner_decides_on_the_override_after_its_lease_is_
         await until(lambda: _overrides(first), 20)
         await trio.sleep(3)
         assert _overrides(first, second) == [then == "nothing"] * 2
+
+
+async def test_a_peer_has_joined_only_when_the_last_slice_of_its_disk_has_ended(
+    autojump_clock: MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """No answer without a reason has an instance that only the disk had."""
+    monkeypatch.setattr("gossamer.peers.runtime.storage._restored_mesh._SLICE", 1)
+    async with open_town() as town:
+        owners = [await town.start(each) for each in (1, 2, 3)]
+        kept = await town.start(4, data_dir=tmp_path)
+        for number, owner in enumerate(owners):
+            owner.register("orders", id=f"old{number}", port=1)
+        await until(lambda: len(ids(kept, "orders")) == 3, 10)
+        await kept.leave()
+        for number, owner in enumerate(owners):
+            owner.deregister("orders", f"old{number}")
+            owner.register("orders", id=f"new{number}", port=1)
+        await trio.sleep(1)
+
+        again = await town.start(4, data_dir=tmp_path)
+        with trio.fail_after(10):
+            while not again.condition().joined:  # noqa: ASYNC110 - between any two slices
+                await trio.sleep(0.0004)
+
+        assert ids(again, "orders") == ["new0", "new1", "new2"]
+        assert not _codes(again)

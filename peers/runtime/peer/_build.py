@@ -14,7 +14,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
 from threading import Lock
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 import trio
 
@@ -88,6 +88,9 @@ class PeerComponents(NamedTuple):
     host_names: HostNameWatch
 
 
+T = TypeVar("T")
+
+
 class _Resources(NamedTuple):
     """The port, addresses and files of a peer that starts."""
 
@@ -128,7 +131,8 @@ async def build_peer(
         # The stores read the mesh through this object, which adds the records from disk.
         restored: RestoredMesh | None = None
         if resources.earlier is not None:
-            restored = resources.earlier.restore_mesh(gossip, registry_config, trio.current_time())
+            restore = partial(resources.earlier.restore_mesh, gossip, registry_config)
+            restored = await _off_the_loop(resources, restore)
         # Before anything can ask whether the peer has joined.
         gossip.join(resources.seeds.resolved, trio.current_time())
 
@@ -139,6 +143,7 @@ async def build_peer(
             keys = _keys(key_file, gossip, seal, wall=wall, quarantine=quarantine)
         mesh = restored or gossip
         rules = TrafficRules(gossip.name)
+        withdrawals = WithdrawalLog(config.name)
 
         def follow_keys(store: KeyValueStore) -> None:
             historian.follow_keys(store)
@@ -153,7 +158,7 @@ async def build_peer(
             zone=config.zone,
             families=None if keys is None else {KEYS_RECORD: keys},
             quarantine=quarantine,
-            notify=WithdrawalLog(config.name),
+            notify=withdrawals,
             readiness_changed=lambda: gossip.add_event(ConditionChanged()),
             conflicts_dropped=dropped_conflicts(config.name),
             nearly_full=nearly_full(config.name),
@@ -177,7 +182,9 @@ async def build_peer(
         followers.append(parting_orders(gossip, resources.storage))
         disk: DiskWriter | None = None
         if restored is not None:
-            disk = _use_disk(gossip, resources, restored, kv, registry, followers, wall)
+            use = partial(_use_disk, gossip, resources, restored, kv, registry, followers, wall)
+            async with withdrawals.held():
+                disk = await _off_the_loop(resources, use)
 
         life = Lifecycle(
             gossip,
@@ -278,6 +285,18 @@ async def _close(endpoint: Endpoint) -> None:
         await endpoint.aclose()
 
 
+async def _off_the_loop(resources: _Resources, work: Callable[[float], T]) -> T:
+    """Call `work` with the time in the disk's thread: a large file would stop the loop for seconds.
+
+    No task uses the peer's objects yet. `work` must not call trio.
+    """
+    assert resources.earlier is not None
+    # Shielded, since a cancelled start closes the files that the thread uses.
+    with trio.CancelScope(shield=True):
+        return await resources.earlier.worker.do(partial(work, trio.current_time()))
+    raise AssertionError("nothing cancels this scope")
+
+
 def _use_disk(
     gossip: Gossip,
     resources: _Resources,
@@ -286,6 +305,7 @@ def _use_disk(
     registry: Registry,
     followers: list[Follower],
     wall: Callable[[], float],
+    now: float,
 ) -> DiskWriter:
     """Give the followers the records of the earlier life, and add followers that write to disk."""
     storage, earlier, seeds = resources.storage, resources.earlier, resources.seeds
@@ -297,16 +317,16 @@ def _use_disk(
         epoch_file(gossip.name, storage),
         mesh_file(gossip, storage, lambda: seeds.given),
     ]
-    earlier.resume(gossip, followers, trio.current_time())
-    kv.restore_from_disk(trio.current_time())
+    earlier.resume(gossip, followers, now)
+    kv.restore_from_disk(now)
     disk = DiskWriter(gossip, storage, earlier, wall=wall)
-    disk.noops.follow(registry.noops, earlier.kept, trio.current_time())
+    disk.noops.follow(registry.noops, earlier.kept, now)
     restored.doubt = disk.doubt
     disk.preserved, disk.awaited = registry.preserved_owners, lambda: restored.awaited
     registry.drop_restored = restored.drop
     parts = {owner: part.records for owner, part in earlier.kept.parts.items()}
-    registry.permanents.recover(parts, earlier.age, trio.current_time())
-    restored.show(registry, trio.current_time())
+    registry.permanents.recover(parts, earlier.age, now)
+    restored.show(registry, now)
     followers += [disk, restored]
     return disk
 

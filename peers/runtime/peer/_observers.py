@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import trio
@@ -162,9 +163,25 @@ class WithdrawalLog:
 
     def __init__(self, peer: str) -> None:
         self._peer = peer
+        self._held: list[OwnChange] | None = None
+
+    @asynccontextmanager
+    async def held(self) -> AsyncIterator[None]:
+        """Log the changes only after this block, since lines of other threads have no limits."""
+        self._held = held = []
+        try:
+            yield
+        finally:
+            self._held = None
+        for change in held:
+            self(change, 0.0)
+            await trio.lowlevel.checkpoint()
 
     def __call__(self, change: OwnChange, _now: float) -> None:
         """Log what happened to an instance."""
+        if self._held is not None:
+            self._held.append(change)
+            return
         level, sentence = _withdrawal(change)
         extra = {
             "peer": self._peer,

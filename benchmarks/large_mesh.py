@@ -178,8 +178,8 @@ class Run:
         while not condition():
             if time.monotonic() > deadline:
                 sys.exit(f"The peer has not finished this step after {PATIENCE:.0f} s.")
+            self.mesh.flush()
             self.peer.ping()
-            self.mesh.read_inbox()
 
     def wait(self, seconds: float) -> None:
         """Ping the peer for some time."""
@@ -199,9 +199,9 @@ class Run:
             self.wait(began + seconds * number / len(actions) - time.monotonic())
             action()
 
-    def agree(self) -> None:
-        """Wait until the peer has the digest of the mesh."""
-        self.until(lambda: self.peer.digest == self.mesh.view.digest)
+    def agrees(self) -> bool:
+        """Whether the peer has the digest of the mesh."""
+        return self.peer.digest == self.mesh.view.digest
 
     def is_quiet(self) -> bool:
         """Whether the peer uses little more of a core than in idleness."""
@@ -219,7 +219,7 @@ class Run:
         began, used = (peer.began, 0.0) if start else (time.monotonic(), peer.cpu())
         peer.pause = peer.busy = 0.0
         yield
-        self.agree()
+        self.until(self.agrees)
         took = time.monotonic() - began
         self.until(self.is_quiet)
         used = max(0.0, peer.cpu() - used - self.baseline * (time.monotonic() - began))
@@ -255,7 +255,7 @@ class Run:
         name = f"{REAL}-{len(self.mesh.view.real)}"
         self.peer = self.stack.enter_context(closing(RealPeer(self.side, name, seed, self.given)))
         with self.measured(title, start=True):
-            self.agree()
+            self.until(self.agrees)
             self.until(lambda: self.get("/health/ready") or self.wait(0.1))
             large = min(LARGE, self.members, self.instances)
             self.until(lambda: self.count(LARGE_SERVICE) == large or self.wait(0.1))
@@ -317,7 +317,7 @@ class Run:
         with self.measured("the dashboard follows a change", 3):
             for release in range(3, 6):
                 self.mesh.write(0, [self.mesh.instance(self.instances, release)])
-                self.agree()
+                self.until(self.agrees)
                 version = json.loads(self.get(f"/v1/overview?since={version}"))["version"]
 
     def step_zone(self) -> None:
@@ -329,7 +329,10 @@ class Run:
             mesh.silence(numbers)
             accusations = product(accusers, numbers)
             self.paced((partial(mesh.say, n, Status.SUSPECT, by) for by, n in accusations), seconds)
-            self.paced((partial(mesh.say, n, Status.DEAD, accusers[0]) for n in numbers), seconds)
+            deaths = [partial(mesh.say, n, Status.DEAD, accusers[0]) for n in numbers]
+            # A mesh repeats its rumors. A death that a peer misses costs it a whole suspicion.
+            self.paced(deaths, seconds)
+            self.until(lambda: self.wait(0.1) or self.agrees() or self.paced(deaths, seconds))
         with self.measured("a second without that zone", 2 * seconds):
             self.wait(2 * seconds)
         with self.measured("the zone returns"):

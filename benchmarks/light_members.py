@@ -339,6 +339,7 @@ class LightMesh:
         self.members, self.zones = members, zones
         self.view = View()
         self.epoch = now_ms() - 3_600_000
+        self._rumors: list[bytes] = []
         self._services = max(1, instances // 100)
         for number in range(members):
             records = dict(self.instance(each) for each in range(number, instances, members))
@@ -420,18 +421,20 @@ class LightMesh:
         value = encode_instance(subject, record)
         return instance_record_key(subject, value), value
 
-    def read_inbox(self) -> None:
-        """Learn what the real peers have said; call it often."""
+    def flush(self) -> None:
+        """Send the new rumors together, and learn what the real peers have said; call it often."""
+        for batch in batches(self._rumors, 50_000):
+            post(self._inboxes, "rumors", batch)
+        self._rumors.clear()
         with suppress(BlockingIOError):
             while True:
                 self.view.handle(self._inbox.recv(1 << 20))
 
     def spread(self, rumors: list[bytes]) -> None:
-        """Make updates known to all light members and real peers."""
+        """Make updates known to all light members and real peers, at the next `flush`."""
         for payload in rumors:
             self.view.merge(payload)
-        for batch in batches(rumors, 50_000):
-            post(self._inboxes, "rumors", batch)
+        self._rumors += rumors
 
     def write(self, number: int, operations: list[tuple[str, bytes | None]]) -> None:
         """Let a member change its records, one rumor for each five."""
@@ -447,5 +450,6 @@ class LightMesh:
 
     def silence(self, numbers: Iterable[int]) -> None:
         """Cut off these members, and no others."""
+        self.flush()
         self.view.silent = set(map(name_of, numbers))
         post(self._inboxes, "silent", self.view.silent)

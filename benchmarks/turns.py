@@ -201,7 +201,7 @@ class Run:
 
         members, instances = self.given.members, self.given.instances
         mesh = self.stack.enter_context(closing(LightMesh(members, instances, ZONES)))
-        self.meanwhile, shown = mesh.read_inbox, min(LARGE, members, instances)
+        self.meanwhile, shown = mesh.flush, min(LARGE, members, instances)
         seeds = ["{}:{}".format(*mesh.addresses[0])]
         peer = self.start("real-0", join=seeds)
         self.settle("a join", peer, shown)

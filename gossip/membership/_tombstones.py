@@ -15,7 +15,7 @@ It is pinged first, and stays if it answers.
 
 from collections.abc import Callable
 from dataclasses import replace
-from itertools import islice
+from itertools import islice, takewhile
 
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.dissemination import Broadcaster
@@ -29,8 +29,12 @@ from gossamer.gossip.state import (
 )
 from gossamer.gossip.util import BoundedMap
 
-# Dead members, and members that left, are kept up to this number, however recent they are.
-_GONE_LIMIT = 4096
+# Dead members, and members that left, are kept up to these numbers, however recent they are.
+# The small side of a partition has declared almost the whole mesh dead, and must find it again.
+_DEAD_LIMIT = 10_000
+_LEFT_LIMIT = 4096
+# More of them are checked less often, so that an idle second costs no more than with this many.
+_CHECKED_A_PERIOD = 100
 _TOMBSTONE_LIMIT = 20_000
 
 
@@ -50,6 +54,8 @@ class Tombstones(Component):
         # Living members that others list and this peer does not, because it cannot reach them.
         # Their parts may still arrive.
         self._unlisted = BoundedMap[str, None](_TOMBSTONE_LIMIT)
+        # Periods since the last check of all members that are gone.
+        self._periods = 0
 
     def __len__(self) -> int:
         return len(self._tombstones)
@@ -79,20 +85,28 @@ class Tombstones(Component):
         return tombstone is not None and tombstone[2]
 
     def reap(self, now: float) -> None:
-        """Forget members that have been gone for long, and drop expired tombstones."""
+        """Forget members that are gone for long, and drop expired tombstones; once a period."""
         config = self._config
-        table = self._table
-        for names, kept_for in ((table.dead, config.dead_for), (table.left, config.left_for)):
+        table, tombstones = self._table, self._tombstones
+        self._periods += 1
+        is_due = self._periods * _CHECKED_A_PERIOD >= len(table.dead) + len(table.left)
+        if is_due:
+            self._periods = 0
+        for names, kept_for, limit in (
+            (table.dead, config.dead_for, _DEAD_LIMIT),
+            (table.left, config.left_for, _LEFT_LIMIT),
+        ):
+            if len(names) <= limit and not is_due:
+                continue
             # The list is not ordered by time: some members were long gone when this peer first
             # heard of them.
             for name in list(names):
                 row = table.rows[name]
-                if now - row.since >= kept_for or len(names) > _GONE_LIMIT:
+                if now - row.since >= kept_for or len(names) > limit:
                     self._forget(row, now)
-        for name, (_, forgotten, _) in list(self._tombstones.items()):
-            if now - forgotten < config.tombstone_for:
-                break
-            del self._tombstones[name]
+        ended = takewhile(lambda each: now - each[1][1] >= config.tombstone_for, tombstones.items())
+        for name, _ in list(ended):
+            del tombstones[name]
 
     def _forget(self, row: Member, now: float) -> None:
         self._table.remove(row.name)

@@ -413,15 +413,14 @@ def test_after_many_joins_and_leaves_the_state_is_bounded() -> None:
 
 @pytest.mark.long
 def test_the_dead_are_bounded_however_many_die() -> None:
-    """At most 4,096 dead members are listed; the oldest are forgotten first."""
+    """At most 10,000 dead members are listed; the oldest are forgotten first."""
     bench = _bench("a")
-    for number in range(4200):
-        bench.now += 0.01
-        _hear(bench, [about(f"m{number}", DEAD)])
+    for number in range(10_100):
+        bench.context.table.put(about(f"m{number}", DEAD), bench.now)
     bench.inside.membership.reap(bench.now)
-    assert len(bench.context.table.dead) == 4096
+    assert len(bench.context.table.dead) == 10_000
     assert "m0" not in bench.core.members
-    assert "m4199" in bench.core.members
+    assert "m10099" in bench.core.members
 
 
 def test_what_a_leaver_hears_of_itself_it_does_not_refute() -> None:

@@ -43,3 +43,16 @@ def test_a_member_that_is_told_of_and_not_listed_is_not_gone() -> None:
     peer.table.put(about("x", Status.DEAD), NOW)
     tombstones.reap(NOW + 10.0)
     assert tombstones.last_epoch("x") == EPOCH
+
+
+def test_many_members_that_are_gone_are_checked_less_often() -> None:
+    """With 500 dead members, one period in five checks them all."""
+    peer = context(dead_for=10.0, part_for=1.0)
+    tombstones = Tombstones(peer, left_by=lambda name: -1)
+    for number in range(500):
+        peer.table.put(about(f"m{number}", Status.DEAD), NOW)
+    listed = []
+    for period in range(5):
+        tombstones.reap(NOW + 10.0 + period)
+        listed.append(len(peer.table))
+    assert listed == [500, 500, 500, 500, 0]

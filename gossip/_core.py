@@ -196,6 +196,11 @@ class Gossip:
         return self._components.joining.joined and not self._context.me.aside
 
     @property
+    def others_living(self) -> int:
+        """The number of living members, without this peer."""
+        return self._context.table.living - 1
+
+    @property
     def is_alone(self) -> bool:
         """Whether this peer knows no other living member."""
         return self._context.table.living < 2

@@ -9,7 +9,6 @@ Only a death on evidence (_probe_results.py) is accepted directly, unless the me
 Many accusations in one exchange are first checked with the accused members (`DeferredSuspicions`).
 """
 
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import Literal
@@ -258,14 +257,20 @@ class Membership(Component):
 
     def metrics(self) -> Iterator[Metric]:
         """Return the number of members by status, and the sizes of the tables."""
-        by_status = Counter(row.status for row in self._table)
+        table, suspects = self._table, len(self.suspicions)
+        by_status = {
+            Status.ALIVE: table.living - 1 - suspects,
+            Status.SUSPECT: suspects,
+            Status.DEAD: len(table.dead),
+            Status.LEFT: len(table.left),
+        }
         own = Status.LEFT if self._me.left else Status.ALIVE
         by_status[own] += 1
         return measured(
             MEMBERS,
             {
                 **{f"members_{status.label}": by_status[status] for status in Status},
-                "suspicions": len(self.suspicions),
+                "suspicions": suspects,
                 "doubts": len(self._deferred),
                 "removals": len(self.removals),
                 "member_tombstones": len(self._tombstones),

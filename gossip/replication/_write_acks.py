@@ -81,15 +81,14 @@ class WriteAcks(Component):
         if write_ack.complete or write_ack.cancelled:
             self._open.pop(sequence, None)
             return
-        names = [
-            name
-            for name in self._table.ring
-            if name != self._me.name and name not in write_ack.holders
-        ]
-        missing = write_ack.wanted - len(write_ack.holders)
+        ring, holders = self._table.ring, write_ack.holders
+        count = min(write_ack.wanted - len(holders) + 1, _ASKED_LIMIT)
+        # Enough are drawn even if this peer and all holders are among them.
+        drawn = self._rng.sample(ring, min(count + 1 + len(holders), len(ring)))
+        names = [name for name in drawn if name != self._me.name and name not in holders]
         # After a new epoch, versions start again at 1, and version 1 has all records.
         version = min(write_ack.version, self._store.parts[self._me.name].version)
-        for name in self._rng.sample(names, min(missing + 1, len(names), _ASKED_LIMIT)):
+        for name in names[:count]:
             row = self._table.rows[name]
             self._broadcaster.send(row.address, row.epoch, [ReceiptRequest(sequence, version)])
 

@@ -155,8 +155,7 @@ class RestoredMesh:
 
     # By the threshold of self-preservation.
     def _may_be_cut_off(self) -> bool:
-        living = sum(each.status.living for each in self._gossip.members.values())
-        missing = len(self._unmet)
+        living, missing = self._gossip.others_living, len(self._unmet)
         share = ceil(self._config.preserve_share * (1 + living + missing))
         return not living or missing >= max(2, share)
 
@@ -189,6 +188,13 @@ class RestoredMesh:
         """All other members, from the mesh or from disk."""
         known = self._gossip.members
         return LayeredMapping(known, self._members) if self._members else known
+
+    @property
+    def others_living(self) -> int:
+        """The number of living ones among `members`."""
+        if not self._members:
+            return self._gossip.others_living
+        return sum(each.status.living for each in self.members.values())
 
     @property
     def parts(self) -> Mapping[str, OwnerState]:

@@ -27,7 +27,16 @@ from hashlib import blake2b
 from heapq import nlargest
 from typing import NamedTuple
 
-from gossamer.gossip import Capability, Gossip, Malformed, Member, Status, decode, encode
+from gossamer.gossip import (
+    BoundedMap,
+    Capability,
+    Gossip,
+    Malformed,
+    Member,
+    Status,
+    decode,
+    encode,
+)
 from gossamer.peers.model import KV_VALUE_BYTES, GossamerError, one_name
 from gossamer.peers.state.records import RecordRefused
 
@@ -40,6 +49,7 @@ SETTLE = 1.0
 _LOST = 10.0
 # In seconds: members that are lost within this time may be behind the same cut.
 _SAME_CUT = 120.0
+_PAIRS_KEPT = 256
 
 
 class Step(IntEnum):
@@ -149,6 +159,9 @@ class Decider:
         self._store = store
         self._is_ready = is_ready
         self._alone_from = alone_from
+        # A pair costs a hash for each member, and a request needs it several times. It is kept by
+        # key and by the half of the digest that covers the living members and their capabilities.
+        self._pairs = BoundedMap[tuple[str, bytes], tuple[str, ...]](_PAIRS_KEPT)
 
     def others(self) -> list[str]:
         """Return the names of the living members that can be asked."""
@@ -157,8 +170,12 @@ class Decider:
 
     def pair(self, key: str) -> tuple[str, ...]:
         """Return the names of a key's decider, and of the next peer if there is one."""
-        names, name = [self._gossip.name, *self.others()], one_name(key)
-        return tuple(nlargest(2, names, key=lambda each: _weight(name, each)))
+        name, members = one_name(key), self._gossip.root[:8]
+        if (name, members) not in self._pairs:
+            names = [self._gossip.name, *self.others()]
+            pair = tuple(nlargest(2, names, key=lambda each: _weight(name, each)))
+            self._pairs.keep((name, members), pair)
+        return self._pairs[name, members]
 
     def unfit(self, now: float) -> str | None:
         """Return why this peer cannot take part now; None if it can."""

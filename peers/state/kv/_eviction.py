@@ -36,6 +36,10 @@ from ._record_format import FAMILY, Write, record_key, split_record_key
 class Core(Replication, Protocol):
     """The core as the store uses it; the registry needs less."""
 
+    @property
+    def others_living(self) -> int:
+        """The number of living ones among `members`."""
+
     def make_room_with(self, make_room: Callable[[Capacity, float], object]) -> None:
         """Call `make_room` before a record of this peer is refused for lack of room."""
 
@@ -263,7 +267,7 @@ class Eviction:
         return True
 
     def _move_values(self, most: Capacity, now: float) -> None:
-        if not any(member.status.living for member in self._mesh.members.values()):
+        if not self._mesh.others_living:
             return
         values = (key for key in self.history_records.part.records if family_of(key) == FAMILY)
         for record in list(islice(values, _MOVED)):
@@ -303,7 +307,7 @@ _REMEDIES = {
 
 def spread(core: Core) -> int:
     """Return the number of peers that would share all keys if one left."""
-    return max(1, sum(member.status.living for member in core.members.values()))
+    return max(1, core.others_living)
 
 
 class QuotaWarnings:

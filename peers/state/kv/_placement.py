@@ -24,7 +24,7 @@ from hashlib import blake2b
 from math import inf
 
 from gossamer.gossip import Capacity, RecordTooLarge, Status
-from gossamer.peers.state.records import KEY_VALUES, Deadlines, MemberFromDisk, family_of
+from gossamer.peers.state.records import KEY_VALUES, Deadlines, MemberFromDisk, family_of, position
 
 from ._chunks import CHUNKS, chunk_key
 from ._disk_notices import DegradedKeyReasons
@@ -378,12 +378,14 @@ class Placement:
         if bucket not in self._places:
             time_ms, me = self._mesh.clock.time(now), self._mesh.name
             mine = time_ms - self._born_ms >= SETTLED_MS, _weight(bucket, me)
-            others = (
-                (time_ms - member.born >= SETTLED_MS, _weight(bucket, name))
-                for name, member in self._mesh.members.items()
-                if member.status.living and name != me
+            members = self._mesh.members
+            are_ahead = (
+                member.status.living
+                and (time_ms - member.born >= SETTLED_MS, _weight(bucket, name)) > mine
+                and name != me
+                for name, member in members.items()
             )
-            self._places[bucket] = sum(each > mine for each in others)
+            self._places[bucket] = position(are_ahead, len(members))
         return self._places[bucket]
 
 

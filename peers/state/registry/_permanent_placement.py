@@ -41,6 +41,7 @@ from gossamer.peers.state.records import (
     held_from,
     may_be_permanent,
     parse_key,
+    position,
     write_tail,
 )
 
@@ -346,11 +347,14 @@ class PermanentInstances:
         if order not in self._places:
             settled = self._mesh.clock.time(now) - _SETTLED_MS
             mine = self._mesh.parts[self._me].epoch <= settled, _weight(order, self._me)
-            self._places[order] = sum(
-                (member.epoch <= settled, _weight(order, name)) > mine
-                for name, member in self._mesh.members.items()
-                if member.status.living and name != self._me
+            members = self._mesh.members
+            are_ahead = (
+                member.status.living
+                and (member.epoch <= settled, _weight(order, name)) > mine
+                and name != self._me
+                for name, member in members.items()
             )
+            self._places[order] = position(are_ahead, len(members))
         return self._places[order]
 
 

@@ -35,6 +35,8 @@ If half of a large mesh goes missing, this takes hundreds of messages, and each 
 Therefore all missing peers are checked only when the result can change for earlier ones: when time
 passes a limit, when a loss begins, when suspects begin or cease to count, or when a zone falls
 silent or answers again. At all other times only the new ones are checked.
+Each of these peers has its own time limits, so limits that are close together share one check:
+with 1,000 missing peers, a limit takes effect up to 0.1 s late.
 """
 
 from collections import Counter
@@ -48,6 +50,10 @@ from gossamer.gossip import Address, Member, Status, slotted
 from gossamer.peers.model import SMALL_SERVICE_LENGTH, RegistryConfig
 
 K = TypeVar("K")
+
+# In seconds, for each hundred of missing and departed peers: the least time until the next check
+# for time limits. So these checks take a few per cent of the time, however many peers there are.
+_REST = 0.01
 
 
 @slotted
@@ -427,6 +433,9 @@ class SelfPreservation:
                 self._changed[name] = None
         self._set_deadline(now)
         self._remember(recent)
+        if hundreds := (len(self._missing) + len(self._departed)) // 100:
+            self._deadline = max(self._deadline, now + _REST * hundreds)
+            self._holds_until = max(self._holds_until, now + _REST * hundreds)
 
     def _hold_if_cut_off(self, each: _MissingPeer) -> None:
         if self._mesh_is_doubted:

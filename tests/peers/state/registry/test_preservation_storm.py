@@ -53,3 +53,21 @@ def test_judging_the_new_alone_is_judging_all(seed: int) -> None:
         every.evaluate_losses(anew=True)
         assert some.kept == every.kept, seed
         assert some.deadline <= every.deadline, seed
+
+
+def test_the_time_limits_of_a_lost_zone_share_their_checks() -> None:
+    """500 peers go missing within a second; a few checks end their preservation, hardly late."""
+    config = RegistryConfig()
+    preservation = SelfPreservation(config)
+    for number in range(2000):
+        preservation.lived(f"p{number}", 0.0, "lost" if number < 500 else "here")
+    for number in range(500):
+        preservation.failed(f"p{number}", False, number / 500)
+    assert len(preservation.evaluate_losses()) == 500
+    checks = []
+    while len(preservation.kept) >= 100:
+        checks.append(preservation.deadline)
+        preservation.tick(checks[-1])
+        preservation.evaluate_losses()
+    assert len(checks) < 60
+    assert 0.8 <= checks[-1] - config.preserve_for < 0.9

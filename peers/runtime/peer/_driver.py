@@ -248,6 +248,7 @@ class Driver:
         self._received = trio.Event()
         # Datagrams that were read from the socket, and wait for a later slice.
         self._unheard = deque[tuple[bytes, Address]]()
+        self._hears_for_tick = False
         self._ticked_at = float("-inf")
         self._counters = dict.fromkeys((each.key for each in DRIVER), 0)
 
@@ -324,10 +325,12 @@ class Driver:
             batch = await self._endpoint.receive()
             self._unheard += batch
             await self._brake.released()
-            self._hear()
-            while self._unheard:
+            while True:
+                if not (self._hears_for_tick and self._unheard):  # one slice in a turn is enough
+                    self._hear()
+                if not self._unheard:
+                    break
                 await self._let_others_run()
-                self._hear()
 
     async def _let_others_run(self) -> None:
         await trio.lowlevel.checkpoint()
@@ -358,7 +361,9 @@ class Driver:
             if self._failure is not None:
                 raise self._failure
             await self._brake.released()
+            self._hears_for_tick = True
             await self._hear_pending()
+            self._hears_for_tick = False
             if self._nursery is None:
                 return
             now = self.now()

@@ -31,8 +31,8 @@ def check_system() -> None:
 
 # The number of new objects before Python searches them for garbage; then the number of these
 # searches before one of older objects, and the number of those before one of all objects.
-# So a search of the older ones has about 20,000 objects, and takes 10 ms, also in a large join.
-_THRESHOLDS = 5_000, 2, 1_000
+# So a search of the older ones has about 10,000 objects, and takes 10 ms, also in a large join.
+_THRESHOLDS = 3_000, 1, 2_500
 
 
 def collect_rarely() -> None:

@@ -176,7 +176,7 @@ async def test_other_tasks_run_between_the_slices_of_a_burst(
 
     while (before := len(bench.inputs)) < count:
         await trio.lowlevel.checkpoint()
-        assert len(bench.inputs) - before <= 8
+        assert len(bench.inputs) - before <= 4
 
     assert bench.inputs[:count] == [*map(str, range(count))]
 

@@ -36,7 +36,7 @@ def test_thousands_of_connections_are_not_searched_through(searches: list[int]) 
     collect_rarely()
     searches.clear()
     held = [[{number: [number]} for number in range(10)] for _ in range(5_000)]
-    assert 0 < len(searches) < 40
+    assert 0 < len(searches) < 60
     # The older objects are searched while they are still few.
     assert set(searches) == {0, 1}
     del held

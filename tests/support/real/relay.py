@@ -21,6 +21,8 @@ _SOL_PACKET: Final = 263
 _FRAME: Final = 65_536
 # The capacity of the cable in frames; it drops any more, as every queue does.
 _WAITING: Final = 10_000
+# In seconds: the longest queue before a cable of limited rate.
+_QUEUE: Final = 0.3
 
 
 @dataclass(slots=True)
@@ -31,6 +33,8 @@ class Shape:
     jitter: float = 0.0
     loss: float = 0.0
     duplicate: float = 0.0
+    rate: float = 0.0
+    """Bytes a second; 0 means any number."""
 
 
 def _end(interface: str) -> socket.socket:
@@ -51,6 +55,7 @@ def main(interfaces: tuple[str, str]) -> None:
     ends = [_end(interface) for interface in interfaces]
     shapes = [Shape(), Shape()]
     waiting: list[tuple[float, int, int, bytes]] = []
+    free_at = [0.0, 0.0]
     order = count()
     rng = random.Random(1)
     selector = selectors.DefaultSelector()
@@ -72,8 +77,12 @@ def main(interfaces: tuple[str, str]) -> None:
             shape = shapes[key.data]
             if rng.random() < shape.loss or len(waiting) >= _WAITING:
                 continue
+            leaves = max(free_at[key.data], time.monotonic())
+            if leaves > time.monotonic() + _QUEUE:
+                continue
+            free_at[key.data] = leaves = leaves + (len(frame) / shape.rate if shape.rate else 0)
             for _ in range(2 if rng.random() < shape.duplicate else 1):
-                at = time.monotonic() + shape.delay + rng.random() * shape.jitter
+                at = leaves + shape.delay + rng.random() * shape.jitter
                 heapq.heappush(waiting, (at, next(order), 1 - key.data, frame))
         while waiting and waiting[0][0] <= time.monotonic():
             _, _, towards, frame = heapq.heappop(waiting)

@@ -1,0 +1,147 @@
+"""Measure joins over slow links, with real peers in network namespaces; it needs root and nftables.
+
+    python benchmarks/transfers.py far --against DIR    # DIR is another checkout
+    python benchmarks/transfers.py slow cut near
+
+Three peers have a registry of 4 MB, all in one part, and are the seeds of a newcomer. TCP is reno.
+
+- far: 150 ms each way, and 1 % of the packets are lost.
+- slow: 30 kB a second.
+- cut: 100 kB a second; after half a copy, all streams are dropped for 12 s.
+- near: as `far`, but the newcomer's zone has a member, which is no seed.
+
+A copy is what a newcomer with one seed receives over a link without faults, in the same checkout.
+The bytes are those that the three seeds have put into streams.
+"""
+
+import argparse
+import io
+import json
+import random
+import sys
+import tempfile
+import time
+from contextlib import redirect_stdout
+from functools import partial
+from http.client import HTTPConnection
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent / "tests" / "support"))
+
+from real.lab import Host, NetworkLab, open_network_lab
+from real.lab_peers import LabPeer
+from real.processes import GOSSAMER, eventually
+from real.relay import Shape
+
+_FAR = Shape(delay=0.15, loss=0.01)
+_LINKS = {"far": _FAR, "slow": Shape(rate=30_000), "cut": Shape(rate=100_000), "near": _FAR}
+_SERVICES = 100
+_CUT_FOR = 12.0
+
+
+def fill(peer: LabPeer, count: int) -> None:
+    """Register instances of 500 bytes, with the metadata of pods."""
+    rng = random.Random(1)
+    connection = HTTPConnection(peer.http)
+    for number in range(count):
+        service = f"service-{number % _SERVICES}"
+        release = random.Random(service).randbytes(20).hex()
+        metadata = {
+            "image": f"registry.example.org/shop/{service}:{release}",
+            "commit": release,
+            "pod": f"{service}-{release[:9]}-{rng.randbytes(3).hex()}",
+            "uid": rng.randbytes(16).hex(),
+            "node": f"ip-10-1-{rng.randrange(8)}-{rng.randrange(250)}.eu-west-1.compute.internal",
+            "health": f"https://{service}.shop.example.org/actuator/health/readiness",
+            "manual": f"https://wiki.example.org/teams/shop/runbooks/{service}",
+        }
+        body = {"port": 8080, "tags": ["http", "production"], "metadata": metadata}
+        path = f"/v1/services/{service}/instances/i{number}"
+        connection.request("PUT", path, json.dumps(body), {"Content-Type": "application/json"})
+        answer = connection.getresponse()
+        said = answer.read()
+        assert answer.status < 300, said
+    connection.close()
+
+
+def counter(peers: list[LabPeer], name: str) -> int:
+    """Return the sum of a counter of the protocol."""
+    return sum(each.info()["counters"][name] for each in peers)
+
+
+def has_all(peer: LabPeer, count: int) -> bool:
+    """Whether a peer has joined, and shows all instances of one service."""
+    return "not-joined" not in peer.reasons() and len(peer.lookup("service-0")) >= count // _SERVICES
+
+
+def reno_host(lab: NetworkLab, *, relay: bool = False) -> Host:
+    """Make a host whose TCP slows down at each loss."""
+    host = lab.host(relay=relay)
+    host.call(partial(Path("/proc/sys/net/ipv4/tcp_congestion_control").write_text, "reno"))
+    return host
+
+
+def measure(lab: NetworkLab, root: Path, case: str, count: int, limit: float) -> str:
+    """Run one case with the checkout in `root`, and return its line."""
+    program = ["env", f"PYTHONPATH={root / 'src'}", *GOSSAMER]
+
+    def start(host: Host, name: str, zone: str, seeds: list[LabPeer]) -> LabPeer:
+        joins = [word for seed in seeds for word in ("--join", seed.host.seed)]
+        return host.peer(name, "--zone", zone, *joins, program=program)
+
+    seeds = [start(reno_host(lab), "seed1", "home", [])]
+    seeds[0].host.call(partial(fill, seeds[0], count))
+    for name in ("seed2", "seed3"):
+        seeds.append(start(reno_host(lab), name, "home", seeds[:1]))
+        eventually(partial(has_all, seeds[-1], count), 60)
+    copy = counter(seeds[2:], "stream_bytes_received")
+    host = reno_host(lab, relay=True)
+    assert host.relay is not None
+    if case == "near":
+        eventually(partial(has_all, start(host, "neighbour", "abroad", seeds[:1]), count), 60)
+    host.relay.shape(outbound=_LINKS[case], inbound=_LINKS[case])
+    before = counter(seeds, "stream_bytes_sent")
+    newcomer = start(host, "newcomer", "abroad", seeds)
+    began = time.monotonic()
+    if case == "cut":
+        eventually(lambda: counter([newcomer], "stream_bytes_received") > copy / 2, limit)
+        with lab.drop(None, host, transport="tcp"), lab.drop(host, None, transport="tcp"):
+            time.sleep(_CUT_FOR)
+    while not (joined := has_all(newcomer, count)) and time.monotonic() < began + limit:
+        time.sleep(0.2)
+    took = time.monotonic() - began
+    time.sleep(2)  # a newcomer syncs twice more
+    sent = counter(seeds, "stream_bytes_sent") - before
+    received = counter([newcomer], "stream_bytes_received")
+    return (
+        f"{'joined' if joined else 'NOT joined'} after {took:.1f} s;"
+        f" records {counter(seeds[:1], 'record_bytes') / 1e6:.2f} MB, a copy {copy / 1e6:.2f} MB;"
+        f" copies sent {sent / copy:.2f}, received {received / copy:.2f};"
+        f" failed at the seeds {counter(seeds, 'exchanges_failed')}"
+        + "".join(f"\n    {line}" for line in newcomer.logged("has not joined"))
+    )
+
+
+def main() -> None:
+    """Measure the given cases."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("cases", nargs="+", choices=_LINKS)
+    parser.add_argument("--against", type=Path, help="another checkout")
+    parser.add_argument("--instances", type=int, default=8000)
+    parser.add_argument("--limit", type=float, default=45.0, help="seconds for a join")
+    options = parser.parse_args()
+    for case in options.cases:
+        for root in filter(None, (HERE.parent, options.against)):
+            # The laboratory prints the logs of its peers at the end.
+            with (
+                tempfile.TemporaryDirectory() as directory,
+                redirect_stdout(io.StringIO()),
+                open_network_lab(Path(directory)) as lab,
+            ):
+                line = measure(lab, root, case, options.instances, options.limit)
+            print(f"{case}, {root}: {line}", flush=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -37,9 +37,11 @@ from .sync import (
     ContactPings,
     Exchanges,
     Fetches,
+    FirstCopy,
     MissingParts,
     Questions,
     SyncContext,
+    UnfinishedSnapshots,
 )
 from .util import PROTOCOL, Metric, gauge, measured
 
@@ -139,6 +141,8 @@ class Components:
             self.replicas,
             self.orders,
             self.questions,
+            FirstCopy(context),
+            UnfinishedSnapshots(context),
         )
         self.exchanges = Exchanges(context, sync_context, now)
         self.contacts = ContactPings(context, self.broadcaster, self.seeds)
@@ -156,6 +160,7 @@ class Components:
             self.seeds,
             self.mesh_ids,
             self.visits,
+            self.contacts,
             now,
             restarted=earlier_mesh is not None,
         )

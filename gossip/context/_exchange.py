@@ -11,14 +11,28 @@ not trust it before a bound frame follows.
 
 A frame can bring a thousand members or parts, and a peer answers no ping while it and its followers
 handle them. So a driver can have a frame merged in steps, and let other work run between them.
+Likewise, it can have the frames of a large answer made one at a time, when the stream takes them.
+
+A conversation has a deadline. Once it is a *transfer*, all bytes that arrive renew the deadline, so
+it goes on at any speed. A sender cannot see whether its bytes arrive or wait in a buffer: between
+peers with the capability `TRANSFERS` the receiver says so, and large frames are compressed.
 """
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Literal
 
 from gossamer.gossip.envelope import Refused, Seal
-from gossamer.gossip.messages import Another, Foreign, Frame, StreamAck, StreamProbe, parse_frame
+from gossamer.gossip.messages import (
+    Another,
+    Foreign,
+    Frame,
+    Packed,
+    Progress,
+    StreamAck,
+    StreamProbe,
+    parse_frame,
+)
 from gossamer.gossip.state import Address, Member
 from gossamer.gossip.util import (
     Counters,
@@ -52,6 +66,10 @@ _FOREIGN = ("cluster", "key", "version")
 
 # With a key, the last 16 bytes of a frame are unique.
 _MARK_SIZE = 16
+# In bytes. A smaller frame fits into one packet anyway.
+_PACKED_FROM = 1200
+# In seconds: how often a receiver reports progress.
+_PROGRESS_EVERY = 2.0
 
 
 @frozen
@@ -90,6 +108,15 @@ class Exchange:
         self.in_steps = False
         """If the driver sets this, it must call `step` while `steps` remain of the last frame."""
         self.steps = deque[MergeStep]()
+        self.on_demand = False
+        """If the driver sets this, it must call `produce` whenever `outbox` is empty."""
+        self.sent = self.received = 0
+        """The bytes of all frames so far."""
+        self._unmade = deque[Iterator[Frame]]()
+        self._is_capable = False
+        # Since when this is a transfer, and when this side last reported progress.
+        self._transfers_since: float | None = None
+        self._reported_at = 0.0
         self._endpoint = endpoint
         # A conversation that began in another mesh is about the members of that mesh.
         self._splits = endpoint.me.splits
@@ -114,6 +141,7 @@ class Exchange:
             return
         endpoint.counters.add("frames_received")
         endpoint.counters.add("stream_bytes_received", len(frame))
+        self.received += len(frame)
         try:
             if len(frame) > FRAME_LIMIT:
                 raise Refused("oversize")
@@ -125,8 +153,11 @@ class Exchange:
                 return
             try:
                 said = parse_frame(array(decode(body)))
+                if isinstance(said, Packed) and self._is_capable:
+                    body = said.unpack()
+                    said = parse_frame(array(decode(body)))
             except Unknown:
-                self._ignore(len(frame))
+                self._ignore(max(len(frame), len(body)))
             else:
                 self._dispatch(said, now)
             self.moved(len(frame))
@@ -157,24 +188,53 @@ class Exchange:
         if isinstance(frame, Foreign):
             self._endpoint.refusals.note_own_key(self.address, now)
             self.fail("key refused", now)
+            return
+        self._handle(frame, now)
+        if isinstance(frame, Progress):
+            self._renew(now)  # without an answer, or two idle sides would keep each other waiting
         else:
-            self._handle(frame, now)
+            self.arriving(now)
+
+    def _begin_transfer(self, now: float) -> None:
+        """Let progress renew the deadline from now on; the other side must be admitted."""
+        self._transfers_since = self._reported_at = now
+        self._renew(now)
+
+    def arriving(self, now: float) -> None:
+        """Note progress; the driver calls this when bytes arrive that do not complete a frame."""
+        if self._transfers_since is None or self.finished:
+            return
+        self._renew(now)
+        every = min(_PROGRESS_EVERY, self._endpoint.config.stream_timeout / 4)
+        if self._is_capable and now - self._reported_at >= every:
+            self._reported_at = now
+            self._seal(Progress())
+
+    def _renew(self, now: float) -> None:
+        self.deadline = max(self.deadline, now + self._endpoint.config.stream_timeout)
+
+    def is_slow(self, now: float) -> bool:
+        """Whether this is a transfer that has taken longer than its bytes justify."""
+        since, timeout = self._transfers_since, self._endpoint.config.stream_timeout
+        return since is not None and now > since + timeout + self._gained
 
     def moved(self, size: int) -> None:
-        """Extend the deadline in proportion to the bytes transferred.
+        """Allow more time, in proportion to the bytes transferred.
 
         The driver reports each frame that it has written; `receive` counts the frames that it
-        reads.
+        reads. The deadline moves only if the other side reports no progress.
         """
         config = self._endpoint.config
         gain = min(size / config.stream_rate, config.stream_extension - self._gained)
         self._gained += gain
-        self.deadline += gain
+        if not self._is_capable:
+            self.deadline += gain
 
     def fail(self, reason: str, now: float) -> None:
         """End the conversation because the stream was refused, broke, or reached its deadline."""
         if not self.finished:
             self.finished = self.failed = True
+            self._unmade.clear()
             self._endpoint.counters.add("exchanges_failed")
             self._closed(reason, now)
 
@@ -197,9 +257,31 @@ class Exchange:
         self._closed(None, now)
 
     def _put(self, said: Frame) -> None:
-        frame = self._endpoint.seal.seal_frame(
-            encode(said.items()), self._to_epoch, self._their_mark
-        )
+        self._put_all((said,))
+
+    def _put_all(self, frames: Iterable[Frame]) -> None:
+        """Send frames after all earlier ones; an iterator may be read later, as they are needed."""
+        if self._unmade or (self.on_demand and isinstance(frames, Iterator)):
+            self._unmade.append(iter(frames))
+        else:
+            for said in frames:
+                self._seal(said)
+
+    def produce(self) -> None:
+        """Put the next frame into `outbox`, if there is one."""
+        while self._unmade:
+            said = next(self._unmade[0], None)
+            if said is not None:
+                self._seal(said)
+                return
+            self._unmade.popleft()
+
+    def _seal(self, said: Frame) -> None:
+        body = encode(said.items())
+        if self._is_capable and _PACKED_FROM <= len(body) <= FRAME_LIMIT:
+            body = min(body, encode(Packed.of(body).items()), key=len)
+        frame = self._endpoint.seal.seal_frame(body, self._to_epoch, self._their_mark)
+        self.sent += len(frame)
         self._own_mark = self._own_mark or frame[-_MARK_SIZE:]
         self._endpoint.counters.add("frames_sent")
         self._endpoint.counters.add("stream_bytes_sent", len(frame))

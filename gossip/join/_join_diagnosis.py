@@ -22,6 +22,7 @@ _PINGED_AT_ONCE = 16
 _IN_REASON = 3
 _IN_LINE = 16
 _UNTRIED = "was not tried yet"
+_AWAITED = "answers, and its registry is awaited"
 _NO_SEEDS = "it has no seeds, and no member of its earlier mesh has contacted it"
 
 
@@ -123,6 +124,9 @@ class JoinDiagnosis(Component):
         return Reason("alone", f"this peer is alone in its mesh: {why}")
 
     def _sentences(self, limit: int) -> tuple[str, ...]:
+        copy = self._exchanges.first_copy.running
+        if isinstance(copy, SyncExchange) and copy.brought:
+            return (f"the registry is still arriving from {copy.peer}",)
         # Two seeds may lead to one address, which needs only one sentence.
         by_place = {each[1] or each[0]: each for each in reversed([*self._failures()])}
         failures = list(reversed(by_place.values()))
@@ -138,7 +142,7 @@ class JoinDiagnosis(Component):
         under_way = self._exchanges.under_way
         for seed, address, why in self._seeds.failures():
             exchange = None if address is None else under_way.get(address)
-            unknown = _UNTRIED if exchange is None or exchange.answered else SILENCE
+            unknown = _UNTRIED if exchange is None else _AWAITED if exchange.answered else SILENCE
             yield seed, address, why or unknown
 
     def _describe(self, address: Address | None, why: str) -> str:

@@ -1,4 +1,5 @@
 """Joining a mesh: the peer tries a few seeds at a time, until an exchange with one succeeds.
+Only one of them, or a nearer member, sends a large registry (sync/_first_copy.py).
 
 A peer without seeds begins a mesh at once.
 A peer with seeds does so after a while, if none of them leads to another peer: it is the first
@@ -29,8 +30,10 @@ from gossamer.gossip.state import (
     Reason,
     Status,
 )
-from gossamer.gossip.sync import Exchanges, SyncExchange, explain
+from gossamer.gossip.sync import ContactPings, Exchanges, SyncExchange, explain
 from gossamer.gossip.util import Timer, describe_time
+
+from ._near_member import NearMember
 
 _JOINS_AT_ONCE = 3
 
@@ -45,6 +48,7 @@ class Joining(Component):
         seeds: Seeds,
         mesh_ids: MeshIds,
         visits: MeshVisits,
+        contacts: ContactPings,
         now: float,
         *,
         restarted: bool,
@@ -53,6 +57,11 @@ class Joining(Component):
         self._exchanges = exchanges
         self._seeds = seeds
         self._mesh_ids = mesh_ids
+        self._first_copy = exchanges.first_copy
+        self._first_copy.has_joined = lambda: self.joined
+        self._near_member = NearMember(context, exchanges, contacts, self._join_more)
+        # The number of lost members that the first greeting told; later ones count this peer in.
+        self._lost: int | None = None
         self.had_earlier_life = restarted
         """Whether this peer had a mesh before its restart, which may still exist."""
         self._awaits_members = restarted
@@ -119,6 +128,8 @@ class Joining(Component):
         """Try seeds until one has answered."""
         if self.exchanged or self._me.aside:
             return
+        if self._first_copy.running is not None or self._near_member.is_searching:
+            return
         for address in [*self._seeds.due(), *self._former_members(now)]:
             if len(self._exchanges) >= _JOINS_AT_ONCE:
                 return
@@ -138,16 +149,22 @@ class Joining(Component):
 
     def _exchange_ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         if self._me.aside:
+            self._near_member.exchange_ended(exchange, now)
             return  # `JoinRefusal` looks after a peer whose name is taken
         if reason is None and exchange.peer is not None:
             self._seeds.met_another(exchange.address)
             self._seeds.united(exchange.address)
-            if not self.exchanged:
-                self.enter(now, 0 if exchange.greeting is None else exchange.greeting.lost)
+            lost = 0 if exchange.greeting is None else exchange.greeting.lost
+            is_copying = self._first_copy.is_unfinished or self._first_copy.holds(now)
+            if exchange.owners is not None and is_copying:
+                self._lost = lost if exchange.purpose != "inbound" else self._lost
+            elif not self.exchanged:
+                self.enter(now, lost if self._lost is None else min(lost, self._lost))
         elif exchange.purpose == "join" and reason is not None:
             why = explain(exchange, reason)
             self._seeds.failed(exchange.address, why, exchange.retry_after, now)
             self._forget_if_meant_elsewhere(now)
+        self._near_member.exchange_ended(exchange, now)
         self._join_more(now)
 
     def _forget_if_meant_elsewhere(self, now: float) -> None:

@@ -11,7 +11,7 @@ The following is frozen, so that peers of different versions understand each oth
                update replaces all earlier ones of that origin and kind
     entries    kinds 1, 3 and 4, and the items of each (_updates.py); 0 and 2 are not entries,
                3 and 4 are not updates, and a kind from 5 on may become either
-    frames     kinds 0 to 18, and the items of each (_frames.py)
+    frames     kinds 0 to 22, and the items of each (_frames.py)
     records    see peers/state/records/_record_format.py
 
 The items that may be missing behind those of the first version (in pings, acks, OPEN, HELLO and
@@ -93,14 +93,19 @@ from ._frames import (
     Obeyed as Obeyed,
     Open as Open,
     Order as Order,
+    Packed as Packed,
     PartEntries as PartEntries,
+    Progress as Progress,
     Question as Question,
+    Resume as Resume,
+    Resumed as Resumed,
     StreamAck as StreamAck,
     StreamProbe as StreamProbe,
     Want as Want,
     parse_frame as parse_frame,
 )
 from ._updates import (
+    PIECE_BYTES as PIECE_BYTES,
     Delta as Delta,
     Dropped as Dropped,
     Head as Head,
@@ -112,5 +117,6 @@ from ._updates import (
     encode_dropped as encode_dropped,
     encode_head as encode_head,
     encode_part as encode_part,
+    encode_snapshot as encode_snapshot,
     owner_name as owner_name,
 )

@@ -7,11 +7,20 @@ Lists of updates, entries and heads are only checked to be lists; the receiver c
 later.
 """
 
+import zlib
 from collections.abc import Callable
 from enum import IntEnum, IntFlag
 from typing import ClassVar
 
-from gossamer.gossip.state import BUCKETS, EPOCH_LIMIT, NONCE_LIMIT, Address
+from gossamer.gossip.state import (
+    BUCKETS,
+    EPOCH_LIMIT,
+    KEY_LIMIT,
+    NONCE_LIMIT,
+    VERSION_LIMIT,
+    Address,
+    Operation,
+)
 from gossamer.gossip.util import (
     NAME_LIMIT,
     Malformed,
@@ -25,7 +34,7 @@ from gossamer.gossip.util import (
 )
 
 from ._datagrams import DIGEST_SIZE, FLAGS_LIMIT, KIND_LIMIT, SEQUENCE_LIMIT, parse_source
-from ._updates import owner_name
+from ._updates import owner_name, parse_operations
 
 FINGERPRINT_SIZE = 8
 _UPDATE_SIZE = 1400
@@ -45,6 +54,10 @@ SEED_TEXT_LIMIT = 300
 _MEETING_LIMIT = (1 << 64) - 1
 _LOST_MOST = 20_000
 _QUESTION_SIZE = 768 * 1024
+UNPACKED_LIMIT = 1024 * 1024
+"""Limit for a frame inside `Packed`, in bytes."""
+# zlib's default, 6, takes twice the time and saves a twentieth more.
+_PACKING_LEVEL = 3
 
 
 @slotted
@@ -171,15 +184,20 @@ class Busy:
 
 @slotted
 class Hello:
-    """[5, update about the sender, greeting]: the responder's first frame."""
+    """[5, update about the sender, greeting, size]: the responder's first frame."""
 
     KIND: ClassVar[int] = 5
     me: bytes
     greeting: Greeting | None = None
+    size: int = 0
+    """The bytes of all records; missing if they are few, or if the sender has not joined."""
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
-        return [5, self.me] if self.greeting is None else [5, self.me, self.greeting.items()]
+        if self.greeting is None:
+            return [5, self.me]
+        items: list[object] = [5, self.me, self.greeting.items()]
+        return [*items, self.size] if self.size else items
 
 
 @slotted
@@ -367,9 +385,84 @@ class Answer:
         return [18, self.data]
 
 
+# The following frames go only to peers with the capability `TRANSFERS`.
+
+
+@slotted
+class Packed:
+    """[19, bytes]: another frame, compressed with zlib."""
+
+    KIND: ClassVar[int] = 19
+    data: bytes
+
+    @classmethod
+    def of(cls, body: bytes) -> "Packed":
+        """Compress an encoded frame."""
+        return cls(zlib.compress(body, _PACKING_LEVEL))
+
+    def unpack(self) -> bytes:
+        """Return the encoded frame; raise `Malformed` if it is damaged or too large."""
+        unpacker = zlib.decompressobj()
+        try:
+            body = unpacker.decompress(self.data, UNPACKED_LIMIT)
+        except zlib.error as error:
+            raise Malformed("a packed frame is damaged") from error
+        if not unpacker.eof or unpacker.unused_data:
+            raise Malformed("a packed frame is too large, or not exactly one")
+        return body
+
+    def items(self) -> list[object]:
+        """Return the items on the wire."""
+        return [19, self.data]
+
+
+@slotted
+class Progress:
+    """[20]: your bytes are still arriving."""
+
+    KIND: ClassVar[int] = 20
+
+    def items(self) -> list[object]:
+        """Return the items on the wire."""
+        return [20]
+
+
+@slotted
+class Resume:
+    """[21, owner, epoch, version, key]: the sender has this snapshot, up to and with this key."""
+
+    KIND: ClassVar[int] = 21
+    owner: str
+    epoch: int
+    version: int
+    key: str
+
+    def items(self) -> list[object]:
+        """Return the items on the wire."""
+        return [21, self.owner, self.epoch, self.version, self.key]
+
+
+@slotted
+class Resumed:
+    """[22, owner, version, [key, value or null, ...]]: the next pieces continue your snapshot.
+
+    The operations bring the records that you have to this version.
+    """
+
+    KIND: ClassVar[int] = 22
+    owner: str
+    version: int
+    operations: list[Operation]
+
+    def items(self) -> list[object]:
+        """Return the items on the wire."""
+        return [22, self.owner, self.version, [item for each in self.operations for item in each]]
+
+
 Frame = (
     StreamProbe | StreamAck | Another | Open | Busy | Hello | Members | Heads | Want | PartEntries
     | Done | EpochRefused | Foreign | Ask | Denied | Order | Obeyed | Question | Answer
+    | Packed | Progress | Resume | Resumed
 )  # fmt: skip
 
 
@@ -461,6 +554,27 @@ def _greeting(items: list[object]) -> Greeting | None:
     )
 
 
+def _hello(items: list[object]) -> Hello:
+    # An item of another type reads as missing, as it does at peers before 0.9.0.
+    size = items[2] if len(items) > 2 and type(items[2]) is int else 0
+    return Hello(blob(items[0], _UPDATE_SIZE), _greeting(items), size)
+
+
+def _resume(items: list[object]) -> Resume:
+    owner, epoch, version, key = items[:4]
+    return Resume(
+        owner_name(owner),
+        whole(epoch, EPOCH_LIMIT),
+        whole(version, VERSION_LIMIT),
+        text(key, KEY_LIMIT),
+    )
+
+
+def _resumed(items: list[object]) -> Resumed:
+    owner, version, flat = items[:3]
+    return Resumed(owner_name(owner), whole(version, VERSION_LIMIT), parse_operations(array(flat)))
+
+
 # Lists are items of their own, so a frame of any version has only a handful of items.
 _FRAME_ITEMS = 64
 
@@ -471,7 +585,7 @@ _READERS: dict[int, tuple[int, Callable[[list[object]], Frame]]] = {
     Another.KIND: (0, lambda items: Another()),
     Open.KIND: (1, lambda items: Open(blob(items[0], _UPDATE_SIZE), _greeting(items))),
     Busy.KIND: (1, lambda items: Busy(whole(items[0], _BUSY_LIMIT))),
-    Hello.KIND: (1, lambda items: Hello(blob(items[0], _UPDATE_SIZE), _greeting(items))),
+    Hello.KIND: (1, _hello),
     Members.KIND: (2, lambda items: Members(array(items[0]), array(items[1]))),
     Heads.KIND: (2, _heads),
     Want.KIND: (1, lambda items: Want(array(items[0]))),
@@ -485,6 +599,10 @@ _READERS: dict[int, tuple[int, Callable[[list[object]], Frame]]] = {
     Obeyed.KIND: (1, _obeyed),
     Question.KIND: (1, lambda items: Question(blob(items[0], _QUESTION_SIZE))),
     Answer.KIND: (1, lambda items: Answer(blob(items[0], _QUESTION_SIZE))),
+    Packed.KIND: (1, lambda items: Packed(blob(items[0], UNPACKED_LIMIT))),
+    Progress.KIND: (0, lambda items: Progress()),
+    Resume.KIND: (4, _resume),
+    Resumed.KIND: (3, _resumed),
 }
 LAST_KIND = max(_READERS)
 """Frames of higher kinds are from a later version."""

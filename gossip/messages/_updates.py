@@ -11,7 +11,7 @@ A peer reads the items that it knows of each kind, and passes on all bytes of an
 Kinds 3 and 4 are entries of an exchange (below), not updates.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 
 from gossamer.gossip.state import (
@@ -213,24 +213,24 @@ def encode_part(part: OwnerState, epoch: int, version: int, age: int | None = No
         return [encode_delta(part.owner, part.epoch, since, list(operations), *further)]
     if operations is not None:
         return []
-    pieces = list(_pieces(part))
-    last = len(pieces) - 1
-    return [
-        encode([SNAPSHOT, part.owner, part.epoch, part.version, int(number < last), flat, *further])
-        for number, flat in enumerate(pieces)
-    ]
+    return list(encode_snapshot(part.owner, part.head, part.records.items(), age))
 
 
-def _pieces(part: OwnerState) -> Iterator[list[object]]:
+def encode_snapshot(
+    owner: str, head: tuple[int, int], records: Iterable[tuple[str, bytes]], age: int | None
+) -> Iterator[bytes]:
+    """Yield the pieces of a snapshot with these records; there is at least one."""
+    further = [] if age is None else [age]
     flat: list[object] = []
     size = 0
-    for key, value in part.records.items():
-        if flat and size + operation_size(key, value) > PIECE_BYTES:
-            yield flat
+    for key, value in records:
+        cost = operation_size(key, value)
+        if flat and size + cost > PIECE_BYTES:
+            yield encode([SNAPSHOT, owner, *head, 1, flat, *further])
             flat, size = [], 0
         flat += (key, value)
-        size += operation_size(key, value)
-    yield flat
+        size += cost
+    yield encode([SNAPSHOT, owner, *head, 0, flat, *further])
 
 
 def encode_dropped(owner: str, epoch: int) -> bytes:

@@ -244,20 +244,21 @@ class Replicas(Component):
         """
         part = self._store.get(owner)
         if part is not None and part.version:
-            age = None
-            life, heard = self._lives.get(owner, (-1, 0.0))
-            if now is not None and life == part.epoch:
-                age = max(0, round((now - heard) * 1000))
-            return encode_part(part, epoch, version, age)
+            return encode_part(part, epoch, version, None if now is None else self.age(part, now))
         dropped = self._tombstones.get(owner)
         return [] if dropped is None or epoch > dropped[0] else [encode_dropped(owner, dropped[0])]
+
+    def age(self, part: OwnerState, now: float) -> int | None:
+        """Return the milliseconds since a part's process was last heard, if it was replaced."""
+        life, heard = self._lives.get(part.owner, (-1, 0.0))
+        return max(0, round((now - heard) * 1000)) if life == part.epoch else None
 
     def weight(self, owner: str, epoch: int, version: int) -> int:
         """Estimate the size of what `entries` would return, without encoding it."""
         part = self._store.get(owner)
         if part is None:
             return 0
-        operations = part.delta_for(epoch, version)
+        operations = part.delta_for(epoch, version) if epoch == part.epoch else None
         if operations is None:
             return part.size
         return sum(operation_size(*operation) for operation in operations)

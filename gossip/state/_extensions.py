@@ -49,6 +49,8 @@ class Capability(IntFlag):
     """The peer knows the frames of questions, and decides about conditional writes of keys."""
     ZONE_TREE = 32
     """The peer can spread the changes of records by zones, and be a gateway of its zone."""
+    TRANSFERS = 64
+    """The peer reads compressed frames, reports the progress of a stream, and resumes snapshots."""
 
 
 class MemberFlags(IntFlag):

@@ -2,6 +2,8 @@
 
 from ._anti_entropy import AntiEntropy as AntiEntropy, ContactPings as ContactPings
 from ._fetches import Fetches as Fetches, MissingParts as MissingParts
+from ._first_copy import FirstCopy as FirstCopy
 from ._open_exchanges import SILENCE as SILENCE, Exchanges as Exchanges, explain as explain
 from ._push_pull import SyncContext as SyncContext, SyncExchange as SyncExchange
 from ._questions import Answerer as Answerer, QuestionCall as QuestionCall, Questions as Questions
+from ._snapshots import UnfinishedSnapshots as UnfinishedSnapshots

@@ -154,6 +154,7 @@ class MissingParts(Component):
         super().__init__(context)
         self._clock = context.clock
         self._replicas = replicas
+        self._exchanges = exchanges
         self._fetches = fetches
         self._paths = paths
         self._parts: dict[str, _LackedPart] = {}
@@ -244,7 +245,8 @@ class MissingParts(Component):
                 part.next_at = now + 2 * _CHECK_EVERY
                 if (source := self._choose(owner, part)) is not None:
                     self._fetches.want(owner, source, now)
-        self._report_overdue(now)
+        if not self._exchanges.first_copy.holds(now):  # else `not-joined` gives the reason
+            self._report_overdue(now)
         if self._parts:
             self._is_checking = True
             self._timers.at(now + _CHECK_EVERY, self._check)
@@ -283,6 +285,9 @@ class MissingParts(Component):
             self._events.append(MissingChanged(None if reason is None else reason.text))
 
     def _why(self, owner: str) -> str:
+        for each in self._exchanges.under_way.values():
+            if each.brought and (owner in each.wanted or owner in (each.owners or ())):
+                return f"they are still arriving from {each.peer}"
         fault = self._paths.faults.get(owner)
         if fault is not None:
             return f"{fault.path} between this peer and {owner}"

@@ -135,7 +135,7 @@ class MemberExchange:
         self._obituaries.clear()
 
 
-def batches(items: list[bytes], first: int = _FRAME_BYTES) -> Iterable[list[bytes]]:
+def batches(items: Iterable[bytes], first: int = _FRAME_BYTES) -> Iterable[list[bytes]]:
     """Yield the items in lists that each make a frame of moderate size.
 
     The first list has at most `first` bytes, or one item.

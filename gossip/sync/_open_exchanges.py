@@ -1,4 +1,9 @@
-"""The open exchanges of one peer, begun here or accepted: their limits, and how they end."""
+"""The open exchanges of one peer, begun here or accepted: their limits, and how they end.
+
+A transfer that makes progress has no deadline, so slow ones could keep all slots for ever.
+Therefore a slow transfer gives its slot to the next exchange, and goes on without one.
+Only if too many do so, the oldest is ended; its initiator resumes it later.
+"""
 
 from collections.abc import Mapping
 
@@ -6,8 +11,9 @@ from gossamer.gossip.context import REFUSAL, Component, Context, Purpose
 from gossamer.gossip.envelope import ForeignKey, describe_key
 from gossamer.gossip.messages import Denial, Denied
 from gossamer.gossip.state import Address, Member, format_address
-from gossamer.gossip.util import FairSlots, Signal
+from gossamer.gossip.util import BoundedMap, FairSlots, Signal
 
+from ._first_copy import Share
 from ._push_pull import UNWELCOME, SyncContext, SyncExchange
 
 # Slots for inbound exchanges: a few at a time, and a limited number of items from each host.
@@ -49,6 +55,9 @@ class InboundLimits(Component):
 
 
 _OUTBOUND_LIMIT = 6
+# Limit for the slow transfers without a slot, in each direction.
+_SLOW_LIMIT = 8
+_GAVE_WAY = "too many slow transfers"
 # Enough for a round trip over a slow link.
 _FIRST_FRAME = 2.0
 
@@ -67,7 +76,11 @@ class Exchanges(Component):
         self._sync_context = sync_context
         self.inbound_limits = InboundLimits(context, now)
         self.ended = Signal[[SyncExchange, str | None, float]]()
+        self.first_copy = sync_context.first_copy
         self._outbound: dict[Address, SyncExchange] = {}
+        # The inbound exchanges with a slot, and the slow ones without.
+        self._in_slots: dict[SyncExchange, None] = {}
+        self._slow = BoundedMap[SyncExchange, None](_SLOW_LIMIT)
 
     def __len__(self) -> int:
         """Return the number of running exchanges that this peer began."""
@@ -76,7 +89,7 @@ class Exchanges(Component):
     @property
     def served(self) -> int:
         """The number of running exchanges that other peers began."""
-        return len(self.inbound_limits.slots)
+        return len(self.inbound_limits.slots) + len(self._slow)
 
     @property
     def under_way(self) -> Mapping[Address, SyncExchange]:
@@ -96,7 +109,10 @@ class Exchanges(Component):
 
         `row` is the expected member; `owners` limits the exchange to these owners' parts.
         """
-        if address in self._outbound or len(self._outbound) >= _OUTBOUND_LIMIT:
+        slow = [each for each in self._outbound.values() if each.is_slow(now)]
+        if address in self._outbound or len(self._outbound) - len(slow) >= _OUTBOUND_LIMIT:
+            return False
+        if purpose != "join" and self.first_copy.holds(now):
             return False
         foreign = row is not None and row.name in self._context.table.foreign
         if address == self._me.address or self._me.left or foreign:
@@ -105,7 +121,7 @@ class Exchanges(Component):
         exchange = SyncExchange(
             self._context,
             self._sync_context,
-            self.inbound_limits.enter,
+            self._enter,
             self.closed,
             address,
             purpose,
@@ -117,6 +133,8 @@ class Exchanges(Component):
         self._outbound[address] = exchange
         self._calls.append(exchange)
         self._counters.add(f"exchanges_{purpose}")
+        if len(slow) > _SLOW_LIMIT:
+            slow[0].fail(_GAVE_WAY, now)
         return True
 
     def accept(self, sender: Address, now: float) -> SyncExchange:
@@ -126,7 +144,7 @@ class Exchanges(Component):
         return SyncExchange(
             self._context,
             self._sync_context,
-            self.inbound_limits.enter,
+            self._enter,
             self.closed,
             sender,
             "inbound",
@@ -134,14 +152,30 @@ class Exchanges(Component):
             deadline,
         )
 
+    def _enter(self, exchange: SyncExchange, now: float) -> int | None:
+        """As `InboundLimits.enter`, after slow transfers have given up their slots."""
+        for slow in [each for each in self._in_slots if each.is_slow(now)]:
+            self._free_slot(slow)
+            if (oldest := self._slow.keep(slow, None)) is not None:
+                oldest[0].fail(_GAVE_WAY, now)
+        retry = self.inbound_limits.enter(exchange.address[0], now)
+        if retry is None:
+            self._in_slots[exchange] = None
+        return retry
+
+    def _free_slot(self, exchange: SyncExchange) -> None:
+        if exchange in self._in_slots:
+            del self._in_slots[exchange]
+            self.inbound_limits.leave(exchange.address[0], exchange.brought)
+
     def closed(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         """Free the slot of an exchange, and announce its end."""
-        if exchange.has_place:
-            exchange.has_place = False
-            self.inbound_limits.leave(exchange.address[0], exchange.brought)
+        self._free_slot(exchange)
+        self._slow.pop(exchange, None)
         if self._outbound.get(exchange.address) is exchange:
             del self._outbound[exchange.address]
-        if reason is not None and exchange.expected and exchange.retry_after is None:
+        is_fault = reason not in (None, _GAVE_WAY, Share.NOT_NEEDED.value, Share.NOT_THERE.value)
+        if is_fault and exchange.expected and exchange.retry_after is None:
             self._signals.stream_failed(exchange.expected)
         self.ended(exchange, reason, now)
 
@@ -160,6 +194,8 @@ _BY_REASON = {
     UNWELCOME: "is not admitted by this peer",
     "busy": "is busy, or waits for its own seeds",
     "the peer there has our name": "has the name of this peer",
+    Share.NOT_NEEDED.value: "answers, but was not needed",
+    Share.NOT_THERE.value: "has not joined yet itself",
     "version": "uses another version of the protocol",
     "garbage": "is not a Gossamer peer",
     "oversize": "is not a Gossamer peer",
@@ -174,6 +210,11 @@ def explain(exchange: SyncExchange, reason: str) -> str:
     refused = exchange.refused
     if isinstance(refused, ForeignKey):
         return describe_key(refused.key_id, held=refused.held)
+    if refusal is None and exchange.brought and reason in ("timeout", "closed", "broken"):
+        what = "stalled" if reason == "timeout" else "broke"
+        return f"answers, but the stream {what} after {exchange.received // 1000} kB"
+    if refusal is None and reason == "timeout" and exchange.answered:
+        return "answers, but then the stream stalls"
     if refusal is None:
         return _BY_REASON.get(reason, _BROKEN_OFF)
     if not isinstance(refusal, Denied):

@@ -18,6 +18,8 @@ The table at the end of this file lists the frames that each state allows; any o
 conversation.
 Each entry and each member is checked by itself.
 OPEN can be a recording, so before ASK the responder trusts nothing and does almost no work.
+From ASK on, the exchange is a transfer (context/_exchange.py), and may resume an earlier one
+(_snapshots.py). A side that has sent much stays until the other one closes the stream.
 """
 
 from collections.abc import Callable
@@ -54,17 +56,22 @@ from gossamer.gossip.messages import (
     Order,
     PartEntries,
     PingFlags,
+    Progress,
     Question,
+    Resume,
+    Resumed,
     StreamAck,
     StreamProbe,
     Want,
 )
 from gossamer.gossip.replication import LocalState, Replicas
-from gossamer.gossip.state import Address, Member, decode_member_update
+from gossamer.gossip.state import Address, Capability, Member, MemberUpdate, decode_member_update
 from gossamer.gossip.util import Malformed, blob, frozen
 
+from ._first_copy import FirstCopy, Share
 from ._member_lists import MemberExchange
 from ._questions import Questions
+from ._snapshots import UnfinishedSnapshots
 from ._state_diff import HeadComparison, HeadTable, PartExchange, parse_heads
 
 
@@ -92,6 +99,8 @@ class SyncContext:
     replicas: Replicas
     orders: SplitOrders
     questions: Questions
+    first_copy: FirstCopy
+    unfinished: UnfinishedSnapshots
 
 
 T = TypeVar("T")
@@ -103,6 +112,10 @@ _RUMORS: dict[Purpose, int] = {"join": 256, "heal": 256, "repair": 16, "fetch": 
 _OPENING = 2.0
 UNWELCOME = "the initiator is not admitted"
 _BUSY_LEAST = 50
+# In milliseconds: when to ask a newcomer again that is fetching the registry.
+_BUSY_COPYING = 500
+# In bytes. More than this may still be on its way long after it was written.
+_MUCH = 4096
 # The entries that one step merges; followers read a small part at once.
 _STEP_ENTRIES = 8
 # An unknown frame counts as one item for its first `_FREE_BYTES`, and as one more for every
@@ -134,7 +147,7 @@ def answer_probe(context: Context, probe: StreamProbe, now: float) -> StreamAck 
 class SyncExchange(Exchange):
     """One exchange of state; this peer is the responder if the purpose is `inbound`.
 
-    `enter` gives a host a slot, or returns the milliseconds after which it may try again.
+    `enter` gives it a slot, or returns the milliseconds after which it may try again.
     `closed` is called at the end.
     """
 
@@ -142,7 +155,7 @@ class SyncExchange(Exchange):
         self,
         context: Context,
         sync_context: SyncContext,
-        enter: Callable[[str, float], int | None],
+        enter: Callable[["SyncExchange", float], int | None],
         closed: Callable[["SyncExchange", str | None, float], None],
         address: Address,
         purpose: Purpose,
@@ -165,7 +178,6 @@ class SyncExchange(Exchange):
         """Why the other side does not admit this one."""
         self.greeting: Greeting | None = None
         """The other side's greeting: its clock, and its mesh."""
-        self.has_place = False
         self.brought = 0
         """The number of items that the other side has sent."""
         self._to_epoch = 0 if row is None else row.epoch
@@ -184,7 +196,12 @@ class SyncExchange(Exchange):
             context, sync_context.membership, sync_context.broadcaster, self._put
         )
         self._heads = HeadComparison(context, sync_context.own, sync_context.replicas)
-        self._parts = PartExchange(context, sync_context.replicas, self._put)
+        self._parts = PartExchange(
+            context, sync_context.replicas, sync_context.unfinished, self._put_all
+        )
+        self._first_copy = sync_context.first_copy
+        self._began = now
+        self._is_complete = False
         self.wanted = self._parts.wanted
         self._own_head_omitted = False
         self._sent_done = False
@@ -197,7 +214,7 @@ class SyncExchange(Exchange):
             self.state = ExchangeState.ACCEPTED
         else:
             # A newcomer passes nothing on, because all other members already have its news.
-            self._newcomer = context.table.living < 2
+            self._newcomer = context.table.living < 2 or self._first_copy.is_unfinished
             self._parts.rumors = 0 if self._newcomer else _RUMORS[purpose]
             far = row is not None and row.zone != context.me.zone
             if purpose == "fetch" and far and sync_context.broadcaster.by_zones:
@@ -252,7 +269,13 @@ class SyncExchange(Exchange):
         # HELLO and ASK take a round trip, as the opening did.
         self.deadline = max(self.deadline, now + min(_OPENING, self._config.stream_timeout))
         # This answers a peer of any name: an initiator that reached itself notices it in HELLO.
-        self._put(Hello(self._me.update().encode(), self._admission.greet(self, update.name, now)))
+        greeting = self._admission.greet(self, update.name, now)
+        self._put(Hello(self._me.update().encode(), greeting, self._first_copy.size))
+        self._note_capabilities(update)
+
+    def _note_capabilities(self, update: MemberUpdate) -> None:
+        self._is_capable = self._parts.resumes = Capability.TRANSFERS in update.about.capabilities
+        self._parts.peer = update.name
 
     def _reject(self, refusal: Refusal | Busy, now: float) -> None:
         """Send the reason why the other side is not admitted, and end the exchange."""
@@ -284,8 +307,15 @@ class SyncExchange(Exchange):
             if refusal is not None:
                 self._reject(refusal, now)
                 return
-        if self._meet(frame.me, now):
-            self._ask()
+        share = Share.ALL
+        if self.owners is None and update.name != self._me.name:
+            share = self._first_copy.choose(self, update, frame.size, now - self._began, now)
+        if share in (Share.NOT_NEEDED, Share.NOT_THERE):
+            self.fail(share.value, now)
+        elif self._meet(frame.me, now):
+            self._note_capabilities(update)
+            self._begin_transfer(now)
+            self._ask(share)
             self._members.answer()
         else:
             self._put(Done())  # this confirms OPEN, so the other side learns of its namesake
@@ -308,11 +338,15 @@ class SyncExchange(Exchange):
 
     # Request and answer
 
-    def _ask(self) -> None:
+    def _ask(self, share: Share) -> None:
         replicas = self._sync_context.replicas
         heads: list[object] | None = None
         fingerprints: bytes | None = None
-        if self.owners is not None or self._heads.are_few:
+        if share is Share.MEMBERS:
+            # The part of this peer's earlier life cannot wait: as a member, this peer replaces it.
+            self.owners, heads = [self._me.name], []
+            self.state = ExchangeState.ASKED_BY_HEADS
+        elif self.owners is not None or self._heads.are_few:
             names = self.owners
             if self._newcomer and not self._sync_context.own.resumed and names is None:
                 # With this peer's own head, the responder would see a newer part here, and would
@@ -324,7 +358,9 @@ class SyncExchange(Exchange):
         else:
             fingerprints = self._heads.fingerprints
             self.state = ExchangeState.ASKED_BY_BUCKETS
-        code = _PURPOSES.index(self.purpose)
+        # After the first attempt, the members need to come only if they differ.
+        code = _PURPOSES.index("repair" if self._first_copy.is_unfinished else self.purpose)
+        self._parts.offer(self.owners)
         self._put(Ask(code, self._digest.value, self.owners, heads, fingerprints))
 
     def _on_ask(self, frame: Ask, now: float) -> None:
@@ -343,19 +379,20 @@ class SyncExchange(Exchange):
             self.fail("the peer there has our name", now)
             return
         # ASK cannot be a recording, so the initiator gets the time for a whole exchange.
-        self.deadline = now + self._config.stream_timeout
+        self._begin_transfer(now)
         # A later version may have other purposes. They count as anti-entropy, which
         # covers every difference.
         purpose = _PURPOSES[frame.purpose] if frame.purpose < len(_PURPOSES) else "repair"
         self.owners = frame.owners
         if frame.owners is not None:
             self.owners = list(dict.fromkeys(self._within_limit(frame.owners)))
-        retry = self._enter(self.address[0], now)
+        holds_back = self._holds_back(now)
+        self._parts.accepts &= not holds_back
+        retry = _BUSY_COPYING if holds_back and self.owners is None else self._enter(self, now)
         if retry is not None:
             self._put(Busy(retry))
             self.fail("busy ourselves", now)
             return
-        self.has_place = True
         self.state = ExchangeState.SERVING
         self._parts.rumors = _RUMORS[purpose]
         theirs = None
@@ -365,11 +402,19 @@ class SyncExchange(Exchange):
         if members_differ or purpose in ("join", "heal"):
             self._members.send(now)
         self._members.answer()
+        self._parts.offer(self.owners)
         if theirs is not None:
             self._compare(theirs, None, now)
             self._send_done()
         elif frame.fingerprints is not None:
             self._put(self._heads.differing(frame.fingerprints))
+
+    def _holds_back(self, now: float) -> bool:
+        """Whether this peer is a newcomer to which another member is sending the registry."""
+        copy, running = self._first_copy, self._first_copy.running
+        # Two newcomers that only have asked each other must not both wait.
+        is_answered = isinstance(running, SyncExchange) and running.brought > 0
+        return copy.holds(now) and (is_answered or copy.is_unfinished)
 
     def _on_busy(self, frame: Busy, now: float) -> None:
         self.retry_after = max(frame.ms, _BUSY_LEAST) / 1000
@@ -413,6 +458,17 @@ class SyncExchange(Exchange):
         for entry in entries:
             self._parts.merge_entry(blob(entry, FRAME_LIMIT), self.peer, now)
 
+    def _on_progress(self, _frame: Progress, _now: float) -> None:
+        self._within_limit([])
+
+    def _on_resume(self, frame: Resume, _now: float) -> None:
+        self._within_limit([])
+        self._parts.note_offer(frame)
+
+    def _on_resumed(self, frame: Resumed, _now: float) -> None:
+        self._within_limit(frame.operations)
+        self._parts.resume(frame)
+
     def _on_answer(self) -> None:
         if self.state is ExchangeState.ASKED_BY_HEADS:
             self.state = ExchangeState.ANSWERED
@@ -440,11 +496,27 @@ class SyncExchange(Exchange):
     def _on_done(self, _frame: Done, now: float) -> None:
         if self._own_head_omitted and not self._sync_context.own.resumed:
             self._parts.give([(self._me.name, 0, 0)], now)
+        is_last = not self._sent_done
         self._send_done()
+        if is_last and (self._unmade or self.sent > _MUCH):
+            # Closing now would lose these bytes when the other side reports its progress.
+            self._is_complete = True
+        else:
+            self._end(now)
+
+    def _end(self, now: float) -> None:
         if self._reads_only:
-            self.fail(UNWELCOME, now)
+            super().fail(UNWELCOME, now)
         else:
             self._finish(now)
+
+    def fail(self, reason: str, now: float) -> None:
+        """As `Exchange.fail`; but it is no failure if this side only waited for the end."""
+        if self._is_complete and not self.finished:
+            self._unmade.clear()
+            self._end(now)
+        else:
+            super().fail(reason, now)
 
     def _send_done(self) -> None:
         if not self._sent_done:
@@ -452,6 +524,8 @@ class SyncExchange(Exchange):
             self._put(Done())
 
     def _closed(self, reason: str | None, now: float) -> None:
+        self._parts.close(now)
+        self._first_copy.closed(self, now, brought=self.brought > 0)
         self._report_closed(self, reason, now)
 
 
@@ -462,8 +536,14 @@ _REFUSALS: dict[type[Frame], _Step] = {
     EpochRefused: SyncExchange._on_refusal,
     Denied: SyncExchange._on_refusal,
 }
+_TRANSFER: dict[type[Frame], _Step] = {
+    Progress: SyncExchange._on_progress,
+    Resume: SyncExchange._on_resume,
+}
 _DIFFERENCES: dict[type[Frame], _Step] = {
     **_AT_ANY_TIME,
+    **_TRANSFER,
+    Resumed: SyncExchange._on_resumed,
     Members: SyncExchange._on_members,
     Want: SyncExchange._on_want,
     PartEntries: SyncExchange._on_parts,
@@ -480,6 +560,7 @@ _STEPS: dict[ExchangeState, dict[type[Frame], _Step]] = {
     ExchangeState.ASKED_BY_BUCKETS: {
         **_AT_ANY_TIME,
         **_REFUSALS,
+        **_TRANSFER,
         Busy: SyncExchange._on_busy,
         Members: SyncExchange._on_members,
         Heads: SyncExchange._on_heads,
@@ -494,6 +575,7 @@ _STEPS: dict[ExchangeState, dict[type[Frame], _Step]] = {
     ExchangeState.GREETED: {
         **_AT_ANY_TIME,
         Ask: SyncExchange._on_ask,
+        Resume: SyncExchange._on_resume,
         Order: SyncExchange._on_order,
         Question: SyncExchange._on_question,
         **_REFUSALS,

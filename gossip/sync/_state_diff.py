@@ -10,33 +10,45 @@ The smallest parts are sent first, so that an interrupted stream has transferred
 possible.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, groupby
+from operator import itemgetter
+from typing import cast
 
 from gossamer.gossip.context import Context
 from gossamer.gossip.messages import (
     FINGERPRINT_SIZE,
+    PIECE_BYTES,
     Delta,
     Dropped,
+    Frame,
     Heads,
     PartEntries,
+    Resume,
+    Resumed,
     SnapshotPiece,
     Want,
     decode_entry,
+    encode_snapshot,
     owner_name,
 )
 from gossamer.gossip.replication import LocalState, Replicas
 from gossamer.gossip.state import (
     BUCKETS,
     EPOCH_LIMIT,
-    PART_BYTES,
-    PART_RECORDS,
     VERSION_LIMIT,
     bucket_of,
-    operation_size,
 )
 from gossamer.gossip.util import Malformed, Unknown, whole
 
 from ._member_lists import batches
+from ._snapshots import (
+    UNFINISHED_LIMIT,
+    SnapshotAssembler,
+    Unfinished,
+    UnfinishedSnapshots,
+    rest_of,
+)
 
 # Above this number of owners, bucket fingerprints are shorter than all heads.
 _HEADS_AT_ONCE = 256
@@ -149,12 +161,28 @@ _FIRST_BYTES = 1000
 _GIVEN_BYTES = 64 * 1024 * 1024
 
 
+def _frames(items: Iterable[bytes | Resumed]) -> Iterator[Frame]:
+    """Yield the frames for entries, and for the RESUMED between them."""
+    for are_entries, group in groupby(items, lambda item: isinstance(item, bytes)):
+        if are_entries:
+            entries = cast("Iterator[bytes]", group)
+            yield from (PartEntries([*batch]) for batch in batches(entries, _FIRST_BYTES))
+        else:
+            yield from cast("Iterator[Resumed]", group)
+
+
 class PartExchange:
     """The parts that one side of an exchange requests, sends and merges."""
 
     def __init__(
-        self, context: Context, replicas: Replicas, put: Callable[[PartEntries | Want], None]
+        self,
+        context: Context,
+        replicas: Replicas,
+        unfinished: UnfinishedSnapshots,
+        put: Callable[[Iterable[Frame]], None],
     ) -> None:
+        self._store = context.store
+        self._unfinished = unfinished
         self._counters = context.counters
         self._replicas = replicas
         self._put = put
@@ -167,7 +195,13 @@ class PartExchange:
         self._given = 0
         self.wanted: HeadTable = {}
         """The heads of the parts that this side requested, as the other side has them."""
+        self.peer = ""
+        """The name of the other side."""
+        self.resumes = False
+        """Whether the other side can resume snapshots."""
         self._assembly = SnapshotAssembler()
+        self._offers: dict[str, Unfinished] = {}
+        self._their_offers: dict[str, Resume] = {}
 
     def want(self, wants: list[object], theirs: HeadTable) -> None:
         """Request parts; `wants` has owner, epoch, version, ... of the copies here."""
@@ -176,23 +210,68 @@ class PartExchange:
         owners = set(wants[::3])
         self.wanted.update((owner, head) for owner, head in theirs.items() if owner in owners)
         for first in range(0, len(wants), 3 * _WANTS_AT_ONCE):
-            self._put(Want(wants[first : first + 3 * _WANTS_AT_ONCE]))
+            self._put([Want(wants[first : first + 3 * _WANTS_AT_ONCE])])
 
     def give(self, gives: Iterable[Give], now: float) -> None:
         """Send the entries that update the other side's parts."""
         if not self.sends:
             return
-        replicas = self._replicas
-        flat: list[bytes] = []
-        for give in sorted(gives, key=lambda give: replicas.weight(*give)):
+        chosen: list[Iterator[bytes | Resumed]] = []
+        weighed = [(self._replicas.weight(*give), give) for give in gives]
+        for weight, give in sorted(weighed, key=itemgetter(0)):
             # Counted before the entries are made, so that repeated requests cost nothing.
-            self._given += replicas.weight(*give)
+            self._given += weight
             if self._given > _GIVEN_BYTES:
                 self._counters.add("exchanges_cut")
                 break
-            flat += replicas.entries(*give, now)
-        for batch in batches(flat, _FIRST_BYTES):
-            self._put(PartEntries([*batch]))
+            entries = self._entries(give, now)
+            # The part of the other side's earlier life is replaced as soon as its new life writes.
+            chosen.append(iter([*entries]) if give[0] == self.peer else entries)
+        if chosen:
+            self._put(_frames(chain.from_iterable(chosen)))
+
+    def _entries(self, give: Give, now: float) -> Iterator[bytes | Resumed]:
+        """Yield the entries of one part, as it is when the first of them is needed."""
+        owner, epoch, version = give
+        part = self._store.get(owner)
+        if (
+            not self.resumes
+            or part is None
+            or part.size <= PIECE_BYTES
+            or (epoch == part.epoch and part.delta_for(epoch, version) is not None)
+        ):
+            yield from self._replicas.entries(*give, now)
+            return
+        resumed, keys = rest_of(part, self._their_offers.get(owner))
+        records = zip(keys, [part.records[key] for key in keys], strict=True)
+        pieces = encode_snapshot(owner, part.head, records, self._replicas.age(part, now))
+        if resumed is not None:
+            yield resumed
+        yield from pieces
+
+    def offer(self, owners: list[str] | None) -> None:
+        """Offer the unfinished snapshots of these owners; None means all."""
+        if self.resumes:
+            kept = self._unfinished.kept
+            self._offers = {name: kept[name] for name in kept if owners is None or name in owners}
+            self._put([each.offer for each in self._offers.values()])
+
+    def note_offer(self, offer: Resume) -> None:
+        """Note a snapshot of which the other side has the beginning."""
+        if len(self._their_offers) < UNFINISHED_LIMIT:
+            self._their_offers[offer.owner] = offer
+
+    def resume(self, frame: Resumed) -> None:
+        """Go on with a snapshot; raise `Malformed` if this side has not offered it."""
+        unfinished = self._offers.pop(frame.owner, None)
+        if unfinished is None:
+            raise Malformed("a snapshot is resumed that was not offered")
+        self._assembly.resume(unfinished, frame)
+
+    def close(self, now: float) -> None:
+        """Keep a snapshot that has not arrived completely."""
+        if self.resumes and (unfinished := self._assembly.unfinished) is not None:
+            self._unfinished.keep(unfinished, now)
 
     def merge_entry(self, payload: bytes, sender: str, now: float) -> None:
         """Merge one entry, and pass a change on as a rumor while the limit allows it.
@@ -218,7 +297,10 @@ class PartExchange:
                     self._pass_on(owner, payload, sender, now)
             case SnapshotPiece(owner=owner):
                 records = self._assembly.add(entry)
-                if records is not None and replicas.merge_snapshot(
+                if records is None:
+                    return
+                self._unfinished.kept.pop(owner, None)
+                if replicas.merge_snapshot(
                     owner, entry.epoch, entry.version, records, now, age=entry.age
                 ):
                     self._pass_on(owner, None, sender, now)
@@ -228,33 +310,3 @@ class PartExchange:
         if self.rumors:
             self.rumors -= 1
             self._replicas.pass_on(owner, entry, sender, now)
-
-
-class SnapshotAssembler:
-    """Assembles a snapshot from its pieces.
-
-    The pieces arrive in order, so at most one snapshot is incomplete.
-    """
-
-    def __init__(self) -> None:
-        self._whose: tuple[str, int, int] | None = None
-        self._records: dict[str, bytes] = {}
-        self._size = 0
-
-    def add(self, piece: SnapshotPiece) -> dict[str, bytes] | None:
-        """Add a piece; return all records with the last piece, else None.
-
-        Raises `Malformed` if the snapshot is larger than a part may be.
-        """
-        whose = (piece.owner, piece.epoch, piece.version)
-        if self._whose == whose:
-            self._records.update(piece.records)
-        else:
-            self._whose, self._records, self._size = whose, piece.records, 0
-        self._size += sum(operation_size(*item) for item in piece.records.items())
-        if self._size > PART_BYTES or len(self._records) > PART_RECORDS:
-            raise Malformed("a snapshot is too large")
-        if piece.more:
-            return None
-        self._whose = None
-        return self._records

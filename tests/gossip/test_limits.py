@@ -1,5 +1,7 @@
 """Limits for exchanges, and for the records that a peer stores for all owners."""
 
+import random
+
 import pytest
 from virtual.cores import (
     EPOCH,
@@ -138,22 +140,14 @@ def test_wants_of_what_does_not_exist_are_answered_by_nothing() -> None:
     assert not called.finished
 
 
-def test_what_moves_extends_an_exchange_in_proportion_and_within_a_bound() -> None:
-    """Transferred bytes extend an exchange's deadline, in proportion and up to a limit.
-
-    So a slow link has enough time, and a silent one gains none.
-    """
+def test_what_moves_justifies_time_in_proportion_and_within_a_bound() -> None:
+    """Transferred bytes delay the moment from which an exchange is slow, up to a limit."""
     bench = Bench(stream_rate=1000, stream_extension=5.0, stream_timeout=10.0)
     called = _opened(bench.core)
-    began = called.deadline
-    frame = SEAL.seal(encode([Want.KIND, []]), EPOCH)
-    called.receive(frame, NOW)
-    assert called.deadline == pytest.approx(began + len(frame) / 1000)
-    called.moved(4000)
-    assert called.deadline == pytest.approx(began + len(frame) / 1000 + 4)
+    called.moved(3000)
+    assert (called.is_slow(NOW + 13), called.is_slow(NOW + 13.5)) == (False, True)
     called.moved(10**9)
-    # Bytes from before the question count as well.
-    assert NOW + 10 + 4.9 < called.deadline <= NOW + 10 + 5
+    assert (called.is_slow(NOW + 14.9), called.is_slow(NOW + 15.1)) == (False, True)
 
 
 def test_garbage_gains_no_time() -> None:
@@ -220,7 +214,7 @@ def test_a_snapshot_has_to_fit_as_well() -> None:
 def test_what_was_declined_is_not_sent_again_and_again() -> None:
     """A part without room counts as known in exchanges, so that it is not sent repeatedly."""
     full, other = gossip("full", store_bytes=SIZE), gossip("other")
-    other.publish("k", bytes(20_000), NOW)
+    other.publish("k", random.Random(1).randbytes(20_000), NOW)
     first = exchange(full, other, NOW)
     second = exchange(full, other, NOW)
     third = exchange(other, full, NOW)

@@ -1,6 +1,7 @@
 """Paths that lose some packets: by size, by direction, or between two peers."""
 
 from collections.abc import Callable
+from random import Random
 
 import pytest
 from real.faults import Transport
@@ -53,7 +54,7 @@ def test_records_that_cannot_come_are_said_to_be_missing(lab: NetworkLab) -> Non
     narrow, others = peers[2], peers[:2]
     others[0].register("payments", "elsewhere")
     with lab.drop(narrow.host, above=1280), lab.drop(target=narrow.host, above=1280):
-        metadata = {f"key{number}": "x" * 1000 for number in range(4)}
+        metadata = {f"key{number}": Random(number).randbytes(500).hex() for number in range(4)}
         path = "/v1/services/orders/instances/large"
         assert narrow.ask("PUT", path, {"port": 80, "metadata": metadata})[0] == 201
         narrow.register("orders", "small")
@@ -79,7 +80,7 @@ def test_another_peer_brings_what_one_path_loses(lab: NetworkLab) -> None:
     one, two, third = lab.mesh(3)
     lab.drop(one.host, two.host, above=1280)
     lab.drop(two.host, one.host, above=1280)
-    metadata = {f"key{number}": "x" * 1000 for number in range(4)}
+    metadata = {f"key{number}": Random(number).randbytes(500).hex() for number in range(4)}
     path = "/v1/services/orders/instances/large"
     assert one.ask("PUT", path, {"port": 80, "metadata": metadata})[0] == 201
     everywhere([two, third], lambda peer: peer.lookup("orders") == {"large"}, 25)

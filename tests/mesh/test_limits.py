@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 from virtual.cores import EPOCH, NOW, SEAL, address_of, datagram, gossip, held, last_call
 
-from gossamer.gossip import VALUE_LIMIT, Exchange, Gossip, encode
+from gossamer.gossip import Exchange, Gossip, encode
 from gossamer.gossip.messages import Ping, encode_delta
 from gossamer.simulations import Mesh
 
@@ -177,40 +177,3 @@ def test_a_full_store_does_not_make_repair_run_hot() -> None:
     roots = [peer.gossip.root for peer in mesh]
     mesh.run_for(60.0)
     assert [peer.gossip.root for peer in mesh] == roots
-
-
-def _slow(frames_apart: float, *, stalls_after: int = 1 << 30) -> tuple[Gossip, float, bool]:
-    """Send 16 MiB frame by frame; return the receiver, the end time, and whether it was in time."""
-    owner, other = gossip("owner"), gossip("other")
-    for number in range(256):
-        owner.publish(f"k{number}", bytes(VALUE_LIMIT - 100), NOW)
-    now = NOW
-    assert other.inside.exchanges.start_sync("heal", owner.address, now)
-    call, answer = last_call(other), owner.accept(other.address, now)
-    moved = 0
-    while not call.finished:
-        for sender, receiver in ((call, answer), (answer, call)):
-            frames = list(sender.outbox)
-            sender.outbox.clear()
-            for frame in frames:
-                now += frames_apart if moved < stalls_after else 60.0
-                if now > min(call.deadline, answer.deadline):
-                    return other, now, False
-                sender.moved(len(frame))
-                receiver.receive(frame, now)
-                moved += 1
-    return other, now, True
-
-
-def test_a_large_part_passes_over_a_slow_link() -> None:
-    """At 0.6 MiB a second, 16 MiB take longer than a stream may be silent, and still arrive."""
-    other, now, in_time = _slow(0.1)
-    assert in_time
-    assert now - NOW > 2 * other.config.stream_timeout
-    assert len(held(other)["owner"][2]) == 256
-
-
-def test_a_stream_that_stalls_is_given_up() -> None:
-    """Transferred bytes extend the deadline only in proportion."""
-    _, _, in_time = _slow(0.1, stalls_after=20)
-    assert not in_time

@@ -200,7 +200,7 @@ def test_what_large_packets_would_bring_is_said_to_be_missing() -> None:
     narrow, others = peers[0], peers[1:]
     mesh.cut_one_way([narrow], others, above=1280)
     mesh.cut_one_way(others, [narrow], above=1280)
-    narrow.publish("large", bytes(3000))
+    narrow.publish("large", Random(1).randbytes(3000))
     mesh.run_for(1.0)
     narrow.publish("small", b"v")
     mesh.run_for(28.0)
@@ -227,7 +227,7 @@ def test_another_member_brings_what_one_path_loses() -> None:
     one, other, third = mesh.settle(3)
     mesh.cut_one_way([one], [other], above=1280)
     mesh.cut([third], [other])
-    one.publish("large", bytes(3000))
+    one.publish("large", Random(1).randbytes(3000))
     mesh.run_for(5.0)
     assert other.gossip.parts.get(one.name) is None
     mesh.heal()

@@ -15,10 +15,16 @@ class Oversize(Exception):
 
 
 class FrameStream:
-    """Reads and writes whole frames; keeps at most one frame and one chunk in memory."""
+    """Reads and writes whole frames; keeps at most one frame and one chunk in memory.
 
-    def __init__(self, stream: trio.abc.Stream) -> None:
+    `arriving` is called when bytes have arrived, and the frame needs still more.
+    """
+
+    def __init__(
+        self, stream: trio.abc.Stream, arriving: Callable[[], None] = lambda: None
+    ) -> None:
         self._stream = stream
+        self._arriving = arriving
         self._buffer = bytearray()
 
     async def send(self, frame: bytes) -> None:
@@ -43,6 +49,8 @@ class FrameStream:
 
     async def _fill(self, size: int) -> bool:
         while len(self._buffer) < size:
+            if self._buffer:
+                self._arriving()
             chunk = await self._stream.receive_some(_CHUNK)
             if not chunk:
                 return False
@@ -55,34 +63,88 @@ async def converse(exchange: Exchange, stream: trio.abc.Stream, drain: Callable[
 
     `drain` is called after each input to the exchange.
     """
-    frames = FrameStream(stream)
-    failure = "closed"
-    exchange.in_steps = True
-    try:
+    exchange.in_steps = exchange.on_demand = True
+    conversation = _Conversation(exchange, stream, drain)
+    with conversation.scope:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(conversation.write)
+            await conversation.read()
+    if not exchange.finished:
+        exchange.fail(conversation.failure, trio.current_time())
+        drain()
+
+
+class _Conversation:
+    """Reads while it writes: both sides may send much, and a slow receiver reports its progress."""
+
+    def __init__(
+        self, exchange: Exchange, stream: trio.abc.Stream, drain: Callable[[], None]
+    ) -> None:
+        self.scope = trio.CancelScope(deadline=exchange.deadline)
+        self.failure = "timeout"
+        self._exchange = exchange
+        self._frames = FrameStream(stream, self._arriving)
+        self._drain = drain
+        self._writer = trio.lowlevel.ParkingLot()
+
+    async def write(self) -> None:
+        """Write frames until the exchange has finished, and has none left."""
+        exchange = self._exchange
         while True:
-            outgoing = list(exchange.outbox)
-            exchange.outbox.clear()
-            for frame in outgoing:
-                with trio.fail_at(exchange.deadline):
-                    await frames.send(frame)
+            if not exchange.outbox:
+                exchange.produce()
+            if exchange.outbox:
+                frame = exchange.outbox.pop(0)
+                try:
+                    await self._frames.send(frame)
+                except (trio.BrokenResourceError, trio.ClosedResourceError):
+                    return  # the frames that have arrived are still worth reading
                 exchange.moved(len(frame))
-            if exchange.finished:
+                self.scope.deadline = exchange.deadline
+            elif exchange.finished:
+                self.scope.cancel()
                 return
-            with trio.fail_at(exchange.deadline):
-                incoming = await frames.receive()
-            if incoming is None:
-                break
-            exchange.receive(incoming, trio.current_time())
-            drain()
+            else:
+                await self._writer.park()
+
+    async def read(self) -> None:
+        """Give frames to the exchange until it has finished, or the stream has ended."""
+        exchange = self._exchange
+        while not exchange.finished:
+            frame = await self._next_frame()
+            if frame is None:
+                self.scope.cancel()
+                return
+            exchange.receive(frame, trio.current_time())
+            self._drain()
+            self._look_again()
             while exchange.steps:
                 await trio.lowlevel.checkpoint()
                 exchange.step(trio.current_time())
-                drain()
-    except Oversize:
-        failure = "oversize"
-    except trio.TooSlowError:
-        failure = "timeout"
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
-        failure = "broken"
-    exchange.fail(failure, trio.current_time())
-    drain()
+                self._drain()
+                self._look_again()
+            # One chunk may hold many compressed frames.
+            await trio.lowlevel.checkpoint()
+        self._look_again()
+
+    async def _next_frame(self) -> bytes | None:
+        try:
+            frame = await self._frames.receive()
+        except Oversize:
+            self.failure = "oversize"
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            self.failure = "broken"
+        else:
+            if frame is not None:
+                return frame
+            self.failure = "closed"
+        return None
+
+    def _arriving(self) -> None:
+        self._exchange.arriving(trio.current_time())
+        self._look_again()
+
+    def _look_again(self) -> None:
+        """Follow the exchange, which may have another deadline, or more to write."""
+        self.scope.deadline = self._exchange.deadline
+        self._writer.unpark()

@@ -31,6 +31,7 @@ from gossamer.gossip.messages import (
     Hello,
     Members,
     Open,
+    Packed,
     PartEntries,
     StreamAck,
     StreamProbe,
@@ -38,7 +39,7 @@ from gossamer.gossip.messages import (
 )
 from gossamer.gossip.state import Operation, OwnerState
 from gossamer.gossip.sync import SyncExchange
-from gossamer.gossip.util import decode
+from gossamer.gossip.util import array, decode
 
 # An owner's updates in one life: its epoch, and operations on a few keys.
 histories = st.tuples(
@@ -74,6 +75,8 @@ def _frames(exchange: SyncExchange) -> list[list[object]]:
     for frame in exchange.outbox:
         message = decode(SEAL.open(frame)[1])
         assert isinstance(message, list)
+        if message[0] == Packed.KIND:
+            message = array(decode(Packed(message[1]).unpack()))
         frames.append(message)
     return frames
 

@@ -5,13 +5,13 @@ from virtual.cores import EPOCH, NOW, context
 
 from gossamer.gossip.context import Context
 from gossamer.gossip.dissemination import Broadcaster
-from gossamer.gossip.messages import PartEntries, SnapshotPiece, Want, decode_entry
+from gossamer.gossip.messages import Frame, PartEntries, SnapshotPiece, decode_entry
 from gossamer.gossip.replication import AbsentOwners, LocalState, Replicas
 from gossamer.gossip.state import BUCKETS, PART_RECORDS
+from gossamer.gossip.sync._snapshots import SnapshotAssembler, UnfinishedSnapshots
 from gossamer.gossip.sync._state_diff import (
     HeadComparison,
     PartExchange,
-    SnapshotAssembler,
     parse_heads,
 )
 from gossamer.gossip.util import Malformed, blob
@@ -70,8 +70,9 @@ def test_the_smallest_parts_come_in_a_small_frame_of_their_own() -> None:
         peer.store.append(peer.store.open(owner, 1), [("k", bytes(5000))])
     spread = Broadcaster(peer)
     own = LocalState(peer, spread, overtaken=lambda epoch, now: None)
-    told: list[PartEntries | Want] = []
-    exchange = PartExchange(peer, Replicas(peer, spread, own, AbsentOwners(), NOW), told.append)
+    told: list[Frame] = []
+    replicas = Replicas(peer, spread, own, AbsentOwners(), NOW)
+    exchange = PartExchange(peer, replicas, UnfinishedSnapshots(peer), told.extend)
     exchange.give([(owner, 0, 0) for owner in ("larger", "small", "large", "other")], NOW)
     owners = [
         [decode_entry(blob(entry, 1 << 20)).owner for entry in frame.entries]

@@ -22,7 +22,10 @@ from gossamer.gossip.messages import (
     Open,
     Order,
     PartEntries,
+    Progress,
     Question,
+    Resume,
+    Resumed,
     StreamProbe,
     Want,
 )
@@ -49,17 +52,23 @@ FRAMES: dict[int, list[object]] = {
     Obeyed.KIND: [Obeyed.KIND, []],
     Question.KIND: [Question.KIND, b"?"],
     Answer.KIND: [Answer.KIND, b"!"],
+    Progress.KIND: [Progress.KIND],
+    Resume.KIND: [Resume.KIND, "o", EPOCH, 1, "k"],
+    Resumed.KIND: [Resumed.KIND, "o", 1, []],  # nothing was offered, so no state takes it
 }
 REFUSALS = {EpochRefused.KIND, Denied.KIND}
-WHAT_DIFFERS = {Another.KIND, Members.KIND, Want.KIND, PartEntries.KIND, Done.KIND}
+TRANSFER = {Progress.KIND, Resume.KIND}
+WHAT_DIFFERS = {Another.KIND, Members.KIND, Want.KIND, PartEntries.KIND, Done.KIND} | TRANSFER
 TAKEN = {
     ExchangeState.OPENED: {Another.KIND, Hello.KIND, Busy.KIND} | REFUSALS,
     ExchangeState.ASKED_BY_HEADS: WHAT_DIFFERS | REFUSALS | {Busy.KIND},
     ExchangeState.ASKED_BY_BUCKETS: REFUSALS
+    | TRANSFER
     | {Another.KIND, Busy.KIND, Members.KIND, Heads.KIND, Done.KIND},
     ExchangeState.ANSWERED: WHAT_DIFFERS,
     ExchangeState.ACCEPTED: {Another.KIND, StreamProbe.KIND, Open.KIND},
     ExchangeState.GREETED: {Another.KIND, Ask.KIND, Done.KIND, Order.KIND, Question.KIND}
+    | {Resume.KIND}
     | REFUSALS,
     ExchangeState.SERVING: WHAT_DIFFERS,
 }
@@ -128,8 +137,8 @@ def test_a_frame_is_taken_where_the_diagram_shows_it(state: ExchangeState, kind:
 
 
 def test_all_kinds_of_frames_are_tried() -> None:
-    """Each kind of frame has a place in this table, except FOREIGN, which every state accepts."""
-    assert set(FRAMES) == set(range(LAST_KIND + 1)) - {12}
+    """Each kind of frame is in this table, except FOREIGN and PACKED, which no state sees."""
+    assert set(FRAMES) == set(range(LAST_KIND + 1)) - {12, 19}
 
 
 def test_heads_are_told_once() -> None:

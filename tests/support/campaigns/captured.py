@@ -16,6 +16,7 @@ from virtual.future import FAMILY, NextVersion
 
 from gossamer.gossip import Address, Exchange, Gossip, GossipConfig, decode, encode, join_tail
 from gossamer.gossip.envelope import ChecksumSeal, Refused
+from gossamer.gossip.messages import Packed
 from gossamer.peers.model import Override
 from gossamer.peers.state.records import instance_record_key
 from gossamer.peers.state.records._record_format import Record, encode_record, remote_op_record_key
@@ -121,7 +122,11 @@ def _listening(captured: Captured) -> Iterator[None]:
             frames: list[bytes] = []
             conversations[id(self)] = self, frames
             (captured.inbound if self.purpose == "inbound" else captured.outbound).append(frames)
-        conversations[id(self)][1].append(SEAL.open(frame)[1])
+        body = SEAL.open(frame)[1]
+        match decode(body):
+            case [Packed.KIND, bytes(packed)]:
+                body = Packed(packed).unpack()  # else no change would get past zlib's checksum
+        conversations[id(self)][1].append(body)
         read(self, frame, now)
 
     with (

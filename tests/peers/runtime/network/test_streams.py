@@ -35,6 +35,12 @@ class Script:
     def finished(self) -> bool:
         return not self._lines or self.failure is not None
 
+    def produce(self) -> None:
+        pass
+
+    def arriving(self, now: float) -> None:
+        pass
+
     def moved(self, size: int) -> None:
         self.written += size
 

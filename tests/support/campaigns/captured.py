@@ -194,8 +194,14 @@ def _live(mesh: Mesh) -> None:
     mesh["p3"].crash()
     mesh["p3"].restart()
     mesh.run_for(2.0)
+    mesh["p4"].publish(instance_record_key(subject), record())
+    mesh.run_for(1.0)
     mesh["p4"].leave()
-    mesh.run_for(60.0)  # until the parts of ended peers are dropped
+    mesh.run_for(5.0)
+    # One peer drops that part before the others, so that anti-entropy tells them.
+    replicas = mesh["p2"].gossip.inside.replicas
+    replicas.absent_owners["p4"] = (mesh["p2"].gossip.parts["p4"].epoch, mesh.now - 30.0)
+    mesh.run_for(55.0)  # until the parts of ended peers are dropped
 
 
 def _part(mesh: Mesh) -> None:

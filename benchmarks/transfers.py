@@ -26,7 +26,8 @@ from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
+from checkouts import HERE
+
 sys.path.insert(0, str(HERE.parent / "tests" / "support"))
 
 from real.lab import Host, NetworkLab, open_network_lab
@@ -72,7 +73,9 @@ def counter(peers: list[LabPeer], name: str) -> int:
 
 def has_all(peer: LabPeer, count: int) -> bool:
     """Whether a peer has joined, and shows all instances of one service."""
-    return "not-joined" not in peer.reasons() and len(peer.lookup("service-0")) >= count // _SERVICES
+    return (
+        "not-joined" not in peer.reasons() and len(peer.lookup("service-0")) >= count // _SERVICES
+    )
 
 
 def reno_host(lab: NetworkLab, *, relay: bool = False) -> Host:
@@ -140,7 +143,8 @@ def main() -> None:
                 open_network_lab(Path(directory)) as lab,
             ):
                 line = measure(lab, root, case, options.instances, options.limit)
-            print(f"{case}, {root}: {line}", flush=True)
+            sys.stdout.write(f"{case}, {root}: {line}\n")
+            sys.stdout.flush()
 
 
 if __name__ == "__main__":

@@ -29,6 +29,9 @@ from .state import (
 from .sync import Answerer, QuestionCall
 from .util import GossipConfig, Metric, by_key
 
+# The suspicions of a whole zone can end together, and followers need 0.2 ms for each death.
+_TIMERS_IN_A_TICK = 64
+
 
 class Output:
     """What the core asks of its driver, in the order in which to do it."""
@@ -334,11 +337,15 @@ class Gossip:
         self._components.prober.on_unreachable(address, now)
 
     def tick(self, now: float, wall: float | None = None) -> None:
-        """Do everything that is due; `wall` is as in `receive`."""
+        """Do what is due; if that is much, the next tick is due at once.
+
+        `wall` is as in `receive`.
+        """
         if wall is not None:
             self._context.clock.read(wall, now)
         self._notice_lag(now)
-        self._context.timers.run(now)
+        if not self._context.timers.run(now, _TIMERS_IN_A_TICK):
+            self._lag_noticed = now  # the rest is late although this process runs
 
     def join(
         self,

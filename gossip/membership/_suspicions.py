@@ -151,9 +151,13 @@ class DeferredSuspicions(Component):
     def _resolve(self, now: float) -> None:
         """Suspect the members that have not refuted."""
         waiting, self._waiting = self._waiting, {}
+        # A timer for each, since a tick runs only some timers.
         for update, source in waiting.values():
-            if self.concerns(update):
-                self._suspect(update, source, now)
+            self._timers.at(now, partial(self._suspect_if_silent, update, source))
+
+    def _suspect_if_silent(self, update: MemberUpdate, source: str, now: float) -> None:
+        if self.concerns(update):
+            self._suspect(update, source, now)
 
 
 # One suspicion is urgent. Many together mean a partition or a slow network; they last for many

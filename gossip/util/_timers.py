@@ -59,14 +59,21 @@ class Timers:
         heap = self._heap
         return bool(heap) and heap[0][0] < now
 
-    def run(self, now: float) -> None:
-        """Run the timers that are due, in order of time; actions may set further timers."""
+    def run(self, now: float, most: float = inf) -> bool:
+        """Run the timers that are due, in order of time; actions may set further timers.
+
+        Returns False if it stopped after `most` of them.
+        """
         heap = self._heap
         while heap and heap[0][0] <= now:
+            if most <= 0:
+                return False
             timer = heappop(heap)[2]
             action, timer.action = timer.action, None
             if action is not None:
+                most -= 1
                 action(now)
+        return True
 
     def clear(self) -> None:
         """Drop all timers."""

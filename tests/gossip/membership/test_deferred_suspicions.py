@@ -1,5 +1,7 @@
 """Many accusations in one table, as they arrive from the other side of a healed partition."""
 
+from itertools import pairwise
+
 import pytest
 from hypothesis import given, settings, strategies as st
 from virtual.cores import EPOCH, Bench, about, address_of
@@ -79,6 +81,24 @@ def test_who_does_not_speak_up_is_suspected_in_the_end(bench: Bench) -> None:
     bench.run(0.02)
     assert _suspects(bench) == set(NAMES[30:])
     assert bench.counts("doubts") == (0,)
+
+
+def test_many_suspicions_begin_in_several_ticks() -> None:
+    """Slow followers between these ticks do not make the peer think that it was suspended."""
+    bench, names = Bench(), [f"n{number}" for number in range(300)]
+    bench.meet("teller", *names)
+    _tell(bench, names)
+    bench.run(_PATIENCE - 0.01)
+    now, found = bench.now + 0.02, [0]
+
+    while found[-1] < len(names) and len(found) < 10:
+        bench.core.tick(now)
+        found.append(len(_suspects(bench)))
+        now += 0.1
+
+    assert found[-1] == len(names)
+    assert max(after - before for before, after in pairwise(found)) == 64
+    assert bench.counts("lags") == (0,)
 
 
 def test_doubts_of_a_former_life_are_dropped(bench: Bench) -> None:

@@ -67,6 +67,7 @@ from ._errors import (
     shorten as shorten,
 )
 from ._event import (
+    ByNamespace as ByNamespace,
     EventFields as EventFields,
     EventFilter as EventFilter,
     EventJson as EventJson,
@@ -74,6 +75,7 @@ from ._event import (
     EventLevel as EventLevel,
     EventLine as EventLine,
     HistoryEvent as HistoryEvent,
+    is_important_change as is_important_change,
 )
 from ._foreign_values import (
     NO_HOST as NO_HOST,

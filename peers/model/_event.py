@@ -33,6 +33,12 @@ _IMPORTANT = frozenset({
 })  # fmt: skip
 
 
+def is_important_change(why: str | None, statuses: tuple[str, str] | None) -> bool:
+    """Whether a cause, or a change from one status to another, makes an event important."""
+    # A restart is no news.
+    return why in _IMPORTANT or (statuses is not None and set(statuses) != {"STARTING", "UP"})
+
+
 class EventLine(NamedTuple):
     """The log line for an event of the core."""
 
@@ -107,10 +113,9 @@ class HistoryEvent(Copyable):
     @property
     def is_important(self) -> bool:
         """Whether it matters to someone on call: a fault, its end, or an operator's decision."""
-        if self.level != "info" or self.change in _IMPORTANT or self.why in _IMPORTANT:
+        if self.level != "info" or self.change in _IMPORTANT:
             return True
-        # A restart is no news.
-        return "status" in self.changed and set(self.changed["status"]) != {"STARTING", "UP"}
+        return is_important_change(self.why, self.changed.get("status"))
 
     @classmethod
     def from_json(cls, shown: EventJson) -> Self:
@@ -167,6 +172,19 @@ class EventFields(TypedDict, total=False):
         Callable[[HistoryEvent], object] | None, "Events for which this function returns true."
     ]
     important: Annotated[bool, "Only important events, which the peer keeps for longer."]
+
+
+class ByNamespace(NamedTuple):
+    """A value for `where` that refuses most events before the history has written them out."""
+
+    test: Callable[[HistoryEvent], object]
+    """Of an event of an instance, it reads only `kind` and `namespace`."""
+    where: Callable[[HistoryEvent], object] | None
+    """A further test."""
+
+    def __call__(self, event: HistoryEvent) -> bool:
+        """Whether an event passes both tests."""
+        return bool(self.test(event) and (self.where is None or self.where(event)))
 
 
 class EventFilter(NamedTuple):

@@ -12,8 +12,8 @@ from typing import Any, Self, Unpack, cast
 
 from gossamer.peers.model import (
     SERVICE_LENGTH,
+    ByNamespace,
     EventFields,
-    HistoryEvent,
     Instance,
     Lookup,
     MemberInfo,
@@ -116,14 +116,8 @@ class _NamespacedCatalog:
     def watch_events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
     ) -> HistoryWatch:
-        where = filters.get("where")
-
-        def is_wanted(event: HistoryEvent) -> bool:
-            return event.namespace in {None, self._namespace} and (
-                where is None or bool(where(event))
-            )
-
-        filters["where"] = is_wanted
+        shown = {None, self._namespace}
+        filters["where"] = ByNamespace(lambda event: event.namespace in shown, filters.get("where"))
         if service := filters.get("service"):
             filters["service"] = self._full(service)
         return self._catalog.watch_events(since=since, last=last, **filters)

@@ -15,6 +15,7 @@ from typing import Any, Generic, Protocol, Self, TypeVar, Unpack
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     TRAFFIC_KEYS,
+    ByNamespace,
     EventFields,
     HistoryEvent,
     Instance,
@@ -222,14 +223,13 @@ class GuardedCatalog(Guarded):
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
     ) -> HistoryWatch:
         """As the catalog's, without the services and keys that the caller may not read."""
-        where = filters.get("where")
         is_open = False
 
         def is_wanted(event: HistoryEvent) -> bool:
             # Until the watch is open, it searches all events for the `last` ones, at one moment.
-            return (where is None or bool(where(event))) and _may_read(event, anew=is_open)
+            return _may_read(event, anew=is_open)
 
-        filters["where"] = is_wanted
+        filters["where"] = ByNamespace(is_wanted, filters.get("where"))
         watch = self.unguarded.watch_events(since=since, last=last, **filters)
         is_open = True
         return watch

@@ -36,7 +36,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import InstanceOutline, NameWatch, Reading
 from gossamer.peers.state.history import EventLog, Reader
-from gossamer.peers.state.registry import DegradedAnswers, Registry
+from gossamer.peers.state.registry import DegradedAnswers, PackedInstance, Registry, Shown
 
 from ._info import DEGRADED, LOOKUPS
 from ._lifecycle import Lifecycle
@@ -143,8 +143,15 @@ class Lookups(Reading):
         *,
         foreign: str = "",
     ) -> Iterator[Instance]:
-        found = self._registry.lookup(service, all=True, portless=True)
-        return (x for x in found if (wanted is None or wanted(x)) and foreign in x.foreign)
+        if not foreign:
+            return self._registry.peek(service, wanted)
+        data = foreign.encode()
+
+        def may_fit(each: Shown) -> bool:
+            may_have = not isinstance(each, PackedInstance) or each.holds(data)
+            return may_have and (wanted is None or wanted(each))
+
+        return (each for each in self._registry.peek(service, may_fit) if foreign in each.foreign)
 
     def names_at(self, owner: str) -> Sequence[tuple[str, str]]:
         return self._registry.finding.names(owner)

@@ -5,6 +5,8 @@ earlier life, or of another peer, the log detects that events are missing in bet
 
 The latest important events are spared when the log drops them, so that a burst of registrations
 does not hide a fault. Only readers of important events get these.
+
+Most events are of services that nobody here uses. These stay `Postponed` until a reader wants them.
 """
 
 import re
@@ -12,9 +14,16 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
 from operator import itemgetter
-from typing import Any
+from typing import Any, cast
 
-from gossamer.peers.model import BadInput, EventFilter, HistoryEvent, shorten
+from gossamer.peers.model import (
+    BadInput,
+    ByNamespace,
+    EventFilter,
+    HistoryEvent,
+    shorten,
+    split_name,
+)
 
 EVENTS = 10_000
 EVENT_BYTES = 8 * 1024 * 1024
@@ -25,6 +34,48 @@ SPARED = 500
 _OVERHEAD = 330
 # The memory of an empty text, in bytes.
 _TEXT = 56
+# The same for a usual event of an instance without its names, and for each field that it changes.
+_USUAL, _CHANGED = 740, 200
+
+
+class Postponed:
+    """An event of an instance with only the fields that filters need; any thread may use it."""
+
+    __slots__ = ("_event", "at", "is_important", "member", "service")
+
+    kind = "instance"
+    key = None
+
+    def __init__(
+        self,
+        describe: Callable[[], dict[str, Any]],
+        at: float,
+        *,
+        service: str,
+        member: str,
+        is_important: bool,
+    ) -> None:
+        """`describe` returns the other fields of `HistoryEvent`, from values that never change."""
+        self._event: HistoryEvent | Callable[[], dict[str, Any]] = describe
+        self.at = at
+        self.service = service
+        self.member = member
+        self.is_important = is_important
+
+    @property
+    def namespace(self) -> str:
+        """As that of the event."""
+        return split_name(self.service)[0]
+
+    def event(self, id: str) -> HistoryEvent:
+        """Return the whole event."""
+        found = self._event
+        if not isinstance(found, HistoryEvent):
+            found = self._event = HistoryEvent(id=id, at=self.at, **found())
+        return found
+
+
+Kept = HistoryEvent | Postponed
 
 
 class EventLog:
@@ -38,11 +89,11 @@ class EventLog:
         self.began_at = began_at
         self._events = events
         self._most = size
-        self._kept: dict[int, HistoryEvent] = {}
+        self._kept: dict[int, Kept] = {}
         self._sizes = deque[int]()
         # Those of instances are apart, so that effects do not push out their causes.
         # Tuples, since other threads read them.
-        self._spared: list[tuple[tuple[int, HistoryEvent], ...]] = [(), ()]
+        self._spared: list[tuple[tuple[int, Kept], ...]] = [(), ()]
         self.lost = 0
         """The number of the latest important event that is gone."""
         self._followers: dict[EventSubscription, None] = {}
@@ -60,11 +111,11 @@ class EventLog:
         """The number of the oldest event, or of the next one if there is none."""
         return self.last + 1 - len(self._sizes)
 
-    def get(self, number: int) -> HistoryEvent | None:
+    def get(self, number: int) -> Kept | None:
         """Return one event, if the log still has it."""
         return self._kept.get(number)
 
-    def spared_after(self, number: int) -> tuple[int, HistoryEvent] | None:
+    def spared_after(self, number: int) -> tuple[int, Kept] | None:
         """Return the next important event that was spared, with its number."""
         found = [
             each[at]
@@ -80,7 +131,14 @@ class EventLog:
     def add(self, **fields: Any) -> None:
         """Append an event with these fields of `HistoryEvent`; the log sets the id."""
         event = HistoryEvent(id=self.id_of(self.last + 1), **fields)
-        size = _size(event)
+        self._append(event, _size(event))
+
+    def postpone(self, event: Postponed, held: int, changed: int) -> None:
+        """Append an event that holds so many bytes until it is read, with some changed fields."""
+        written = _USUAL + 2 * len(event.service) + 2 * len(event.member) + _CHANGED * changed
+        self._append(event, max(written, _OVERHEAD + held))
+
+    def _append(self, event: Kept, size: int) -> None:
         self._kept[self.last + 1] = event
         self._sizes.append(size)
         self.last += 1
@@ -94,7 +152,7 @@ class EventLog:
         for each in list(self._followers):
             each.changed("")
 
-    def _spare(self, number: int, event: HistoryEvent) -> None:
+    def _spare(self, number: int, event: Kept) -> None:
         spared = self._spared[event.kind == "instance"]
         if len(spared) == SPARED:
             self.lost = max(self.lost, spared[0][0])
@@ -167,6 +225,7 @@ class Reader:
         """
         self._log = log
         self._wanted = wanted
+        self._plain = wanted._replace(where=None)
         self._at = 0 if wanted.important else log.first - 1
         self._missed: str | None = None
         # A reader without `since` has not missed what was gone before it began.
@@ -199,9 +258,24 @@ class Reader:
             if event is None:  # another thread has written many events meanwhile
                 return self.next()
             self._at += 1
-            if self._wanted.fits(event):
-                return event
+            if self._fits(self._at, event):
+                return self._whole(self._at, event)
         return None
+
+    def _fits(self, number: int, event: Kept) -> bool:
+        if isinstance(event, HistoryEvent):
+            return self._wanted.fits(event)
+        outline, where = cast(HistoryEvent, event), self._wanted.where
+        if not self._plain.fits(outline):
+            return False
+        while isinstance(where, ByNamespace):
+            if not where.test(outline):
+                return False
+            where = where.where
+        return where is None or bool(where(self._whole(number, event)))
+
+    def _whole(self, number: int, event: Kept) -> HistoryEvent:
+        return event if isinstance(event, HistoryEvent) else event.event(self._log.id_of(number))
 
     def _next_spared(self) -> HistoryEvent | None:
         """Return the next spared event that fits, or move on to the start of the log."""
@@ -211,8 +285,8 @@ class Reader:
                 self._at = first - 1
             else:
                 self._at, event = found
-                if self._wanted.fits(event):
-                    return event
+                if self._fits(self._at, event):
+                    return self._whole(self._at, event)
         return None
 
     def skip(self) -> None:
@@ -234,7 +308,7 @@ class Reader:
     def _begin_with(self, last: int) -> None:
         at = self._log.last
         while last > 0 and (event := self._log.get(at)) is not None:
-            last -= self._wanted.fits(event)
+            last -= self._fits(at, event)
             at -= 1
         if last > 0 and self._wanted.important:
             self._at, numbers = 0, []

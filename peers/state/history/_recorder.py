@@ -9,6 +9,7 @@ The causes of changes of instances are in peers/state/registry/_change_notifier.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import islice
 from math import inf
 from typing import TYPE_CHECKING, Any
@@ -51,12 +52,19 @@ from gossamer.peers.model import (
     Maintenance,
     Override,
     holds_rules,
+    is_important_change,
     shorten,
 )
 from gossamer.peers.state.records import Replication
-from gossamer.peers.state.registry import Contested, InstanceChange, Registry, unpacked
+from gossamer.peers.state.registry import (
+    Contested,
+    InstanceChange,
+    PackedInstance,
+    Registry,
+    unpacked,
+)
 
-from ._event_log import EventLog
+from ._event_log import EventLog, Postponed
 
 if TYPE_CHECKING:
     from gossamer.peers.state.kv import KeyValueStore
@@ -390,14 +398,39 @@ class HistoryRecorder:
         for event in events:
             if (line := self._describe(event)) is not None and self._is_written(event, line, now):
                 self._log.add(at=at, **describe_member(event, line))
+        changes = self._instances.copy()
+        self._instances.clear()
+        for change in changes:
+            if isinstance(change, Contested) or not self._postpone(change, at):
+                self._log.add(at=at, **describe_instance(change))
         for fields in self._drain_changes(at):
             self._log.add(at=at, **fields)
 
+    def _postpone(self, change: InstanceChange, at: float) -> bool:
+        """Write a change without unpacking its instances; return False if one is not packed."""
+        before, after, held = change.before, change.after, 0
+        for each in before, after:
+            if isinstance(each, PackedInstance):
+                held += each.size
+            elif each is not None:
+                return False
+        shown = after or before
+        assert shown is not None
+        statuses = None
+        if before is not None and after is not None and before.status != after.status:
+            statuses = before.status, after.status
+        event = Postponed(
+            partial(describe_instance, change),
+            at,
+            service=shown.service,
+            member=shown.owner,
+            is_important=is_important_change(change.why, statuses),
+        )
+        self._log.postpone(event, held, min(len(change.fields), _FIELDS_MOST))
+        return True
+
     def _drain_changes(self, at: float) -> Iterator[dict[str, Any]]:
-        """Remove the pending changes, and yield the fields of their events."""
-        changes = self._instances.copy()
-        self._instances.clear()
-        yield from map(describe_instance, changes)
+        """Remove the other pending changes, and yield the fields of their events."""
         keys, self._keys = self._keys, {}
         states = [] if self._kv is None else [self._kv.state(key) for key in keys]
         ruled = {each.key for each in states if self._follow_rules(each)}

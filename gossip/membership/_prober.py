@@ -64,7 +64,8 @@ class RelayPicker(Component):
     most of the mesh does not ask dead ones.
     Random members follow, because a peer of a large, quiet mesh hears from few others.
 
-    A target in this peer's zone gets relays of that zone.
+    A target in this peer's zone gets relays of that zone, and one of another zone, which goes
+    around a partition inside this one.
     For a target in another zone, relays of this zone, of a third one and of the target's take
     turns: the first shows that this peer works, and the others go around a broken link.
     """
@@ -108,7 +109,8 @@ class RelayPicker(Component):
             if self._can_relay(name, target):
                 groups.get(self._table.rows[name].zone, third).append(name)
         if target.zone == self._me.zone:
-            return home + third
+            near = self._config.indirect_probes - 1
+            return home[:near] + third + home[near:]
         # A single relay must be able to go around.
         kinds = (home, third, theirs) if self._config.indirect_probes > 1 else (third, home, theirs)
         return [name for turn in zip_longest(*kinds) for name in turn if name is not None]

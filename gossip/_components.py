@@ -108,6 +108,7 @@ class Components:
             sequence,
             probe_soon=self.probe_order.hasten,
             stand_ins=self.probe_order.stand_ins,
+            renew=self.local_member.renew,
         )
         self.relays = Relays(context, self.broadcaster, sequence)
         self.responder = PingResponder(context, self.broadcaster, self.membership, self.paths)

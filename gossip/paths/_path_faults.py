@@ -14,6 +14,11 @@ Regular probes cover small datagrams only. A path is tested (_path_test.py) when
 
 For a reported member, the peer keeps asking for what did not pass.
 The first answer ends the report.
+
+Changes that spread by zones do not get around a partition inside a zone, and a whole test is slow.
+So a path inside the zone is tested after two probes that only relays answered.
+If its first three datagrams get no answer, or if any path is reported to block datagrams, the peer
+has the mark `PATH_FAULT`, and the mesh spreads changes without regard to zones.
 """
 
 from collections.abc import Callable, Iterator
@@ -30,6 +35,7 @@ from gossamer.gossip.state import (
     PathChanged,
     Reason,
     Status,
+    read_tail,
 )
 from gossamer.gossip.util import BoundedMap, slotted
 
@@ -108,12 +114,14 @@ class PathFaults(Component):
         *,
         probe_soon: Callable[[str], None],
         stand_ins: Callable[[str, int], list[str]],
+        renew: Callable[[float], None],
     ) -> None:
         """`stand_ins` returns members of this peer's zone, if they take another one's turn."""
         super().__init__(context)
         self._broadcaster = broadcaster
         self._probe_soon = probe_soon
         self._stand_ins = stand_ins
+        self._renew = renew
         self._probes = PathProbes(context, broadcaster, sequence, self._answered)
         self.faults: dict[str, Fault] = {}
         """The reported faults, by member."""
@@ -123,6 +131,8 @@ class PathFaults(Component):
         self._asked_at = BoundedMap[str, float](_LIMIT)
         # Probes in a row that reached a living member, but not by datagram.
         self._failures = 0
+        # Members of this zone whose last probes did so, and how many these were.
+        self._detours = BoundedMap[str, int](_TESTS_LIMIT)
         self._period = 0
         # An offset, so that peers that start together do not test at the same time.
         self._last_begun = context.me.nonce % _SPACING - _SPACING // 2
@@ -165,7 +175,9 @@ class PathFaults(Component):
         if blocked:
             return
         self._failures += 1
-        if self._failures < _FAILURES:
+        if row.zone == self._me.zone and self._table.zones.have_tree:
+            self._detours.keep(name, self._detours.get(name, 0) + 1)
+        if self._failures < _FAILURES and self._detours.get(name, 0) < 2:
             self._probe_soon(name)
         else:
             self._doubt(name)
@@ -219,6 +231,7 @@ class PathFaults(Component):
         self._period += 1
         for name in [name for name in self.faults if not self._is_there(name)]:
             self._forget(name)
+        self._mark(now)
         for name, test in list(self._tests.items()):
             row = self._table.get(name)
             if row is None or not row.status.living or row.epoch != test.epoch or test.is_in_vain:
@@ -315,6 +328,8 @@ class PathFaults(Component):
         self, name: str, transport: Transport, passed: Pass, now: float, *, heard: float = -inf
     ) -> None:
         """Note the packets that have passed, which may end a fault or a test."""
+        if transport is Transport.UDP:
+            self._detours.pop(name, None)
         fault = self.faults.get(name)
         if fault is not None and fault.lost[transport] & passed:
             # A running test assumed the fault, so start a new one to find out what else passes
@@ -376,6 +391,17 @@ class PathFaults(Component):
             self._events.append(ConditionChanged())
         else:
             self._events.append(PathChanged(name, fault.path, fault.way))
+
+    def _mark(self, now: float) -> None:
+        """Tell the mesh when only another zone may be able to bring changes to a member."""
+        marks = read_tail(self._me.tail).marks
+        blocked = len(self._table.zones.names) > 1 and (
+            any(map(self._blocks_datagrams, self.faults))
+            or any(name in self._detours and test.is_silent for name, test in self._tests.items())
+        )
+        if blocked != (MemberFlags.PATH_FAULT in marks) and not self._me.left:
+            self._me.say(marks=marks ^ MemberFlags.PATH_FAULT)
+            self._renew(now)
 
     def _is_there(self, name: str) -> bool:
         """Whether a reported member is alive at the address that was tested."""

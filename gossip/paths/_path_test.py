@@ -258,6 +258,12 @@ class PathTest:
         """Whether the first questions were not answered immediately."""
         return self._period > 1
 
+    @property
+    def is_silent(self) -> bool:
+        """Whether three datagrams or more were sent, and none was answered."""
+        way = self._ways[Transport.UDP]
+        return way.tries >= 3 and not way.passed
+
     def on_answer(self, transport: Transport, passed: Pass) -> None:
         """Note the packets that an answer has shown to pass."""
         way = self._ways[transport]

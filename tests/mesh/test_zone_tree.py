@@ -1,6 +1,7 @@
 """Changes spread by zones: they enter each other zone twice, and faults hardly delay them."""
 
 from collections import Counter
+from random import Random
 
 import pytest
 
@@ -33,7 +34,8 @@ class Links(Rule):
 
 def zoned(zones, each, **settings):
     """Return a mesh with `each` peers in each zone, its links, and the peers of each zone."""
-    mesh = Mesh(1, latency=ConstantLatency(0.001), trace=False, path_tests=False, **settings)
+    settings = {"path_tests": False, **settings}
+    mesh = Mesh(1, latency=ConstantLatency(0.001), trace=False, **settings)
     peers = mesh.settle(len(zones) * each, zone_of=lambda number: zones[number // each])
     links = Links()
     links.zones = {peer.address[0]: zones[number // each] for number, peer in enumerate(peers)}
@@ -78,7 +80,7 @@ def test_only_gateways_fetch_a_large_change_from_another_zone() -> None:
     """The others fetch it from them."""
     mesh, links, (home, _) = zoned("ab", 6, settle=5.0)
 
-    home[0].publish("k", b"VALUE" + bytes(range(256)) * 8)
+    home[0].publish("k", b"VALUE" + Random(1).randbytes(2000))
     mesh.run_until(mesh.converged, 1.5)
 
     assert 1 <= links.entered["b"] <= 2
@@ -171,3 +173,26 @@ def test_the_tree_of_a_zone_reaches_all_from_any_member(count) -> None:
             reached += [each for each in found if each not in reached]
 
         assert sorted(reached) == near
+
+
+@pytest.mark.long
+def test_changes_ignore_zones_during_a_partition_inside_one() -> None:
+    """Only other zones reach both sides; after the partition, changes spread by zones again."""
+    mesh, links, (home, abroad) = zoned("ab", 6, path_tests=True, settle=60.0)
+    names = sorted(peer.name for peer in abroad)
+    gateways = [mesh[gateway(names, home[0].name, way)] for way in (0, 1)]
+    mesh.cut(gateways, [peer for peer in abroad if peer not in gateways])
+    mesh.run_for(12.0)
+
+    home[0].publish("k", b"VALUE")
+    mesh.run_for(0.6)
+    # Rumors alone can miss a member; by zones they would miss all four.
+    assert len(lacking(mesh, home[0])) <= 1
+    assert not mesh.accused()
+
+    mesh.heal()
+    mesh.run_for(15.0)
+    links.entered.clear()
+    home[0].publish("other", b"VALUE")
+    mesh.run_for(FAR + 0.01)
+    assert links.entered == {"b": 2}

@@ -6,7 +6,8 @@ memberlist syncs its whole state on a timer; here a converged mesh needs no sync
 Every ack carries the digest of its sender.
 If it differs from this peer's digest, and this peer's digest has not changed for a while, one of
 the two has missed a rumor, and this peer exchanges its state with the sender.
-After a member returned, and at a newcomer, digests are also compared outside of probes.
+After a member returned, and at a newcomer, digests are also compared outside of probes, and
+so are those of members that differed (_rechecks.py).
 In metrics, such an exchange has the purpose `repair`.
 """
 
@@ -22,6 +23,7 @@ from gossamer.gossip.util import BoundedMap
 
 from ._open_exchanges import Exchanges
 from ._push_pull import SyncExchange
+from ._rechecks import Rechecks
 
 # Contacts: pings that are not probes, to members that may have been away, and to seeds.
 #
@@ -138,6 +140,7 @@ class AntiEntropy(Component):
         self._replicas = replicas
         self._exchanges = exchanges
         self._contacts = contacts
+        self._rechecks = Rechecks(context, ask=lambda row: contacts.contact(row, []))
         self._patient_since = now
         self._patient_with_far_since = now
         self._next_sync_at = now
@@ -207,9 +210,10 @@ class AntiEntropy(Component):
 
     def on_digest(self, row: Member, digest: bytes, now: float) -> None:
         """Compare a living member's digest with this peer's; sync if a difference lasts."""
-        far = row.zone != self._me.zone and self._broadcaster.by_zones
+        far = row.zone != self._me.zone
         if digest == self._digest.value:
             row.digest, row.agrees, row.differences = digest, True, 0
+            self._rechecks.agreed(row)
             self._counters.add("roots_equal")
             self._patient_since = now
             if far:
@@ -234,6 +238,7 @@ class AntiEntropy(Component):
             row.differences = min(row.differences + 1, _LASTING)
             if row.differences == _LASTING:
                 row.digest, row.agrees = digest, False
+            self._rechecks.differed(row, digest, now)
         overdue = now - self._patient_since >= _UNSETTLED * settle
         if far and now - self._patient_with_far_since >= _UNSETTLED * settle:
             overdue = overdue or self._rng.random() < _FAR_CHANCE

@@ -239,7 +239,7 @@ class SampleJson(TypedDict):
 
     at: Moment
     alive: int
-    agreeing: Annotated[int, "How many of the living members had the same digest as the peer."]
+    agreeing: Annotated[int, "How many of the living members were not found to be out of sync."]
     changes: Annotated[int, "How many registrations and changes arrived from other peers."]
     delay_p50: Annotated[float | None, "The median delay of their arrival."]
     delay_p99: float | None
@@ -255,7 +255,7 @@ class Sample:
     alive: int
     """How many members were alive, the peer included."""
     agreeing: int
-    """How many of them had the same digest as the peer, itself included."""
+    """How many of them were not found to be out of sync, the peer included."""
     changes: int
     """How many registrations and changes arrived from other peers."""
     delay_p50: float | None

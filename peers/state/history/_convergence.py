@@ -44,7 +44,8 @@ class ConvergenceHistory:
             Sample(
                 at=self._gossip.clock.wall(now) / 1000,
                 alive=1 + len(living),
-                agreeing=1 + sum(each.agrees for each in living),
+                # In a large mesh, most members have not been compared yet.
+                agreeing=1 + sum(each.agrees or not each.digest for each in living),
                 changes=delays[-1][1],
                 delay_p50=quantile(delays, 0.5),
                 delay_p99=quantile(delays, 0.99),

@@ -145,8 +145,6 @@ class Signals:
     """A later life of a member replaced the life with this epoch, last heard from at this time."""
     revived: Signal[[str, int, float]] = field(default_factory=Signal)
     """A member is alive in this epoch; before, it was dead, unknown or in an earlier one."""
-    suspected: Signal[[float]] = field(default_factory=Signal)
-    """A member became suspect, whichever peer accused it."""
     died: Signal[[Member, str, float]] = field(default_factory=Signal)
     """The peer of this name declared a member dead on evidence."""
     removed: Signal[[str, float]] = field(default_factory=Signal)

@@ -136,7 +136,9 @@ class UrgentProbes(Component):
     def add(self, name: str, *, drawn: bool = False) -> None:
         """Queue a member; call `start` after the last one."""
         if len(self._waiting) < _QUEUE_LIMIT:
-            self._waiting.setdefault(name, UrgentProbe(name, drawn))
+            waiting = self._waiting.setdefault(name, UrgentProbe(name, drawn))
+            if drawn and waiting.in_suspect_zone:
+                self._waiting[name] = waiting._replace(drawn=True)
 
     def draw(self) -> None:
         """Queue a few random members, once per period, to estimate how many are missing."""
@@ -185,7 +187,8 @@ class UrgentProbes(Component):
         chance = _ZONE_PROBERS / (self._table.living * self._answers.share)
         if accuser != self._me.name and self._rng.random() >= chance:
             return
-        alive = [row.name for row in self._table if row.zone == zone and row.status is Status.ALIVE]
+        rows, members = self._table.rows, self._table.zones.members[zone]
+        alive = [name for name in members if rows[name].status is Status.ALIVE]
         for name in self._rng.sample(alive, min(_NEIGHBOURS, len(alive))):
             if len(self._waiting) < _QUEUE_LIMIT:
                 drawn = name in self._waiting and self._waiting[name].drawn

@@ -7,10 +7,10 @@ Probes out of turn, mostly of suspects, take at most every second period.
 
 Most probes stay in the zone: a member of another zone keeps only a share of its turns, and the
 others go to this peer's zone, in a round robin of their own.
-The share is one divided by the size of the smaller of the two zones, and at least an eighth. So
+The share is 2 / (s + 1) if the smaller of the two zones has s members, and at least an eighth. So
 
 - each member is still probed about once a period, since two zones give each other the same share;
-- a whole zone is probed from outside, and probes the outside, about as often as a single member;
+- a whole zone is probed from outside, and probes the outside, more often than a single member;
 - a member that is alone in its zone, or has none, keeps all its turns.
 """
 
@@ -18,7 +18,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from random import Random
 
-from gossamer.gossip.state import Member
+from gossamer.gossip.state import Capability, Member
 
 _LEAST_SHARE = 1 / 8
 # While both kinds wait, one of four probes goes to an unverified member.
@@ -229,7 +229,8 @@ class ProbeOrder:
         zone = self._zone_of.get(name)
         if zone is None or zone == self._zone:
             return 1.0
-        return max(_LEAST_SHARE, 1 / min(self._sizes[zone], self._sizes[self._zone] + 1))
+        smaller = min(self._sizes[zone], self._sizes[self._zone] + 1)
+        return max(_LEAST_SHARE, 2 / (smaller + 1))
 
     def _keeps_turn(self, name: str) -> bool:
         """Whether to probe a member whose turn has come, and not the next one at home."""
@@ -249,4 +250,4 @@ class ProbeOrder:
 
 def probing_zone(row: Member) -> str:
     """Return a member's zone; none if it probes all members alike, as peers before 0.9.0 do."""
-    return row.zone if row.zone and row.capabilities & 32 else ""
+    return row.zone if row.zone and Capability.ZONE_TREE in row.capabilities else ""

@@ -223,8 +223,9 @@ class ProbeResults(Component):
 
     def _zone_is_silent(self, probe: ActiveProbe, row: Member) -> bool:
         # On a link that only loses packets, each wrong suspicion must not lead to several more.
+        members = map(self._table.get, self._table.zones.members[row.zone])
         return probe.in_suspect_zone and not any(
-            each.zone == row.zone and each.heard >= probe.began_at for each in self._table
+            each is not None and each.heard >= probe.began_at for each in members
         )
 
     def _mark_verified(self, row: Member) -> None:

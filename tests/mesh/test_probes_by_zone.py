@@ -1,0 +1,139 @@
+"""Probes in meshes with zones and long paths: where they go, and what they still find."""
+
+from collections import Counter
+from itertools import combinations
+from random import Random
+
+import pytest
+from virtual.cores import Bench, about, address_of
+
+from gossamer.gossip import MemberFailed, MemberSuspected, Status
+from gossamer.gossip.membership import ProbeOrder
+from gossamer.gossip.messages import Ping, PingReq
+from gossamer.simulations import ConstantLatency, Loss, Mesh, ZoneLatency, host_address
+
+
+def mesh_of(seed: int, zones: str, delay: float = 0.04, *, named: bool = True) -> Mesh:
+    """Return a mesh with one peer for each letter, which is its place."""
+    hosts = {host_address(number)[0]: zone for number, zone in enumerate(zones)}
+    paths = {pair: ConstantLatency(delay) for pair in combinations(sorted(set(zones)), 2)}
+    mesh = Mesh(seed, latency=ZoneLatency(hosts, paths, ConstantLatency(0.0005)), trace=False)
+    mesh.settle(len(zones), zone_of=zones.__getitem__ if named else None)
+    return mesh
+
+
+def turns(own: str, zones: dict[str, str], periods: int) -> Counter[str]:
+    order = ProbeOrder(Random(own), zones[own])
+    for name, zone in zones.items():
+        if name != own:
+            order.add(name, zone)
+    return Counter(str(order.next()) for _ in range(periods))
+
+
+def test_most_probes_stay_in_the_zone() -> None:
+    """Two thirds of the members are elsewhere, and get an eighth of their turns."""
+    zones = {f"{zone}{number}": zone for zone in "abc" for number in range(50)}
+    probed = turns("a0", zones, 1490)
+    assert sum(n for name, n in probed.items() if zones[name] != "a") == pytest.approx(125, abs=4)
+
+
+def test_each_member_is_probed_once_a_period() -> None:
+    """That holds in a large zone, in a small one, alone in a zone, and without one."""
+    zones = {f"a{n}": "a" for n in range(12)} | {"b0": "b", "b1": "b", "c0": "c", "none": ""}
+    probed = sum((turns(own, zones, 300) for own in zones), Counter())
+    assert probed == pytest.approx(dict.fromkeys(zones, 300), rel=0.1)
+
+
+def test_a_member_that_moves_counts_in_its_new_zone() -> None:
+    """After it has left, no turn of the zone goes to it."""
+    order = ProbeOrder(Random(1), "a")
+    order.add("x", "b")
+    order.add("x", "a")
+    assert order.draw_at_home(2) == ["x"]
+    order.add("x", "")
+    assert order.draw_at_home(2) == []
+
+
+def bench_of(**changes: object) -> tuple[Bench, dict[object, str]]:
+    """Return a core in zone `a` among three zones of eight, and the zone of each address."""
+    bench = Bench(zone="a")
+    names = [zone * size for zone in "abc" for size in range(1, 9)]
+    for name in names:
+        bench.hear(name, updates=[about(name, zone=name[0], **changes).encode()])
+    bench.sent()
+    return bench, {address_of(name): name[0] for name in names}
+
+
+def test_members_of_earlier_versions_keep_all_their_turns() -> None:
+    """They do not probe their own zone more, so that they depend on the other zones."""
+    bench, _ = bench_of(tail=b"")
+    assert len({bench.inside.probe_order.next() for _ in range(24)}) == 24
+
+
+@pytest.mark.parametrize(("target", "relays"), [("aa", "aaa"), ("bb", "acb")])
+def test_relays_stay_in_the_zone_of_a_near_target(target: str, relays: str) -> None:
+    """A far target gets one relay of each kind: from here, from a third zone, and from its own."""
+    bench, zones = bench_of()
+    bench.inside.probe_order.hasten(target)
+    while not bench.sent(Ping):
+        bench.run(0.05)
+    bench.run(0.5)
+    assert "".join(zones[each.address] for each in bench.sent(PingReq)) == relays
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("delay", [0.04, 0.3])
+def test_a_zone_is_suspect_as_a_whole_before_its_first_death(delay: float) -> None:
+    """Otherwise lookups lose the instances of its first members; the zone notices too."""
+    for seed in range(5):
+        mesh = mesh_of(seed, "aaaabbbbcccc", delay)
+        mesh.run_for(8)
+        peers = list(mesh)
+        inside, outside = peers[:4], peers[4:]
+        mesh.cut(inside, outside)
+        degraded = set()
+        for _ in range(20):
+            mesh.run_for(0.5)
+            degraded |= {peer.name for peer in inside if peer.gossip.reasons}
+        assert len(degraded) == 4, seed
+        mesh.run_for(6)
+        for peer in outside:
+            kinds = (MemberSuspected, MemberFailed)
+            events = [type(event) for _, event in peer.history if isinstance(event, kinds)]
+            assert events == [MemberSuspected] * 4 + [MemberFailed] * 4, seed
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("delay", "named"), [(0.3, True), (0.3, False), (0.7, True)])
+def test_a_long_path_raises_no_suspicions(delay: float, named: bool) -> None:
+    """Timeouts follow the round trip, also without zones, and also beyond a period."""
+    mesh = mesh_of(1, "aaaabbbb", delay, named=named)
+    mesh.run_for(40)
+    before = len(mesh.events(MemberSuspected))
+    mesh.fabric.add(Loss(0.03))
+    mesh.run_for(120)
+    assert len(mesh.events(MemberSuspected)) == before
+    assert mesh.complete()
+
+
+@pytest.mark.long
+def test_a_third_zone_bridges_a_broken_link() -> None:
+    """Relays in the prober's own zone alone would not reach the target."""
+    mesh = mesh_of(1, "aaaabbbbcccc")
+    peers = list(mesh)
+    mesh.cut(peers[:4], peers[4:8])
+    mesh.run_for(60)
+    assert mesh.accused() == []
+
+
+def test_a_far_member_keeps_its_name() -> None:
+    """The peer that a namesake asks waits for the round trip to the member."""
+    mesh = mesh_of(1, "ab", 0.4)
+    mesh.run_for(4)
+    near, far = mesh
+    claims, row = near.gossip.inside.name_claims, near.gossip.members[far.name]
+    claims.check_holder(row, ("10.9.9.9", 7940), mesh.now)
+    near.drain()
+    mesh.run_for(3)
+    assert claims.check_holder(row, ("10.9.9.9", 7940), mesh.now).name == "LIVES"
+    assert row.status is Status.ALIVE

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from gossamer.gossip.admission import Seeds
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import Address, ConditionChanged, NobodyMet, Reason
-from gossamer.gossip.sync import SILENCE, ContactPings, Exchanges, SyncExchange
+from gossamer.gossip.sync import SILENCE, ContactPings, Exchanges, SyncExchange, explain
 
 from ._joining import Joining
 
@@ -45,6 +45,8 @@ class JoinDiagnosis(Component):
         self._reported: Reason | None = None
         self._began_at: float | None = None
         self._wait = _FIRST_LINE
+        # The sentence about the latest transfer that broke, if there was one.
+        self._broken: tuple[str, ...] = ()
         # The seeds that were pinged for the next line, and whether each has answered.
         self._pinged: dict[Address, bool] = {}
         context.signals.contact_answered.listen(self._ping_answered)
@@ -97,8 +99,10 @@ class JoinDiagnosis(Component):
             self._wait = min(2 * self._wait, _RAREST_LINE)
         self._plan(now)
 
-    def _exchange_ended(self, _exchange: SyncExchange, _reason: str | None, _now: float) -> None:
+    def _exchange_ended(self, exchange: SyncExchange, reason: str | None, _now: float) -> None:
         if self._began_at is not None:
+            if reason is not None and exchange.brought and exchange.purpose != "inbound":
+                self._broken = (f"{exchange.peer} {explain(exchange, reason)}",)
             self._update_reason()
 
     def _update_reason(self) -> None:
@@ -125,8 +129,10 @@ class JoinDiagnosis(Component):
 
     def _sentences(self, limit: int) -> tuple[str, ...]:
         copy = self._exchanges.first_copy.running
-        if isinstance(copy, SyncExchange) and copy.brought:
-            return (f"the registry is still arriving from {copy.peer}",)
+        if isinstance(copy, SyncExchange):
+            return (f"the registry is still arriving from {copy.peer}", *self._broken)
+        if self._joining.near_member.is_searching:
+            return ("it looks for a near member that has the registry", *self._broken)
         # Two seeds may lead to one address, which needs only one sentence.
         by_place = {each[1] or each[0]: each for each in reversed([*self._failures()])}
         failures = list(reversed(by_place.values()))

@@ -59,7 +59,7 @@ class Joining(Component):
         self._mesh_ids = mesh_ids
         self._first_copy = exchanges.first_copy
         self._first_copy.has_joined = lambda: self.joined
-        self._near_member = NearMember(context, exchanges, contacts, self._join_more)
+        self.near_member = NearMember(context, exchanges, contacts, self._join_more)
         # The number of lost members that the first greeting told; later ones count this peer in.
         self._lost: int | None = None
         self.had_earlier_life = restarted
@@ -128,7 +128,7 @@ class Joining(Component):
         """Try seeds until one has answered."""
         if self.exchanged or self._me.aside:
             return
-        if self._first_copy.running is not None or self._near_member.is_searching:
+        if self._first_copy.running is not None or self.near_member.is_searching:
             return
         for address in [*self._seeds.due(), *self._former_members(now)]:
             if len(self._exchanges) >= _JOINS_AT_ONCE:
@@ -149,7 +149,7 @@ class Joining(Component):
 
     def _exchange_ended(self, exchange: SyncExchange, reason: str | None, now: float) -> None:
         if self._me.aside:
-            self._near_member.exchange_ended(exchange, now)
+            self.near_member.exchange_ended(exchange, now)
             return  # `JoinRefusal` looks after a peer whose name is taken
         if reason is None and exchange.peer is not None:
             self._seeds.met_another(exchange.address)
@@ -164,7 +164,7 @@ class Joining(Component):
             why = explain(exchange, reason)
             self._seeds.failed(exchange.address, why, exchange.retry_after, now)
             self._forget_if_meant_elsewhere(now)
-        self._near_member.exchange_ended(exchange, now)
+        self.near_member.exchange_ended(exchange, now)
         self._join_more(now)
 
     def _forget_if_meant_elsewhere(self, now: float) -> None:

@@ -119,10 +119,11 @@ class GossipConfig:
     settle: float = 0.5
     """Anti-entropy syncs when digests differ and its own has not changed for this time."""
     stream_timeout: float = 10.0
-    """Deadline for one exchange over a stream."""
+    """A sync ends if its stream makes no progress for this time."""
     stream_rate: int = 256 * 1024
-    """Bytes per second. A stream that carries data gets more time than `stream_timeout`, in
-    proportion to the data, so that a part of 32 MiB passes over a slow link."""
+    """Bytes per second. A sync keeps its slot for `stream_timeout`, and for the time that its data
+    takes at this rate; then it goes on without a slot. With peers before 0.9.0, which report no
+    progress, a sender also waits this long."""
     stream_extension: float = 180.0
     """Upper limit for that additional time."""
     inbound_exchanges: int = 3

@@ -224,7 +224,9 @@ def test_a_newcomer_asks_one_of_its_seeds_and_nobody_else_meanwhile() -> None:
     exchange(seeds[1], newcomer, now, "repair")
     seeds[2].inside.exchanges.start_sync("fetch", newcomer.address, now, owners=["m0"])
     converse(last_call(seeds[2]), newcomer.accept(seeds[2].address, now), now)
-    assert not newcomer.joined
+    assert [each.text for each in newcomer.reasons] == [
+        "this peer has not joined the mesh yet: the registry is still arriving from m0"
+    ]
 
     converse(calls[0], answers[0], now)
     assert newcomer.joined

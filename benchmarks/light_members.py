@@ -359,7 +359,9 @@ class LightMesh:
             most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
             resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
             host, pipe = Host(self.view, inboxes, place), pipes[place][1]
-            pipe.send({each: host.bind(each) for each in range(place, members + spare, count)})
+            # Each process has members of all zones, so that it can speak while one is cut off.
+            numbers = (n for n in range(members + spare) if n // zones % count == place)
+            pipe.send({each: host.bind(each) for each in numbers})
             self._list(pipe.recv())
             with suppress(KeyboardInterrupt):
                 host.run(pairs[place][0])

@@ -372,8 +372,10 @@ class Prober(Component):
     def _probe_urgent(self, wanted: UrgentProbe, now: float) -> None:
         probe = next((each for each in self.under_way if each.target == wanted.name), None)
         probe = probe or self._start_probe(wanted.name, now, in_turn=False, drawn=wanted.drawn)
-        if probe is not None and wanted.in_suspect_zone:
+        if probe is not None and (wanted.in_suspect_zone or probe.in_suspect_zone):
+            # One probe serves both purposes, or the sample of the mesh would lack this zone.
             probe.in_suspect_zone = True
+            probe.drawn |= wanted.drawn
 
     def _start_probe(
         self, name: str, now: float, *, in_turn: bool, drawn: bool

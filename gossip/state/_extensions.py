@@ -48,7 +48,8 @@ class Capability(IntFlag):
     COMPARE_AND_SET = 16
     """The peer knows the frames of questions, and decides about conditional writes of keys."""
     ZONE_TREE = 32
-    """The peer can spread the changes of records by zones, and be a gateway of its zone."""
+    """The peer can spread the changes of records by zones, and be a gateway of its zone; and it
+    keeps most of its probes in the zone."""
     TRANSFERS = 64
     """The peer reads compressed frames, reports the progress of a stream, and resumes snapshots."""
 

@@ -21,6 +21,7 @@ import random
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import redirect_stdout
 from functools import partial
 from http.client import HTTPConnection
@@ -38,14 +39,15 @@ from real.relay import Shape
 _FAR = Shape(delay=0.15, loss=0.01)
 _LINKS = {"far": _FAR, "slow": Shape(rate=30_000), "cut": Shape(rate=100_000), "near": _FAR}
 _SERVICES = 100
+_CLIENTS = 16
 _CUT_FOR = 12.0
 
 
-def fill(peer: LabPeer, count: int) -> None:
+def fill(peer: LabPeer, numbers: range) -> None:
     """Register instances of 500 bytes, with the metadata of pods."""
-    rng = random.Random(1)
+    rng = random.Random(numbers.start)
     connection = HTTPConnection(peer.http)
-    for number in range(count):
+    for number in numbers:
         service = f"service-{number % _SERVICES}"
         release = random.Random(service).randbytes(20).hex()
         metadata = {
@@ -85,27 +87,44 @@ def reno_host(lab: NetworkLab, *, relay: bool = False) -> Host:
     return host
 
 
-def measure(lab: NetworkLab, root: Path, case: str, count: int, limit: float) -> str:
-    """Run one case with the checkout in `root`, and return its line."""
+def start(root: Path, host: Host, name: str, zone: str, seeds: list[LabPeer]) -> LabPeer:
+    """Start a peer of the checkout in `root`."""
+    joins = [word for seed in seeds for word in ("--join", seed.host.seed)]
     program = ["env", f"PYTHONPATH={root / 'src'}", *GOSSAMER]
+    return host.peer(name, "--zone", zone, *joins, program=program)
 
-    def start(host: Host, name: str, zone: str, seeds: list[LabPeer]) -> LabPeer:
-        joins = [word for seed in seeds for word in ("--join", seed.host.seed)]
-        return host.peer(name, "--zone", zone, *joins, program=program)
 
-    seeds = [start(reno_host(lab), "seed1", "home", [])]
-    seeds[0].host.call(partial(fill, seeds[0], count))
+def start_seeds(lab: NetworkLab, root: Path, count: int) -> list[LabPeer]:
+    """Start the three seeds, and wait until all have the registry."""
+    seeds = [start(root, reno_host(lab), "seed1", "home", [])]
+    with ThreadPoolExecutor(_CLIENTS) as pool:
+        fills = [
+            partial(fill, seeds[0], range(first, count, _CLIENTS)) for first in range(_CLIENTS)
+        ]
+        list(pool.map(seeds[0].host.call, fills))
     for name in ("seed2", "seed3"):
-        seeds.append(start(reno_host(lab), name, "home", seeds[:1]))
+        seeds.append(start(root, reno_host(lab), name, "home", seeds[:1]))
         eventually(partial(has_all, seeds[-1], count), 60)
-    copy = counter(seeds[2:], "stream_bytes_received")
+    return seeds
+
+
+def measure(
+    lab: NetworkLab,
+    root: Path,
+    seeds: list[LabPeer],
+    copy: int,
+    case: str,
+    count: int,
+    limit: float,
+) -> str:
+    """Run one case, in which a copy has `copy` bytes, and return its lines."""
     host = reno_host(lab, relay=True)
     assert host.relay is not None
-    if case == "near":
-        eventually(partial(has_all, start(host, "neighbour", "abroad", seeds[:1]), count), 60)
+    started = [start(root, host, "neighbour", case, seeds[:1])] if case == "near" else []
+    eventually(lambda: all(has_all(each, count) for each in started), 60)
     host.relay.shape(outbound=_LINKS[case], inbound=_LINKS[case])
     before = counter(seeds, "stream_bytes_sent")
-    newcomer = start(host, "newcomer", "abroad", seeds)
+    newcomer = start(root, host, f"newcomer-{case}", case, seeds)
     began = time.monotonic()
     if case == "cut":
         eventually(lambda: counter([newcomer], "stream_bytes_received") > copy / 2, limit)
@@ -117,11 +136,12 @@ def measure(lab: NetworkLab, root: Path, case: str, count: int, limit: float) ->
     time.sleep(2)  # a newcomer syncs twice more
     sent = counter(seeds, "stream_bytes_sent") - before
     received = counter([newcomer], "stream_bytes_received")
+    for each in (*started, newcomer):
+        each.stop()
     return (
         f"{'joined' if joined else 'NOT joined'} after {took:.1f} s;"
         f" records {counter(seeds[:1], 'record_bytes') / 1e6:.2f} MB, a copy {copy / 1e6:.2f} MB;"
-        f" copies sent {sent / copy:.2f}, received {received / copy:.2f};"
-        f" failed at the seeds {counter(seeds, 'exchanges_failed')}"
+        f" copies sent {sent / copy:.2f}, received {received / copy:.2f}"
         + "".join(f"\n    {line}" for line in newcomer.logged("has not joined"))
     )
 
@@ -134,17 +154,20 @@ def main() -> None:
     parser.add_argument("--instances", type=int, default=8000)
     parser.add_argument("--limit", type=float, default=45.0, help="seconds for a join")
     options = parser.parse_args()
-    for case in options.cases:
-        for root in filter(None, (HERE.parent, options.against)):
-            # The laboratory prints the logs of its peers at the end.
-            with (
-                tempfile.TemporaryDirectory() as directory,
-                redirect_stdout(io.StringIO()),
-                open_network_lab(Path(directory)) as lab,
-            ):
-                line = measure(lab, root, case, options.instances, options.limit)
-            sys.stdout.write(f"{case}, {root}: {line}\n")
-            sys.stdout.flush()
+    out = sys.stdout
+    for root in filter(None, (HERE.parent, options.against)):
+        # The laboratory prints the logs of its peers at the end.
+        with (
+            tempfile.TemporaryDirectory() as directory,
+            redirect_stdout(io.StringIO()),
+            open_network_lab(Path(directory)) as lab,
+        ):
+            seeds = start_seeds(lab, root, options.instances)
+            copy = counter(seeds[2:], "stream_bytes_received")
+            for case in options.cases:
+                lines = measure(lab, root, seeds, copy, case, options.instances, options.limit)
+                out.write(f"{case}, {root}: {lines}\n")
+                out.flush()
 
 
 if __name__ == "__main__":

@@ -56,7 +56,7 @@ _LOST_MOST = 20_000
 _QUESTION_SIZE = 768 * 1024
 UNPACKED_LIMIT = 1024 * 1024
 """Limit for a frame inside `Packed`, in bytes."""
-# zlib's default, 6, takes twice the time and saves a twentieth more.
+# zlib's default, 6, takes half as long again, and saves a tenth more.
 _PACKING_LEVEL = 3
 
 

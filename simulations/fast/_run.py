@@ -325,6 +325,8 @@ def remark(
         "modelled"
     )
     parts = [reason, compared, left_out]
+    if len(scenario.zones) > 1:
+        parts.append("gossip ignores zones here, so real changes are faster and cross less often")
     if any(isinstance(event.action, CutAction) for event in scenario.events):
         parts.append("the sides of a partition declare each other dead at the same moment")
     if any(

@@ -236,6 +236,14 @@ def test_latencies_are_the_scenarios(kind: str) -> None:
         assert np.percentile(drawn, 99) == pytest.approx(0.05, rel=0.1)
 
 
+def test_the_report_says_that_gossip_ignores_zones() -> None:
+    """The protocol's own code does not."""
+    zones = (Zone(name="a"), Zone(name="b"))
+
+    assert "ignores zones" in run_fast(scenario(20, zones=zones), "test").model_reason
+    assert "ignores zones" not in run_fast(scenario(20), "test").model_reason
+
+
 def test_zones_are_as_far_apart_as_the_scenario_says() -> None:
     """A change takes longer to reach a distant zone."""
     far = ZonePath(zones=("a", "b"), latency=Latency(kind="constant", low_ms=80.0))

@@ -183,7 +183,9 @@ class Components:
             now,
         )
         self.write_acks = WriteAcks(context, self.broadcaster)
-        self.heartbeat_forwarder = HeartbeatForwarder(context, self.broadcaster, sequence)
+        self.heartbeat_forwarder = HeartbeatForwarder(
+            context, self.broadcaster, sequence, round_trip=self.membership.round_trips.patience
+        )
         self.graceful_leave = GracefulLeave(
             context, self.broadcaster, is_meeting=lambda: bool(self.exchanges)
         )

@@ -71,10 +71,6 @@ class RoundTrips(Component):
             round_trip = 0.0 if last is None else last.round_trip
         return _MARGIN * round_trip if round_trip > self._near else 0.0
 
-    def timeout(self, row: Member) -> float:
-        """Return how long to wait for a member's answer to a ping."""
-        return max(self._config.probe_timeout, self.patience(row))
-
     def _of_zone(self, zone: str) -> float:
         """Return the round trip that a third of the latest answers from a zone needed."""
         answers = sorted(self._zones.get(zone, (0.0,)))

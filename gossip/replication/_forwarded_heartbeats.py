@@ -11,6 +11,7 @@ A lease is identified by its mark, a short digest that the registry computes, so
 a datagram.
 """
 
+from collections.abc import Callable
 from dataclasses import field
 from functools import partial
 from math import inf
@@ -18,7 +19,7 @@ from math import inf
 from gossamer.gossip.context import Component, Context, SequenceNumbers
 from gossamer.gossip.dissemination import Broadcaster
 from gossamer.gossip.messages import MARKS_LIMIT, Ack, Renew
-from gossamer.gossip.state import Address, LeasesRenewed, RenewalsHeard
+from gossamer.gossip.state import Address, LeasesRenewed, Member, RenewalsHeard
 from gossamer.gossip.util import slotted
 
 _SENT_AT_MOST = 3
@@ -38,10 +39,17 @@ class HeartbeatForwarder(Component):
     """Forwards heartbeats to owners, and receives those for this peer's own leases."""
 
     def __init__(
-        self, context: Context, broadcaster: Broadcaster, sequence: SequenceNumbers
+        self,
+        context: Context,
+        broadcaster: Broadcaster,
+        sequence: SequenceNumbers,
+        *,
+        round_trip: Callable[[Member], float],
     ) -> None:
+        """`round_trip` returns how long a far member may take to answer."""
         super().__init__(context)
         self._patience = context.config.probe_timeout / 2
+        self._round_trip = round_trip
         self._digest = context.digest
         self._pending_acks = context.pending_acks
         self._broadcaster = broadcaster
@@ -106,7 +114,8 @@ class HeartbeatForwarder(Component):
         renewal.sent += 1
         message = Renew(sequence, tuple(renewal.marks))
         self._broadcaster.send(row.address, row.epoch, [message])
-        self._timers.at(now + self._patience, partial(self._send, sequence))
+        patience = max(self._patience, self._round_trip(row))
+        self._timers.at(now + patience, partial(self._send, sequence))
 
     def _close(self, sequence: int) -> None:
         del self._open[sequence]

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from virtual.cores import Bench, about, address_of
 
-from gossamer.gossip import MemberFailed, MemberSuspected, Status
+from gossamer.gossip import MemberFailed, MemberSuspected, RenewalsHeard, Status
 from gossamer.gossip.membership import ProbeOrder
 from gossamer.gossip.messages import Ping, PingReq
 from gossamer.simulations import ConstantLatency, Loss, Mesh, ZoneLatency, host_address
@@ -70,8 +70,8 @@ def test_members_of_earlier_versions_keep_all_their_turns() -> None:
     assert len({bench.inside.probe_order.next() for _ in range(24)}) == 24
 
 
-@pytest.mark.parametrize(("target", "relays"), [("aa", "aaa"), ("bb", "acb")])
-def test_relays_stay_in_the_zone_of_a_near_target(target: str, relays: str) -> None:
+@pytest.mark.parametrize(("target", "relays"), [("aa", "aab"), ("bb", "acb")])
+def test_most_relays_are_in_the_zone_of_a_near_target(target: str, relays: str) -> None:
     """A far target gets one relay of each kind: from here, from a third zone, and from its own."""
     bench, zones = bench_of()
     bench.inside.probe_order.hasten(target)
@@ -137,3 +137,23 @@ def test_a_far_member_keeps_its_name() -> None:
     mesh.run_for(3)
     assert claims.check_holder(row, ("10.9.9.9", 7940), mesh.now).name == "LIVES"
     assert row.status is Status.ALIVE
+
+
+def test_a_far_owner_has_time_to_acknowledge_heartbeats() -> None:
+    """Otherwise the peer that passes them on takes the instance over."""
+    mesh = mesh_of(1, "ab", 0.45)
+    mesh.run_for(4)
+    near, far = mesh
+    near.gossip.renew(far.name, b"lease1", 0.0, mesh.now)
+    near.drain()
+    mesh.run_for(2)
+    assert len(mesh.events(RenewalsHeard)) == 1
+
+
+def test_most_tests_of_paths_stay_in_the_zone() -> None:
+    """They are half of an idle mesh's bytes."""
+    bench, _ = bench_of()
+    order = bench.inside.probe_order
+    stand_ins = [order.stand_ins("bb", 1) for _ in range(900)]
+    assert {name[0] for names in stand_ins for name in names} == {"a"}
+    assert stand_ins.count([]) == pytest.approx(200, rel=0.2)

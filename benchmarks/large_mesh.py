@@ -313,6 +313,8 @@ class Run:
     def step_dashboard(self) -> None:
         """Ask what the first screen asks, and what it asks after a change."""
         self.ask("the dashboard opens", "/v1/overview", "/v1/events?last=200")
+        lists = "/v1/instances/by-service?limit=50", "/v1/instances?limit=50"
+        self.ask("its lists of services and instances", *lists)
         version = json.loads(self.get("/v1/overview"))["version"]
         with self.measured("the dashboard follows a change", 3):
             for release in range(3, 6):

@@ -5,7 +5,7 @@ from dataclasses import field
 from types import MappingProxyType
 from typing import Annotated, Literal, NamedTuple, Self, TypedDict, get_args
 
-from gossamer.gossip import late_dataclass
+from gossamer.gossip import frozen, late_dataclass
 
 from ._arguments import check_arguments
 from ._documents import Moment
@@ -174,7 +174,8 @@ class EventFields(TypedDict, total=False):
     important: Annotated[bool, "Only important events, which the peer keeps for longer."]
 
 
-class ByNamespace(NamedTuple):
+@frozen
+class ByNamespace:
     """A value for `where` that refuses most events before the history has written them out."""
 
     test: Callable[[HistoryEvent], object]

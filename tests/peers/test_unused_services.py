@@ -87,14 +87,25 @@ async def test_the_dashboard_keeps_no_instance(monkeypatch, autojump_clock) -> N
         assert len(kept) == EACH
 
 
-@pytest.mark.parametrize("path", ["/v1/instances/by-service?limit=1", "/v1/instances?service=s0"])
+@pytest.mark.parametrize("path", ["/by-service?limit=1", "?service=s0", "?limit=2"])
 async def test_a_page_reads_only_its_services(path: str, monkeypatch, autojump_clock) -> None:
     """The sample for the choices of filters is left out here."""
     monkeypatch.setattr(_search_routes, "_SAMPLE", 0)
     async with two_peers() as (_, other), open_peer_lab(other) as lab:
         unpacked = note_calls(monkeypatch, "unpacked")
-        assert (await lab.connect().get(path)).status == 200
+        assert (await lab.connect().get(f"/v1/instances{path}")).status == 200
         assert len(set(unpacked)) == EACH
+
+
+async def test_a_warning_in_the_last_service_comes_first(monkeypatch, autojump_clock) -> None:
+    """The counts of its service do not show it."""
+    monkeypatch.setattr(_search_routes, "_SAMPLE", 0)
+    async with two_peers() as (owner, other), open_peer_lab(other) as lab:
+        register(owner, 7, checks=[{"name": "c", "ttl": 60}])
+        owner.report_check("s3", "i7", "c", "warning")
+        await trio.sleep(2)
+        page = (await lab.connect().get("/v1/instances?limit=2")).json
+    assert ([each["id"] for each in page["instances"]], page["found"]) == (["i7", "i0"], 24)
 
 
 @pytest.mark.parametrize("order", ["weight", "-weight", "service", "-service"])

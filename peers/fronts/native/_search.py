@@ -211,6 +211,7 @@ class Service:
         self.zones: Counter[str] = _NONE
         self.tags: Counter[str] = _NONE
         self._read_index: int | None = None
+        self._well: tuple[int, bool] | None = None
         self._reading: Iterator[None] | None = None
 
     @property
@@ -219,6 +220,17 @@ class Service:
         _, total, up = found = self.summary
         lost = found.statuses.get("DOWN", 0) + found.unverified
         return up > 0, -lost / (total or 1), (up - found.unverified) / (total or 1)
+
+    def is_well(self, peek: Callable[..., Iterable[Instance]], pace: Pace) -> bool:
+        """Whether all its instances have the best rank; this decodes hardly any."""
+        _, total, up = found = self.summary
+        if up < total or found.unverified:
+            return False
+        if self._well is None or self._well[0] != self.index:
+            pace.add(2 * total)
+            suspects = peek(self.name, holding="warning")
+            self._well = self.index, all(_states(each) == ["UP"] for each in suspects)
+        return self._well[1]
 
     def read(self, peek: Callable[[str], Iterable[Instance]], pace: Pace) -> Iterator[None]:
         """Make the rows at least as new as `summary`; searches share this work."""

@@ -1,7 +1,7 @@
 """Routes that search all instances, and return one page of them, or of their services.
 
-- A service is read when a search needs its instances, and again when it has changed. The list of
-  services needs only those of its page, and the page of a member or a service only its own.
+- A service is read when a search needs its instances, and again when it has changed. Lists in their
+  usual order need only the services of their page, and the page of a member only its own.
 - Equal requests share one answer, which is built in slices.
 - A plain request sees all earlier changes. Long polls share one new state a second, so that their
   cost does not grow with the rate of changes.
@@ -377,8 +377,15 @@ class SearchRoutes:
         self, services: list[Service], search: _Search, pace: Pace
     ) -> Generator[None, None, tuple[int, int, list[bytes]]]:
         """Return how many instances match, the offset of the page, and its rows."""
-        hits = yield from self._count(services, search.selection, pace)
-        count = sum([each.number for each in hits])
+        wanted = search.selection
+        is_list = not (wanted.terms or wanted.member) and search.sort in ("status", "service")
+        if is_list:
+            count = sum([each.summary.instances for each in services])
+            end = _offset(count, search) + search.limit
+            services = yield from self._first(services, end, search.sort, pace)
+        hits = yield from self._count(services, wanted, pace)
+        if not is_list:
+            count = sum([each.number for each in hits])
         offset = _offset(count, search)
         page = yield from _page(hits, search, offset, pace)
         ids: dict[Service, set[str]] = {}
@@ -394,6 +401,20 @@ class SearchRoutes:
                 if pace.is_due(_ENCODED):
                     yield
         return count, offset, [pieces[each] for each in page if each in pieces]
+
+    def _first(
+        self, services: list[Service], end: int, order: str, pace: Pace
+    ) -> Generator[None, None, list[Service]]:
+        """Return the services among which the first `end` of all instances are."""
+        found = []
+        for each in services:
+            if end > 0 or (order == "status" and not each.is_well(self._catalog.peek, pace)):
+                found.append(each)
+                # All these come before the instances of a later service that is well.
+                end -= each.summary.instances
+            if pace.is_due(5):
+                yield
+        return found
 
     def _peek(self, service: str) -> Iterator[Instance]:
         # Its state has only services that the caller may read, and other callers share the work.

@@ -173,12 +173,13 @@ class Reading(Protocol):
         service: str,
         wanted: Callable[[InstanceOutline], bool] | None = None,
         *,
-        foreign: str = "",
+        holding: str = "",
     ) -> Iterator[Instance]:
         """Yield all instances that a service has now, also those without a port.
 
         Use it to read many services: after `lookup`, the peer keeps the instances as objects.
-        `wanted`, and a text that the field `foreign` must contain, save decoding the others.
+        `wanted` saves decoding the others. So does `holding`, a text that some field must have;
+        but instances without it may come too.
         """
         ...
 

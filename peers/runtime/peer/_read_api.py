@@ -141,17 +141,17 @@ class Lookups(Reading):
         service: str,
         wanted: Callable[[InstanceOutline], bool] | None = None,
         *,
-        foreign: str = "",
+        holding: str = "",
     ) -> Iterator[Instance]:
-        if not foreign:
+        if not holding:
             return self._registry.peek(service, wanted)
-        data = foreign.encode()
+        data = holding.encode()
 
         def may_fit(each: Shown) -> bool:
             may_have = not isinstance(each, PackedInstance) or each.holds(data)
             return may_have and (wanted is None or wanted(each))
 
-        return (each for each in self._registry.peek(service, may_fit) if foreign in each.foreign)
+        return self._registry.peek(service, may_fit)
 
     def names_at(self, owner: str) -> Sequence[tuple[str, str]]:
         return self._registry.finding.names(owner)

@@ -206,6 +206,7 @@ class ListCache:
             while True:
                 await self._due.wait()
                 self._due = trio.Event()
+                await self._nodes.catch_up()
                 if shared != self._nodes.shared_version:
                     shared = self._nodes.shared_version
                     for scope in self._of_services_waiting:

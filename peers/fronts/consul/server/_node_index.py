@@ -8,6 +8,7 @@ and exported as all instances are, and the peer runs such a check like any other
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 
 from gossamer.peers.fronts.consul.codec import NODES_NAMESPACE, pack_foreign, record_id
 from gossamer.peers.model import BadInput, Instance, Registration, clean_address, split_name
@@ -77,16 +78,19 @@ class NodeIndex:
         self.displaced: deque[Instance] = deque(maxlen=_DISPLACED)
         """Entries whose ids the entries of other nodes have taken; the reader removes them."""
 
-    def refresh(self) -> Iterator[tuple[NodeKey, Instance]]:
-        """Read the services that have changed; return the instances that came or went."""
-        changed: list[tuple[NodeKey, Instance]] = []
-        while (service := self._watch.take()) is not None:
-            changed += self._read(service)
-        return iter(changed)
+    def refresh(self, most: int | None) -> tuple[list[tuple[NodeKey, Instance]], bool]:
+        """Read the services that have changed, or at most so many of them.
+
+        Return the instances that came or went, and whether more services may be left.
+        """
+        services = list(islice(iter(self._watch.take, None), most))
+        return [each for name in services for each in self._read(name)], len(services) == most
 
     def _read(self, service: str) -> Iterator[tuple[NodeKey, Instance]]:
         before, now = self._of_service.pop(service, {}), {}
-        for each in self._registry.peek(service, foreign='"node":'):
+        for each in self._registry.peek(service, holding='"node":'):
+            if '"node":' not in each.foreign:
+                continue
             known = before.get(each.id)
             if known is not None and (known[0] is each or known[0] == each):
                 now[each.id] = known

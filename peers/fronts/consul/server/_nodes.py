@@ -5,6 +5,8 @@ from contextlib import suppress
 from itertools import chain
 from typing import Protocol
 
+import trio
+
 from gossamer.peers.model import (
     IMPORT,
     BadInput,
@@ -32,6 +34,8 @@ from ._node_index import CHECKS, NodeIndex, NodeKey, show_node_checks
 
 # Looking at these takes some milliseconds.
 _FEW_LOST = 128
+# The changed services that are read in one slice.
+_SERVICES = 50
 
 
 class OwnRegistry(Catalog, Protocol):
@@ -88,15 +92,21 @@ class Nodes:
         self.refresh()
         return self._shared_version
 
-    def refresh(self) -> None:
-        """Read the changes of members, and of the registry."""
+    async def catch_up(self) -> None:
+        """As `refresh`, in slices: after a join or a partition, all services have changed."""
+        while self.refresh(_SERVICES):
+            await trio.lowlevel.checkpoint()
+
+    def refresh(self, most: int | None = None) -> bool:
+        """Read the changes of members and of `most` services; return whether some may be left."""
         is_all, names = not self._version, set()
         while (event := self._changes.take()) is not None:
             if event.member is None:  # events were missed
                 is_all = True
             else:
                 names.add(event.member)
-        for key, is_check in {(key, each.service == CHECKS) for key, each in self.index.refresh()}:
+        changed, has_more = self.index.refresh(most)
+        for key, is_check in {(key, each.service == CHECKS) for key, each in changed}:
             self._version += 1
             names.update(self._small_names.get(key[1], ()))
             if is_check:
@@ -105,6 +115,7 @@ class Nodes:
             self._version += 1
             self._of_dead = None
             self._read(None if is_all else names)
+        return has_more
 
     def _read_checks(self, key: NodeKey) -> None:
         records = self.index.checks(*key)
@@ -239,8 +250,9 @@ class Nodes:
         """Yield for each service of a namespace the instances that may be at home here."""
         peek, own = self._registry.peek, self.own
         for name, *_ in self._registry.each_service(namespace):
-            moved = peek(name, lambda each: each.owner != own, foreign='"peer":')
-            yield [*peek(name, lambda each: each.owner == own), *moved]
+            moved = peek(name, lambda each: each.owner != own, holding='"peer":')
+            mine = peek(name, lambda each: each.owner == own)
+            yield [*mine, *(each for each in moved if '"peer":' in each.foreign)]
 
     def find_instance(self, service: str, id: str) -> Instance | None:
         """Return an instance, if there is one whose fields of Consul can be read."""

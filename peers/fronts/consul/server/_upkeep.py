@@ -69,7 +69,7 @@ async def _follow(
                 for number, _ in enumerate(own.load(), 1):
                     if number % _SLICE == 0:
                         await trio.lowlevel.checkpoint()
-            nodes.refresh()
+            await nodes.catch_up()
             displaced = [
                 each
                 for each in nodes.index.displaced

@@ -174,9 +174,18 @@ def check_ip(value: object) -> str:
     return address
 
 
-# Cached: many instances share a host, and parsing it takes a third of the time of a record.
+# An IPv4 address from 1.0.0.0 to 223.255.255.255. Parsing takes a fifth of the time of a record.
+_USUAL_ADDRESS = re.compile(
+    r"(?:22[0-3]|2[01][0-9]|1[0-9][0-9]|[1-9][0-9]?)"
+    r"(?:\.(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])){3}"
+)
+
+
+# Cached, since many instances share a host.
 @lru_cache(maxsize=4096)
 def _check_address(address: str) -> str:
+    if _USUAL_ADDRESS.fullmatch(address):
+        return address
     try:
         parsed = ip_address(address)
     except ValueError:

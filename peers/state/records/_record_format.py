@@ -22,6 +22,7 @@ Bytes from the mesh are refused unless each known item has the right type and pa
 user input; outside the large families (_large.py), it must be within the earlier limits too.
 """
 
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -342,6 +343,8 @@ def report_key(subject: InstanceKey) -> str:
 # Returns the same object for equal texts, so that the instances of a service share its name.
 # `sys.intern` would keep the text forever in some versions of Python.
 _first_of_equal = lru_cache(maxsize=4096)(str)
+# The key of an instance with short names in ASCII, which pass all checks.
+_USUAL_KEY = re.compile(r"i\n(\w[!-.0-~]{0,99})\n(\w[!-.0-~]{0,99})", re.ASCII)
 
 
 def parse_key(key: str, value: bytes = b"") -> InstanceKey:
@@ -349,6 +352,8 @@ def parse_key(key: str, value: bytes = b"") -> InstanceKey:
 
     Raises `RecordRefused` or `RecordUnknown`.
     """
+    if usual := _USUAL_KEY.fullmatch(key):
+        return _first_of_equal(usual[1]), usual[2]
     if not is_large_key(key):
         return _parse_small_key(key)
     service, name, _ = split_names(value)
@@ -496,9 +501,14 @@ def _ttl(value: object) -> int:
 
 
 def _read_texts(value: object) -> tuple[str, ...]:
-    if type(value) is not list or not {*map(type, value)} <= {str}:
-        raise RecordRefused("an item is not an array of texts")
-    return tuple(value)
+    if type(value) is list:
+        try:
+            "".join(value)  # the fastest test of the types
+        except TypeError:
+            pass
+        else:
+            return tuple(value)
+    raise RecordRefused("an item is not an array of texts")
 
 
 # Cached, since the instances of a service often have the same port, tags and metadata. So they also
@@ -515,7 +525,12 @@ def _tags(texts: tuple[str, ...]) -> tuple[str, ...]:
 def _pairs(flat: tuple[str, ...]) -> tuple[tuple[str, str], ...]:
     if len(flat) % 2 or len(flat) > 2 * METADATA_PAIRS:
         raise RecordRefused("metadata does not consist of pairs, or has too many")
-    pairs = tuple(check_pair(flat[i], flat[i + 1]) for i in range(0, len(flat), 2))
-    if len(dict(pairs)) != len(pairs):
+    keys, text = flat[::2], "".join(flat)
+    pairs = tuple(zip(keys, flat[1::2], strict=False))
+    # Short and printable pairs pass the check, and nearly all are so.
+    if len(text) > SMALL_METADATA_KEY_LENGTH or not text.isprintable() or not all(keys):
+        for key, value in pairs:
+            check_pair(key, value)
+    if len(set(keys)) != len(keys):
         raise RecordRefused("a metadata key occurs twice")
     return pairs

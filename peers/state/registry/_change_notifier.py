@@ -40,6 +40,16 @@ _values = attrgetter(*FIELDS)
 _OF_REPORTS = {"status", "own_status", "output"}
 
 
+def _packed_values(instance: PackedInstance) -> tuple[object, ...]:
+    """Return what stands for the `FIELDS` in a comparison; much faster than unpacking."""
+    record, status, owner = instance.record, instance.status, instance.owner
+    return (
+        status, status, None, record.output, record.address, record.ip_at(owner), record.port,
+        dict(record.ports), record.scheme, [*map(one_name, record.tags)], dict(record.metadata),
+        record.weight, one_name(record.zone), record.ttl_ms, owner, instance.verified,
+    )  # fmt: skip
+
+
 class InstanceChange(NamedTuple):
     """A change of an instance in lookups; it is new without `before`, and ended without `after`."""
 
@@ -145,7 +155,7 @@ class ChangeNotifier:
     ) -> InstanceChange:
         if after is None:
             assert before is not None
-            return InstanceChange(before, None, *self._end(unpacked(before)), (), number)
+            return InstanceChange(before, None, *self._end(before), (), number)
         if isinstance(after, PackedInstance):
             is_fresh = after.is_fresh
         else:
@@ -156,8 +166,11 @@ class ChangeNotifier:
         # After a restart, the mesh confirms nearly all instances from the disk.
         if isinstance(after, PackedInstance) and after.confirms(before):
             return InstanceChange(before, after, "verified", None, ("verified",))
-        before, after = unpacked(before), unpacked(after)
-        old, new = _values(before), _values(after)
+        if isinstance(before, PackedInstance) and isinstance(after, PackedInstance):
+            old, new = _packed_values(before), _packed_values(after)
+        else:
+            before, after = unpacked(before), unpacked(after)
+            old, new = _values(before), _values(after)
         if old == new:
             return None
         fields = tuple(name for name, one, two in zip(FIELDS, old, new, strict=True) if one != two)
@@ -165,7 +178,7 @@ class ChangeNotifier:
             fields = tuple(name for name in fields if name != "ip")
         why, by = "replaced", None
         if "override" in fields:
-            override, ended = after.override, before.override
+            override, ended = unpacked(after).override, unpacked(before).override
             if override is not None:
                 why, by = "overridden", override.by
             elif ended is not None and ended.expires_at is not None:
@@ -183,7 +196,7 @@ class ChangeNotifier:
             why = "reported"
         return InstanceChange(before, after, why, by, fields)
 
-    def _end(self, before: Instance) -> tuple[str, str | None]:
+    def _end(self, before: Shown) -> tuple[str, str | None]:
         """Return why an instance has ended, and the peer that caused it."""
         subject, name = self._view.spelled((before.service, before.id)), before.owner
         if (removal := self._removal(subject, before)) is not None:
@@ -193,7 +206,8 @@ class ChangeNotifier:
         if name in self._view.new_lives:
             return "peer-restarted", name
         # A lease outlives its owner, but not the owner's part, which `forget` removes.
-        if before.ttl is not None and (is_here or name in self._mesh.parts):
+        is_leased = before.is_leased if isinstance(before, PackedInstance) else bool(before.ttl)
+        if is_leased and (is_here or name in self._mesh.parts):
             return "lease-over", None
         if is_here:
             return "deregistered", name
@@ -201,14 +215,17 @@ class ChangeNotifier:
             return "peer-left", name
         return ("peer-died" if not member.status.living else "peer-restarted"), name
 
-    def _removal(self, subject: InstanceKey, before: Instance) -> tuple[str, str | None] | None:
+    def _removal(self, subject: InstanceKey, shown: Shown) -> tuple[str, str | None] | None:
         """Return the reason and the peer of the latest removal of an instance, if there is one."""
         entry = self._view.entry(subject)
+        if entry is None or not entry.remote_ops:
+            return None
+        before = unpacked(shown)
         place = before.address, before.port
         registered = int(before.stamp.partition("-")[0] or "0", 16)
         found = [
             (each.stamp, writer, each.lapsed_ms is not None)
-            for writer, each in (entry.remote_ops if entry is not None else {}).items()
+            for writer, each in entry.remote_ops.items()
             if each.kind is RemoteOpKind.REMOVE
             and each.stamp > registered
             and each.place in (None, place)

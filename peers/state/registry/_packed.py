@@ -12,6 +12,7 @@ most of a peer's memory, and most of the time of a join.
 """
 
 from collections.abc import Callable, Mapping
+from copy import copy
 from typing import TypeAlias
 
 from gossamer.peers.model import Instance, InstanceStatus, can_be_called
@@ -39,22 +40,25 @@ class PackedInstance:
     Any thread may use it. It equals the `Instance` that it stands for.
     """
 
-    __slots__ = ("_kept", "id", "is_fresh", "owner", "service", "status", "value", "verified")
+    __slots__ = (
+        "_kept", "id", "is_fresh", "is_leased", "owner", "service", "status", "value", "verified",
+    )  # fmt: skip
 
     def __init__(
         self,
         subject: InstanceKey,
         owner: str,
         value: bytes,
-        status: InstanceStatus,
-        verified: bool,
+        record: Record,
         *,
+        verified: bool,
         is_fresh: bool,
     ) -> None:
         self.service, self.id = subject
         self.owner = owner
         self.value = value
-        self.status = status
+        self.status: InstanceStatus = record.status
+        self.is_leased = record.ttl_ms is not None
         self.verified = verified
         self.is_fresh = is_fresh
         """Whether it arrived within `FRESH` seconds of its last change."""
@@ -65,6 +69,11 @@ class PackedInstance:
         """About the bytes that it keeps in memory."""
         return _OVERHEAD + len(self.id) + len(self.value)
 
+    @property
+    def record(self) -> Record:
+        """Its record, which is decoded for each call."""
+        return decode_record(self.value)
+
     def holds(self, data: bytes) -> bool:
         """Whether its record has these bytes; if not, none of its texts has them."""
         return data in self.value
@@ -73,13 +82,19 @@ class PackedInstance:
         """Return the instance, without keeping it."""
         if self._kept is not None:
             return self._kept
-        record = decode_record(self.value)
-        return show((self.service, self.id), self.owner, record, None, NO_DECISION, self.verified)
+        subject = self.service, self.id
+        return show(subject, self.owner, self.record, None, NO_DECISION, self.verified)
 
     def kept(self) -> Instance:
         """Return the instance, and keep it for later calls."""
         self._kept = found = self.unpacked()
         return found
+
+    def flipped(self) -> "PackedInstance":
+        """Return the same instance as verified if it is not, and else as unverified."""
+        other = copy(self)
+        other.verified, other._kept = not self.verified, None
+        return other
 
     def confirms(self, before: "Shown") -> bool:
         """Whether it is verified, and `before` is the same record packed as unverified."""
@@ -92,8 +107,12 @@ class PackedInstance:
             return NotImplemented
         if _summary(self) != _summary(other):
             return False
-        if isinstance(other, PackedInstance) and self.value == other.value:
-            return True
+        if isinstance(other, PackedInstance):
+            if self.value == other.value:
+                return True
+            mine, theirs = self.record, other.record
+            if (mine.stamp, mine.report_stamp) != (theirs.stamp, theirs.report_stamp):
+                return False  # the usual change
         return self.unpacked() == unpacked(other)
 
     def __hash__(self) -> int:
@@ -148,7 +167,7 @@ class PackedRecords:
     def entry(self, subject: InstanceKey) -> Entry | None:
         """Return an entry for reading, if the instance is packed; it stays so."""
         found = self.get(subject)
-        return None if found is None else Entry((found.owner, decode_record(found.value)))
+        return None if found is None else Entry((found.owner, found.record))
 
     def pack(
         self, subject: InstanceKey, owner: Owner, key: str, record: Record, now: float
@@ -162,11 +181,11 @@ class PackedRecords:
         is_fresh = self._clock.time(now) - record.updated_ms <= FRESH * 1000
         value, verified = owner.values[key], not owner.is_remembered
         found = self._by_key[key] = PackedInstance(
-            subject, owner.name, value, record.status, verified, is_fresh=is_fresh
+            subject, owner.name, value, record, verified=verified, is_fresh=is_fresh
         )
         owner.packed += 1
         if self._entries.pop(subject, None) is not None:
-            del owner.stamps[subject]
+            owner.stamps.pop(subject, None)
         return found
 
     def update(self, subject: InstanceKey) -> PackedInstance | None:
@@ -180,22 +199,32 @@ class PackedRecords:
             self.unpack(subject)
             return None
         if found.verified != owner.is_verified:
-            found = self._by_key[key] = PackedInstance(
-                subject, owner.name, found.value, found.status, owner.is_verified, is_fresh=False
-            )
+            found = self._by_key[key] = found.flipped()
         return found
 
-    def unpack(self, subject: InstanceKey, key: str | None = None) -> None:
-        """Give an instance an entry, if it is packed; `key` is its small key, if that is known."""
+    def ends_simply(self, owner: Owner, key: str) -> bool:
+        """Whether a key has an owner's packed instance, of whose end nothing is remembered."""
+        found = self._by_key.get(key)
+        is_plain = found is not None and found.owner == owner.name and not found.is_leased
+        return is_plain and owner.read_epoch == owner.epoch
+
+    def drop(self, owner: Owner, key: str) -> None:
+        """Remove a packed instance."""
+        del self._by_key[key]
+        owner.packed -= 1
+
+    def unpack(self, subject: InstanceKey, key: str | None = None) -> bool:
+        """Give an instance an entry, and return True, if it is packed; `key` is its small key."""
         found = self._by_key.pop(key or instance_record_key(subject), None)
         if found is not None:
             owner = self._owners[found.owner]
             owner.packed -= 1
             # First, so that the quarantine finds an entry if the rest fails.
             entry = self._entries[subject] = Entry()
-            record = decode_record(found.value)
+            record = found.record
             entry.admit(owner.name, record, "", 1)
             owner.stamps[subject] = record.stamp
+        return found is not None
 
     def _may_pack(self, subject: InstanceKey, owner: Owner) -> bool:
         return owner.standing is OwnerStatus.HERE and not self._needs_entry(subject, owner.name)

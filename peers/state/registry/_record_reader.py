@@ -268,7 +268,7 @@ class InstanceRecords:
         observe: Callable[[int, float], object],
         arrived: Arrived,
         touch: Touch,
-        show: Callable[[InstanceKey, PackedInstance], None],
+        show: Callable[[InstanceKey, PackedInstance | None], None],
         tombstones: InstanceTombstones,
     ) -> None:
         self._packed = packed
@@ -294,7 +294,11 @@ class InstanceRecords:
             if (latest := instance_key_in(values, subject)) in values:
                 key, value = latest, values[latest]
         is_small, of = not is_large_key(key), self._owners[owner]
-        self._packed.unpack(subject, key if is_small else None)
+        if value is None and self._packed.ends_simply(of, key):
+            self._show(subject, None)
+            self._packed.drop(of, key)
+            return
+        was_packed = self._packed.unpack(subject, key if is_small else None)
         before = None
         if subject in of.stamps:
             self._remember(owner, subject, value is None, now)
@@ -309,8 +313,10 @@ class InstanceRecords:
             if record.stamp != before and owner != self._me:
                 self._arrived(of, record.stamp, now)
             self._observe(max(record.stamp, record.override_stamp, record.report_stamp), now)
-            is_new = is_small and subject not in self._entries
-            if is_new and (packed := self._packed.pack(subject, of, key, record, now)):
+            entry = self._entries.get(subject)
+            # The reconciler has nothing to do for an instance that was packed, and still is.
+            is_alone = is_small and (entry is None or (was_packed and entry.empty))
+            if is_alone and (packed := self._packed.pack(subject, of, key, record, now)):
                 self._show(subject, packed)
                 return
             self._admit(self._entries.setdefault(subject, Entry()), owner, record)

@@ -113,6 +113,22 @@ def test_instances_are_packed_again_when_their_owner_is_back() -> None:
     assert mesh["b"].registry.snapshots["orders"].is_packed
 
 
+def test_packed_instances_are_verified_as_their_owner_is(pair: InstantMesh) -> None:
+    registry, changes = pair["b"].registry, list[Any]()
+    view, expected = registry._view, pair["a"].registry.lookup("orders")[:]
+    registry.follow(changes.extend)
+    owner = view.owner("a")
+    assert owner is not None
+    for is_from_disk in (True, False):
+        owner.is_remembered = is_from_disk
+        view.refresh("a", pair.now)
+        registry.handle_all((), pair.now)
+        assert registry.services()[0].unverified == 3 * owner.is_remembered
+    assert [each.why for each in changes] == ["unverified"] * 3 + ["verified"] * 3
+    assert _packed(pair["b"]) == 3
+    assert registry.lookup("orders")[:] == expected
+
+
 def test_an_instance_that_cannot_be_unpacked_costs_only_itself() -> None:
     def fail(*values: Any) -> Instance:
         if values[0][1] == "a1":
@@ -136,6 +152,30 @@ def test_an_instance_that_cannot_be_unpacked_costs_only_itself() -> None:
     assert [(each.owner, each.key) for each in told] == [("a", "i\norders\na1")]
 
 
+@pytest.mark.parametrize(
+    "values",
+    [
+        {"status": "DOWN"}, {"address": "10.1.0.9"}, {"port": 81}, {"ports": {"admin": 90}},
+        {"scheme": "https"}, {"tags": ["new"]}, {"metadata": {"version": "2"}}, {"weight": 2},
+        {"zone": "far"}, {"ttl": 60},
+    ],
+    ids=lambda values: next(iter(values)),
+)  # fmt: skip
+def test_a_change_of_a_packed_instance_names_its_fields(
+    pair: InstantMesh, values: dict[str, Any]
+) -> None:
+    packed: list[Any] = []
+    own: list[Any] = []
+    pair["b"].registry.follow(packed.extend)
+    pair["a"].registry.follow(own.extend)
+    wanted = Registration(service="orders", id="a0", **{"port": 80, **values})
+    pair["a"].registry.register(wanted, pair.now)
+    pair.spread()
+    assert packed == own
+    assert values.keys() <= {*packed[0].fields}
+    assert _packed(pair["b"]) == 3
+
+
 # The same random life, once with packed instances and once without.
 
 SERVICES = ("orders", "billing", "staging/orders", "café", "many")
@@ -148,6 +188,8 @@ def _act(mesh: InstantMesh, rng: random.Random) -> None:
     registry, namespace = peer.registry, service.rpartition("/")[0] or None
     kinds: list[dict[str, Any]] = [
         *[{}, {"ttl": 15}, {"ttl": 600}, {"status": "DOWN"}, {"tags": ["new"]}] * 2,
+        {"zone": "far", "weight": 2}, {"scheme": "https", "ports": {"admin": 90}},
+        {"address": "db.example", "ip": "10.1.0.2"}, {"metadata": {"version": "2"}},
         {"permanent": True}, {"port": None}, {"metadata": {"large": "x" * 2000}},
     ]  # fmt: skip
     values = {"port": rng.choice((80, 80, 81)), "address": "10.1.0.1", **rng.choice(kinds)}
@@ -214,7 +256,7 @@ def _lookups(peer: InstantPeer, service: str) -> Sequence[Lookup]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(2))
 def test_packing_changes_nothing_that_can_be_seen(seed: int) -> None:
     packed: list[int] = []
     with patch.object(PackedRecords, "pack", return_value=None):

@@ -234,14 +234,15 @@ class Host:
         threading.Thread(target=self.converse, args=(stream, name), daemon=True).start()
 
     def converse(self, stream: socket.socket, name: str) -> None:
-        """Answer each frame of a stream, until the real peer closes it."""
+        """Answer each frame of a stream, until the last one of the real peer."""
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         responder = Responder(self, name)
         with stream, stream.makefile("rb") as reader, suppress(ConnectionError):
             while length := int.from_bytes(reader.read(4)):
                 if len(data := reader.read(length)) < length or not self.view.answers(name):
                     continue
-                answers = responder.answer(decode(SEAL.open(data)[1]))
+                items = decode(SEAL.open(data)[1])
+                answers = responder.answer(items)
                 while True:
                     with self.lock:
                         answer = next(answers, None)
@@ -249,6 +250,8 @@ class Host:
                         break
                     frame = SEAL.seal(encode(answer.items()), 0)
                     stream.sendall(len(frame).to_bytes(4) + frame)
+                if items[0] in (wire.Done.KIND, wire.StreamProbe.KIND):
+                    return
 
 
 class Responder:

@@ -247,6 +247,11 @@ class LookupIndex:
         service = self._services.get(subject[0])
         return None if service is None else service.shown.get(subject[1])
 
+    def all_shown(self, name: str) -> Iterable[Shown]:
+        """Return all instances of a service as `shown` does, in no order."""
+        service = self._services.get(name)
+        return () if service is None else service.shown.values()
+
     def is_used(self, name: str) -> bool:
         """Whether a lookup has unpacked a service, since it last had no instance."""
         service = self._services.get(name)

@@ -1,7 +1,7 @@
 """After a mass loss: whether this peer may be cut off, and which losses an operator has accepted.
 
 `_self_preservation.py` decides which lost owners keep their instances in lookups;
-`PreservedInstances` lists these instances.
+`PreservedInstances` counts these instances.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -17,11 +17,10 @@ from gossamer.gossip import (
     encode,
     is_mass_loss,
 )
-from gossamer.peers.model import SMALL_SERVICE_LENGTH, BadInput, Preserved, check_name, one_name
+from gossamer.peers.model import SMALL_SERVICE_LENGTH, BadInput, Preserved, check_name
 from gossamer.peers.state.records import (
     ACCEPTANCES,
     FORM,
-    InstanceKey,
     RecordRefused,
     Replication,
     SharedClock,
@@ -328,45 +327,64 @@ class PreservedInstances:
         self._view = view
         self._preservation = preservation
         self._clock = clock
-        # A cache, since there can be many instances and each `info` needs them twice.
-        self._found: list[tuple[str, InstanceKey]] | None = None
+        # By service: how many instances are preserved, and until when. A lost zone has tens of
+        # thousands, and each `info` asks, so only the services that changed are counted again.
+        self._counted: dict[str, tuple[int, float]] = {}
+        # None stands for all services.
+        self._stale: set[str] | None = None
 
-    def changed(self) -> None:
-        """Invalidate the cache, since lookups or the set of preserved peers may have changed."""
-        self._found = None
+    def changed(self, services: Iterable[str]) -> None:
+        """Note that the lookups of these services have changed."""
+        if self._stale is not None:
+            self._stale.update(services)
+            if len(self._stale) > len(self._view.services.snapshots):
+                self._stale = None
 
-    def instances(self) -> list[tuple[str, InstanceKey]]:
-        """Return the preserved instances, each behind its lost owner."""
-        if self._found is None:
-            self._found = [
-                (owner, subject)
-                for owner in self._preservation.kept
-                for subject in self._view.instances_of(owner)
-                if self._preservation.keeps(owner, subject[0])
-                and (shown := self._view.find(subject)) is not None
-                and shown.owner == owner
+    def owners_changed(self) -> None:
+        """Note that the preservation of some peers has changed."""
+        self._stale = None
+
+    def _by_service(self) -> Mapping[str, tuple[int, float]]:
+        if not (kept := set(self._preservation.kept)):
+            self._counted, self._stale = {}, None
+            return self._counted
+        if self._stale is None:
+            self._counted, self._stale = {}, set(self._view.services.snapshots)
+        for service in self._stale:
+            self._counted.pop(service, None)
+            owners = [
+                each.owner
+                for each in self._view.services.all_shown(service)
+                if each.owner in kept
+                and self._preservation.keeps(each.owner, self._view.spelled((service, each.id))[0])
             ]
-        return self._found
+            if owners:
+                self._counted[service] = len(owners), max(map(self._preservation.ends_at, owners))
+        self._stale.clear()
+        return self._counted
 
     def counts(self) -> dict[str, int]:
         return {
             "peers_preserved": len(self._preservation.kept),
-            "instances_preserved": len(self.instances()),
+            "instances_preserved": sum(count for count, _ in self._by_service().values()),
         }
 
     def by_service(self, now: float) -> list[Preserved]:
         """Return the services that have preserved instances, by name."""
-        counts: dict[str, int] = {}
-        ends: dict[str, float] = {}
-        for owner, (spelled, _) in self.instances():
-            service = one_name(spelled)
-            counts[service] = counts.get(service, 0) + 1
-            ends[service] = max(ends.get(service, 0.0), self._preservation.ends_at(owner))
-        offset = self._clock.time(now) / 1000 - now
-        return [Preserved(name, counts[name], ends[name] + offset) for name in sorted(counts)]
+        offset, counted = self._clock.time(now) / 1000 - now, sorted(self._by_service().items())
+        return [Preserved(name, count, ends + offset) for name, (count, ends) in counted]
 
     def owners(self, service: str | None) -> list[str]:
         """Return the preserved owners of one service; for None, all missing owners."""
         if service is None:
             return self._preservation.missing
-        return list(dict.fromkeys(owner for owner, each in self.instances() if each[0] == service))
+        return [
+            owner
+            for owner in self._preservation.kept
+            if self._preservation.keeps(owner, service)
+            and any(
+                (shown := self._view.find(subject)) is not None and shown.owner == owner
+                for subject in self._view.instances_of(owner)
+                if subject[0] == service
+            )
+        ]

@@ -540,11 +540,9 @@ class Registry:
 
     def _preserve(self, now: float) -> None:
         self._view.retry_failed(now)
-        for name in (
-            *self._inside.preservation.evaluate_losses(),
-            *self.maintenances.changed(),
-            *self._view.returns.release(now),
-        ):
+        if judged := self._inside.preservation.evaluate_losses():
+            self._inside.losses.owners_changed()
+        for name in (*judged, *self.maintenances.changed(), *self._view.returns.release(now)):
             self._view.refresh(name, now)
 
     # An action may come before a tick that is due. Without this, it could find an instance whose

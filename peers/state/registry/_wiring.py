@@ -151,7 +151,7 @@ class RegistryObjects:
 
     def notify(self, services: list[str], now: float) -> None:
         """Notify the subscribers of these services, and the history."""
-        self.losses.changed()
+        self.losses.changed(services)
         if self.counted is not None:
             for name in services:
                 self.counted(name, self.view.services.counts(name), now)

@@ -87,3 +87,16 @@ def test_a_peer_that_returns_can_be_lost_again(lost: InstantMesh) -> None:
     lost.run(30.0)
     assert shown(lost) == [ALL] * 3
     assert lost["b"].registry.statistics()["losses_accepted"] == 0
+
+
+def test_the_count_of_preserved_instances_follows_each_service(lost: InstantMesh) -> None:
+    """A change of one service corrects its count, and leaves the others."""
+    registry = lost["a"].registry
+
+    def counts() -> dict[str, int]:
+        return {each.service: each.instances for each in registry.preserved(lost.now)}
+
+    assert counts() == {"orders": 2, "payments": 1}
+    registry.deregister("orders", "of-d", lost.now)
+    assert counts() == {"orders": 1, "payments": 1}
+    assert registry.statistics()["instances_preserved"] == 2

@@ -64,9 +64,9 @@ class Deadlines(Generic[K]):
         del self._at[key]
         return key
 
-    def pop_due(self, now: float) -> list[K]:
-        """Remove and return the keys whose time has come, earliest first."""
-        due = []
-        while self.next <= now:
+    def pop_due(self, now: float, most: float = inf) -> list[K]:
+        """Remove and return the keys whose time has come, earliest first, up to `most`."""
+        due: list[K] = []
+        while self.next <= now and len(due) < most:
             due.append(self.pop())
         return due

@@ -48,6 +48,7 @@ from ._quarantine import QuarantinedRecords
 from ._record_reader import (
     SHOWN_SLICE,
     SLICE,
+    TURN,
     Arrived,
     Backlog,
     InstanceRecords,
@@ -92,6 +93,10 @@ class RegistryView:
         # The results of the slices of a part so far; lookups show them after the last slice.
         self._found: dict[InstanceKey, Shown | None] = {}
         self._is_reading_on = False
+        self.may_be_ready: Callable[[], bool] = lambda: True
+        """False if this peer will not be ready before it has read what arrives now."""
+        self.allowance = TURN
+        """The records and instances that this turn may still handle; `end_turn` renews it."""
         self._expiries = Expiries(mesh.clock)
         self._tombstones = tombstones
         self._maintenances = maintenances
@@ -267,26 +272,48 @@ class RegistryView:
     def apply(self, name: str, keys: Iterable[str], now: float) -> None:
         """Read the present values of `keys` in the part of `name`; many keys are read in slices."""
         part, owner = self._mesh.parts.get(name), self._owners.get(name)
+        is_new_life = part is not None and (owner is None or owner.epoch != part.epoch)
         if part is None:
             if owner is None:
                 return
             owner.read_epoch = -1
             keys = owner.values
-        elif owner is None or owner.epoch != part.epoch:
+        elif is_new_life:
             keys = dict.fromkeys([*(owner.values if owner is not None else ()), *part.records])
-            if len(keys) > SLICE:
+        keys = list(keys)
+        fits = self._fits(name, len(keys))
+        if part is not None and is_new_life:
+            if not fits:
                 # First, or hidden records of the earlier life would show until these are read.
                 self.backlog.add(name, now)
             self._enter(name, part.epoch, now)
-        keys = list(keys)
-        if name not in self.backlog and len(keys) <= SLICE:
+        if fits and name not in self.backlog:
             self._read_keys(name, keys, now)
             self._end(name)
             return
         unread = self.backlog.add(name, now, keys=keys)
-        unread.is_atomic |= part is not None and bool(unread.keys)
+        unread.is_atomic |= part is not None and bool(unread.keys) and self.may_be_ready()
         if name == self._mesh.name:  # lookups show this peer's own changes immediately
+            self._list_stale(name, unread)
             self._read(name, unread, len(unread), now)
+
+    def _fits(self, name: str, count: int) -> bool:
+        """Whether to handle this many records or instances of a part at once; count them if so."""
+        if count > SLICE or name in self.backlog:
+            return False
+        if count and self.allowance <= 0 and name != self._mesh.name:
+            return False
+        self.allowance -= count
+        return True
+
+    def end_turn(self) -> None:
+        """Note that the changes so far are committed."""
+        self.allowance = TURN
+
+    def _list_stale(self, name: str, unread: PendingRecords) -> None:
+        if unread.is_stale:
+            unread.is_stale = False
+            unread.subjects.update(dict.fromkeys(self.instances_of(name)))
 
     def read_on(self, now: float) -> str | None:
         """Read the next slice of the backlog; return the owner if its last instance was read."""
@@ -295,6 +322,8 @@ class RegistryView:
             return None
         name, unread = first
         had_instances = unread.has_instances
+        self._list_stale(name, unread)
+        self.allowance -= min(len(unread), SLICE) + 1
         self._is_reading_on = True
         try:
             self._read(name, unread, SLICE, now)
@@ -385,7 +414,7 @@ class RegistryView:
 
     def expire(self, now: float) -> None:
         """Hide instances whose time without their owner is over, and end expired overrides."""
-        self._update(self._due.pop_due(now), now)
+        self._update(self._due.pop_due(now, TURN), now)
 
     def retry_failed(self, now: float) -> None:
         """Give an entry to each instance that a lookup failed to unpack, for the quarantine."""
@@ -405,11 +434,11 @@ class RegistryView:
         return owner.update_status(self._mesh.members.get(owner.name), now)
 
     def _refresh_all(self, owner: Owner, now: float) -> None:
-        subjects = self.instances_of(owner.name)
-        if len(subjects) > SLICE or owner.name in self.backlog:
-            self.backlog.add(owner.name, now, subjects=subjects)
-            return
-        self._update(list(subjects), now)
+        count = len(owner.stamps) + owner.packed
+        if self._fits(owner.name, count):
+            self._update(list(self.instances_of(owner.name)), now)
+        elif count:
+            self.backlog.add(owner.name, now).is_stale = True
 
     # Called while a record is read. An error leads to the record, which `RecordReader` takes out.
     def _resolve(self, subject: InstanceKey, now: float) -> None:

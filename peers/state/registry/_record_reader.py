@@ -53,6 +53,8 @@ from ._tombstones import InstanceTombstones
 # So the view reads them in slices, and lookups show the former state until the last slice is read.
 # That rule is for changed records. If only the owner's state has changed, or its part is gone, each
 # instance stands alone, and lookups show them in steps of `SHOWN_SLICE`.
+# So they do while a peer starts: it is not ready until it has shown all.
+# Small parts are read at once, unless a turn brings many, as in a join or when a zone fails.
 # A slice is a number of records and not a time, so that simulations are deterministic.
 #
 # A part may also have thousands of records of the key-value store.
@@ -62,8 +64,10 @@ T = TypeVar("T")
 
 # The number of records in a slice, which takes 4 ms.
 SLICE = 64
-# Showing that many instances, and reporting their changes, takes 20 ms.
-SHOWN_SLICE = 512
+# After this number of records or instances in one turn, small parts go to the backlog too.
+TURN = 2 * SLICE
+# Showing that many instances, and reporting their changes, takes 10 ms.
+SHOWN_SLICE = 256
 _OF_INSTANCES = frozenset({INSTANCES, REMOTE_OPS, REPORTS, MAINTENANCE, ACCEPTANCES, NOOPS})
 
 
@@ -71,21 +75,22 @@ _OF_INSTANCES = frozenset({INSTANCES, REMOTE_OPS, REPORTS, MAINTENANCE, ACCEPTAN
 class PendingRecords:
     """The pending work for one part: changed records, and instances whose owner's state changed."""
 
-    since: float
     keys: dict[str, None] = field(default_factory=dict)
     subjects: dict[InstanceKey, None] = field(default_factory=dict)
     others: dict[str, None] = field(default_factory=dict)
     """Keys of records that do not affect instances."""
     is_atomic: bool = False
     """Whether lookups must show all its changes at one moment."""
+    is_stale: bool = False
+    """Whether all its instances are still to be added to `subjects`."""
 
     def __len__(self) -> int:
-        return len(self.keys) + len(self.subjects) + len(self.others)
+        return len(self.keys) + len(self.subjects) + len(self.others) + self.is_stale
 
     @property
     def has_instances(self) -> bool:
         """Whether some of it may change lookups."""
-        return bool(self.keys or self.subjects)
+        return bool(self.keys or self.subjects or self.is_stale)
 
     def add(self, keys: Iterable[str]) -> None:
         """Add the keys of changed records."""
@@ -111,11 +116,16 @@ class Backlog:
 
     def __init__(self) -> None:
         self._parts: dict[str, PendingRecords] = {}
+        # Since when each part is pending, the oldest first.
+        self._began: dict[str, float] = {}
         self.since = inf
         """Since when work is pending without a pause; infinite if none is."""
 
     def __len__(self) -> int:
         return sum(map(len, self._parts.values()))
+
+    def __bool__(self) -> bool:
+        return bool(self._parts)
 
     def __contains__(self, owner: str) -> bool:
         return owner in self._parts
@@ -123,20 +133,13 @@ class Backlog:
     @property
     def oldest(self) -> float:
         """Since when the part that has waited longest is pending; infinite if none is."""
-        return min((each.since for each in self._parts.values()), default=inf)
+        return next(iter(self._began.values()), inf)
 
-    def add(
-        self,
-        owner: str,
-        now: float,
-        *,
-        keys: Iterable[str] = (),
-        subjects: Iterable[InstanceKey] = (),
-    ) -> PendingRecords:
+    def add(self, owner: str, now: float, *, keys: Iterable[str] = ()) -> PendingRecords:
         """Add pending work for a part; return all its pending work."""
-        unread = self._parts.setdefault(owner, PendingRecords(now))
+        unread = self._parts.setdefault(owner, PendingRecords())
+        self._began.setdefault(owner, now)
         unread.add(keys)
-        unread.subjects.update(dict.fromkeys(subjects))
         self.since = min(self.since, now)
         return unread
 
@@ -150,7 +153,7 @@ class Backlog:
 
     def end(self, owner: str) -> None:
         """Remove a part that is completely read."""
-        del self._parts[owner]
+        del self._parts[owner], self._began[owner]
         if not self._parts:
             self.since = inf
 

@@ -537,6 +537,7 @@ class Registry:
             self._inside.notify(self._services.commit(), now)
         if self.readiness.joined:
             self._inside.heartbeats.replay(now)
+        self._view.end_turn()
 
     def _preserve(self, now: float) -> None:
         self._view.retry_failed(now)

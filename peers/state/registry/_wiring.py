@@ -105,6 +105,7 @@ class RegistryObjects:
             quarantine=quarantine,
         )
         self.readiness = Readiness(mesh, view, readiness_changed)
+        view.may_be_ready = lambda: mesh.joined or self.readiness.from_disk
         for kind in (NoopKind.CLEAR, NoopKind.REPORT, NoopKind.REMOVE):
             tombstones.noops.arrived[kind] = partial(self._on_noop, kind)
         self.changes = ChangeNotifier(mesh, view)
@@ -239,9 +240,10 @@ def run_due(inside: RegistryObjects, now: float) -> None:
 
 
 def _read_on(inside: RegistryObjects, now: float) -> None:
-    owner = inside.view.read_on(now)
-    if owner is not None:
+    while (owner := inside.view.read_on(now)) is not None:
         inside.reconciler.review(owner, now)
+        if inside.view.allowance <= 0 or owner in inside.view.backlog:
+            return
 
 
 def _member_of(event: Event) -> str | None:

@@ -29,8 +29,8 @@ class LocalRegistry(Protocol):
         """The name of the peer in the mesh."""
         ...
 
-    def instances(self, namespace: str = "") -> Iterable["Instance"]:
-        """Return all instances of a namespace."""
+    def instances(self, namespace: str = "", *, id: str = "") -> Iterable["Instance"]:
+        """Return all instances of a namespace, or at least those with an id, here or for Consul."""
         ...
 
     def node_checks(self) -> Iterable["Instance"]:

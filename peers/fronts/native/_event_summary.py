@@ -147,6 +147,9 @@ class SummaryRoutes:
         most = _LAST if last is None else last
         return Pending(partial(self._answer, summary, severity, opened, most), abandoned=False)
 
+    def _zone_of(self, member: str) -> str | None:
+        return next((each.zone for each in self._catalog.each_member([member])), None)
+
     async def _answer(
         self, summary: _Summary, severity: str | None, opened: str | None, most: int
     ) -> Response:
@@ -158,7 +161,7 @@ class SummaryRoutes:
                 events = [] if line is None else islice(reversed(line.events), most)
                 total = 0 if line is None else line.count
                 return json_response({"lines": list(map(show_event, events)), "total": total})
-            zones = cache(lambda: {each.name: each.zone for each in self._catalog.members()})
+            zone_of = cache(self._zone_of)
             found = [each for each in reversed(lines.values()) if severity in {None, each.severity}]
-            shown = [each.to_json(lambda name: zones().get(name)) for each in found[:most]]
+            shown = [each.to_json(zone_of) for each in found[:most]]
             return json_response({"lines": shown, "total": len(found)})

@@ -378,22 +378,22 @@ class SearchRoutes:
     ) -> Generator[None, None, tuple[int, int, list[bytes]]]:
         """Return how many instances match, the offset of the page, and its rows."""
         wanted = search.selection
-        is_list = not (wanted.terms or wanted.member) and search.sort in ("status", "service")
-        if is_list:
+        if wanted.terms or wanted.member or search.sort not in ("status", "service"):
+            hits = yield from self._count(services, wanted, pace)
+            count = sum([each.number for each in hits])
+        else:
             count = sum([each.summary.instances for each in services])
             end = _offset(count, search) + search.limit
             services = yield from self._first(services, end, search.sort, pace)
-        hits = yield from self._count(services, wanted, pace)
-        if not is_list:
-            count = sum([each.number for each in hits])
+            hits = yield from self._count(services, wanted, pace)
         offset = _offset(count, search)
         page = yield from _page(hits, search, offset, pace)
         ids: dict[Service, set[str]] = {}
         for service, each in page:
             ids.setdefault(service, set()).add(each)
         pieces = {}
-        for service, wanted in ids.items():
-            for instance in self._instances_of(service, wanted, pace):
+        for service, some in ids.items():
+            for instance in self._instances_of(service, some, pace):
                 try:
                     pieces[service, instance.id] = encode_json(instance.to_json())
                 except Exception as error:  # noqa: BLE001 - it must not hide the others

@@ -68,7 +68,7 @@ class NodeAliasCheck:
             return found
         if self._place is None and trio.current_time() < self._search_at:
             return None
-        found = next(filter(is_meant, known.instances()), None)
+        found = next(filter(is_meant, known.instances(id=self.id or "")), None)
         self._place = None if found is None else (found.service, found.id)
         self._search_at = trio.current_time() + _SEARCH_EVERY
         return found

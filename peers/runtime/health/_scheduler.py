@@ -362,8 +362,8 @@ class _KnownIn(NamedTuple):
     def name(self) -> str:
         return self.known.name
 
-    def instances(self, namespace: str = "") -> Iterable[Instance]:
-        return self.known.instances(self.namespace)
+    def instances(self, namespace: str = "", *, id: str = "") -> Iterable[Instance]:
+        return self.known.instances(self.namespace, id=id)
 
     def node_checks(self) -> Iterable[Instance]:
         return self.known.node_checks()

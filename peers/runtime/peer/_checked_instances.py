@@ -1,11 +1,12 @@
 """This peer's own instances, as its health checks see and change them."""
 
+import json
 from collections.abc import Iterable, Sequence
 
 from gossamer.gossip import Gossip
 from gossamer.peers.model import CheckState, Instance, KnownStatus, Lookup, split_name
 from gossamer.peers.runtime.health import NODE_CHECKS, gravest
-from gossamer.peers.state.registry import Registry
+from gossamer.peers.state.registry import PackedInstance, Registry, Shown
 
 from ._lifecycle import Lifecycle
 
@@ -40,11 +41,16 @@ class CheckedInstances:
         """Return a known instance of any peer and status; otherwise None."""
         return self._registry.find(service, id)
 
-    def instances(self, namespace: str = "") -> Iterable[Instance]:
-        """Return all instances of a namespace."""
+    def instances(self, namespace: str = "", *, id: str = "") -> Iterable[Instance]:
+        """Return all instances of a namespace, or at least those with an id, here or for Consul."""
+        written = json.dumps(id, ensure_ascii=False).encode(errors="replace") if id else b""
+
+        def may_fit(each: Shown) -> bool:
+            return each.id == id or not isinstance(each, PackedInstance) or each.holds(written)
+
         for service in self._registry.snapshots:
             if split_name(service)[0] == namespace:
-                yield from self._registry.lookup(service, all=True, portless=True)
+                yield from self._registry.peek(service, may_fit)
 
     def node_checks(self) -> Iterable[Instance]:
         """Return the instances that stand for the checks of Consul's nodes."""

@@ -168,7 +168,8 @@ class WithdrawalLog:
     @asynccontextmanager
     async def held(self) -> AsyncIterator[None]:
         """Log the changes only after this block, since lines of other threads have no limits."""
-        self._held = held = []
+        held: list[OwnChange] = []
+        self._held = held
         try:
             yield
         finally:

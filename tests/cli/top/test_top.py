@@ -6,6 +6,7 @@ import re
 import struct
 import subprocess
 import termios
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack
 from fcntl import ioctl
@@ -21,6 +22,7 @@ from gossamer.cli.common.client import PeerClient, read_peer
 from gossamer.cli.top._screen import Screen
 from gossamer.cli.top._screen_data import MeshView
 from gossamer.cli.top.command import split_keys
+from gossamer.peers.system.inputs import routes
 
 
 @pytest.fixture
@@ -41,6 +43,27 @@ def instance(id: str, status: str = "UP") -> dict[str, object]:
         "id": id, "address": "10.0.0.7", "port": 8080, "status": status, "zone": "z1",
         "own_status": status, "tags": [], "verified": True,
     }  # fmt: skip
+
+
+def test_long_lists_are_fetched_again_only_when_a_member_changes(monkeypatch) -> None:
+    """Otherwise they wait for their turn, which is seconds away."""
+    client, asked, counts = PeerClient(read_peer("127.0.0.1:1", {})), [], {"alive": 2000}
+
+    def ask(_: PeerClient, request: Any) -> dict[str, Any]:
+        asked.append(request)
+        if request == routes.INFO:
+            return {"members": dict(counts), "root": "aa", "counters": defaultdict(int)}
+        return {"members": [member(f"p{n}") for n in range(2000)], "services": []}
+
+    monkeypatch.setattr(PeerClient, "ask", ask)
+    monkeypatch.setattr("gossamer.cli.top._screen_data.monotonic", lambda: 0.0)
+    view = MeshView(client)
+    view._ask()
+    view._ask()
+    assert asked.count(routes.MEMBERS) == 1
+    counts["dead"] = 1
+    view._ask()
+    assert asked.count(routes.MEMBERS) == 2
 
 
 @pytest.fixture

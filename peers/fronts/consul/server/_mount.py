@@ -53,7 +53,7 @@ from ._mapping import DATACENTER
 from ._node_checks import NodeChecks
 from ._nodes import Nodes, OwnRegistry
 from ._own_services import OwnServices
-from ._requests import in_region, in_slices, read_namespaces
+from ._requests import Steps, in_region, in_slices, read_namespaces
 from ._self import SelfHandlers, refuse_monitor
 from ._upkeep import keep_up
 
@@ -203,9 +203,9 @@ class ConsulMount:
             ("GET", "/coordinate/nodes", _always([], show_index(1))),
             ("GET", "/coordinate/datacenters", _always([])),
             ("GET", "/status/leader", partial(_show_leader, self._registry, self._peer)),
-            ("GET", "/status/peers", partial(_show_peers, self._registry)),
-            ("GET", "/agent/self", self._self.show_self),
-            ("GET", "/agent/members", self._self.show_members),
+            ("GET", "/status/peers", in_slices(partial(_show_peers, self._registry))),
+            ("GET", "/agent/self", in_slices(self._self.show_self)),
+            ("GET", "/agent/members", in_slices(self._self.show_members)),
             ("GET", "/agent/metrics", self._self.show_metrics),
             ("GET", "/agent/monitor", refuse_monitor),
             ("PUT", "/agent/reload", self._self.reload),
@@ -305,7 +305,10 @@ def _show_leader(catalog: Reading, peer: str, _: Request) -> Response:
     return json_response(format_address(next(found)) if catalog.condition().answers else "")
 
 
-def _show_peers(catalog: Reading, _: Request) -> Response:
-    members = catalog.each_member() if catalog.condition().answers else ()
-    alive = (each for each in members if each.status == "alive")
-    return json_response([format_address(each.address) for each in alive])
+def _show_peers(catalog: Reading, _: Request) -> Steps:
+    alive = []
+    for each in catalog.each_member() if catalog.condition().answers else ():
+        if each.status == "alive":
+            alive.append(format_address(each.address))
+        yield
+    return json_response(alive)

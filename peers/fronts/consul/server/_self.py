@@ -6,11 +6,18 @@ from time import gmtime, strftime
 
 from gossamer.peers.model import Instance, MemberInfo, format_address
 from gossamer.peers.model.api import Reading
-from gossamer.peers.system.http import HttpError, Request, Response, current_caller, json_response
+from gossamer.peers.system.http import (
+    HttpError,
+    Request,
+    Response,
+    current_caller,
+    encode_json,
+    json_response,
+)
 
 from ._mapping import Document, node_id
 from ._nodes import Nodes
-from ._requests import done, read_flag, read_query
+from ._requests import Steps, done, read_flag, read_query
 
 SERVER = "consul"
 """The service of Consul's servers. It is not listed, or Prometheus would scrape it."""
@@ -29,11 +36,13 @@ class SelfHandlers:
         self._nodes = nodes
         self._reload = reload
 
-    def show_self(self, _: Request) -> Response:
+    def show_self(self, _: Request) -> Steps:
         """Return the identity of this peer, and the figures that `consul info` prints."""
-        members = list(self._registry.each_member())
-        own = next(each for each in members if each.name == self._nodes.own)
-        statuses = Counter(each.status for each in members)
+        statuses = Counter[str]()
+        for each in self._registry.each_member():
+            statuses[each.status] += 1
+            yield
+        own = next(self._registry.each_member([self._nodes.own]))
         leads = self._registry.condition().answers
         names = {
             "Datacenter": self._nodes.region,
@@ -53,7 +62,7 @@ class SelfHandlers:
             "serf_lan": {
                 "failed": str(statuses["dead"]),
                 "left": str(statuses["left"]),
-                "members": str(len(members)),
+                "members": str(statuses.total()),
             },
         }
         return json_response(
@@ -68,11 +77,15 @@ class SelfHandlers:
             }
         )
 
-    def show_members(self, request: Request) -> Response:
+    def show_members(self, request: Request) -> Steps:
         """Return the members of the mesh; there are none of other datacenters."""
         if read_flag(read_query(request), "wan"):
             return json_response([])
-        return json_response(list(map(self._show_member, self._registry.each_member())))
+        pieces = []
+        for each in self._registry.each_member():
+            pieces.append(encode_json(self._show_member(each)))
+            yield
+        return Response(200, b"[%b]" % b",".join(pieces))
 
     def _show_member(self, member: MemberInfo) -> Document:
         return {

@@ -381,11 +381,13 @@ class Replicas(Component):
 
     def _reap(self, now: float) -> None:
         self._timers.at(now + self._reap_interval, self._reap)
-        config, own = self._config, self._me.name
+        config, own, rows = self._config, self._me.name, self._table.rows
         for part in list(self._store):
-            if part.owner == own or self._is_living(part.owner):
+            row = rows.get(part.owner)
+            if part.owner == own or (row is not None and row.status.living):
                 self.absent_owners.pop(part.owner, None)
-                self._unannounced.warn_owner(part.owner, part.head)
+                if row is not None and part.epoch > row.epoch:
+                    self._unannounced.warn_owner(part.owner, part.head)
                 continue
             epoch, since = self.absent_owners.get(part.owner, (-1, 0.0))
             if epoch != part.epoch:

@@ -95,7 +95,8 @@ def read_tail(tail: bytes) -> MemberExtensions:
     return _read(tail) if tail else _DEFAULT
 
 
-@lru_cache(maxsize=1024)
+# Members with a second address each have a tail of their own, and some callers read those of all.
+@lru_cache(maxsize=8192)
 def _read(tail: bytes) -> MemberExtensions:
     try:
         items = array(decode(tail))

@@ -10,8 +10,8 @@ A step lasts until the peer has the digest of the mesh and has become quiet. Its
     processor   the peer's processor time, less that of an idle peer which answers the same pings
     took        the time until the peer had the digest; in a join, until its lookups were complete
     pause       the longest wait for the answer to a ping, of 50 a second
-    busy        the most processor time that the peer used during one such wait; unlike `pause`,
-                it is hardly changed by other work of the machine
+    busy        the most processor time that the peer used during one such wait. A ping also waits
+                for the datagrams before it; turns.py measures single turns of the loop
     memory      resident, after the step
 
 Options behind `--` go to `gossamer run`. It needs Linux.
@@ -342,7 +342,7 @@ class Run:
             self.paced((partial(mesh.say, n, Status.ALIVE) for n in numbers), seconds)
 
     def step_second(self) -> None:
-        """Let a second real peer join through the first, which serves the registry."""
+        """Let a second real peer join through the first, which is in its zone and serves it."""
         first, used = self.peer, self.peer.cpu()
         self.baseline = 0.0
         self.join("a second peer joins through it", first.gossip)

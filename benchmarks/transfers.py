@@ -40,6 +40,7 @@ _FAR = Shape(delay=0.15, loss=0.01)
 _LINKS = {"far": _FAR, "slow": Shape(rate=30_000), "cut": Shape(rate=100_000), "near": _FAR}
 _SERVICES = 100
 _CLIENTS = 16
+_MEASURES_OF_A_COPY = ("stream_bytes_received", "record_bytes")
 _CUT_FOR = 12.0
 
 
@@ -163,7 +164,8 @@ def main() -> None:
             open_network_lab(Path(directory)) as lab,
         ):
             seeds = start_seeds(lab, root, options.instances)
-            copy = counter(seeds[2:], "stream_bytes_received")
+            # Peers before 0.9.0 may fetch the registry twice even there.
+            copy = min(counter(seeds[2:], name) for name in _MEASURES_OF_A_COPY)
             for case in options.cases:
                 lines = measure(lab, root, seeds, copy, case, options.instances, options.limit)
                 out.write(f"{case}, {root}: {lines}\n")

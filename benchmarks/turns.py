@@ -2,7 +2,7 @@
 
     python benchmarks/turns.py                             5,000 owners with 40 instances each
     python benchmarks/turns.py --members 5 --instances 100000 --disk    five large owners
-    python benchmarks/turns.py --key --instances 20000     one real owner, with a key file
+    python benchmarks/turns.py --key --instances 16000     one real owner, with a key file
     python benchmarks/turns.py --checkout DIR              the peers of another checkout
 
 The other members are light ones (light_members.py); the peer's program uses three services.
@@ -166,10 +166,10 @@ class Run:
         deadline, pid = time.monotonic() + PATIENCE, peer.process.pid
         while time.monotonic() < deadline:
             used = cpu(pid)
-            for _ in range(20):
+            for _ in range(10):
                 self.meanwhile()
                 time.sleep(0.1)
-            if cpu(pid) - used < 0.1 and peer.ask()["shown"] >= shown:
+            if cpu(pid) - used < 0.05 and peer.ask()["shown"] >= shown:
                 self.note(title, peer.ask(b"take"), f"{memory(pid).resident:6.0f} MiB")
                 return
         sys.exit(f"{title}: not finished after {PATIENCE:.0f} s")
@@ -184,8 +184,8 @@ class Run:
 
     def with_key(self) -> None:
         """Let a newcomer join a real owner."""
-        key, owns = self.folder / "key", min(self.given.instances, 19_000)
-        create = [sys.executable, "-m", "gossamer", "keygen", str(key)]
+        key, owns = self.folder / "key", min(self.given.instances, 16_000)
+        create = [sys.executable, "-c", "from gossamer.cli import main; main()", "keygen", str(key)]
         subprocess.run(create, check=True, capture_output=True)
         owner = self.start("owner", key_file=str(key), owns=owns)
         self.settle("the owner registers", owner)
@@ -200,7 +200,8 @@ class Run:
         from gossamer.gossip.state import Status, update_about
 
         members, instances = self.given.members, self.given.instances
-        mesh = self.stack.enter_context(closing(LightMesh(members, instances, ZONES)))
+        zones = ZONES if members >= 3 * ZONES else 1  # each of three processes needs a whole zone
+        mesh = self.stack.enter_context(closing(LightMesh(members, instances, zones)))
         self.meanwhile, shown = mesh.flush, min(LARGE, members, instances)
         seeds = ["{}:{}".format(*mesh.addresses[0])]
         peer = self.start("real-0", join=seeds)

@@ -169,7 +169,6 @@ class RegistryView:
         entries = self._entries.values()
         tables = {
             "entries": len(entries) + len(self._packed),
-            "packed": len(self._packed),
             "competing": sum(len(each.records) for each in entries) + len(self._packed),
             "waiting": sum(len(each.waiting) for each in entries)
             + sum(each.waiting for each in self._remote_ops.values()),

@@ -29,7 +29,7 @@ def _register(peer: InstantPeer, service: str, count: int, **values: Any) -> Non
 
 
 def _packed(peer: InstantPeer) -> int:
-    return peer.registry.kept()["packed"]
+    return len(peer.registry._view._packed)
 
 
 @pytest.fixture

@@ -306,7 +306,10 @@ def main() -> None:
             began = time.monotonic()
             registry = kind(args.instances, Path(directory), stack)
             sys.stderr.write(f"{kind.__name__}: filled in {time.monotonic() - began:.0f} s\n")
-            found |= {side.label: dict(measure(registry, side)) for side in measured}
+            for side in measured:
+                for label, value in measure(registry, side):
+                    found.setdefault(side.label, {})[label] = value
+                    sys.stderr.write(f"{side.label}: {label}: {value:.2f}\n")
     if "before" in found:
         found["now/before"] = {n: now / found["before"][n] for n, now in found["now"].items()}
     lines = [f"{f'{args.instances:,} instances':34}" + "".join(f"{each:>12}" for each in found)]

@@ -229,11 +229,13 @@ class Consul(Registry):
             return self._ask(http, f"/v1/catalog/service/{service}?stale") or []
 
         def has(count: int) -> bool:
-            # A server applies the changes in their order.
+            # Until a server has heard of its leader, it forwards even stale reads.
+            raft = self._ask(http, "/v1/agent/self")["Stats"]["raft"]
+            if not count or not int(raft["applied_index"]):
+                return not count
+            # It applies the changes in their order.
             last = instance(count - 1, self.size)
-            return not count or last["id"] in [
-                each["ServiceID"] for each in listed(last["service"])
-            ]
+            return last["id"] in [each["ServiceID"] for each in listed(last["service"])]
 
         return Newcomer(pid, has, lambda service: len(listed(service)))
 

@@ -496,12 +496,12 @@ def test_a_merge_that_forgets_removals_shows(monkeypatch: pytest.MonkeyPatch) ->
     true_merge = OwnerState.merge
 
     def merge(
-        part: OwnerState, since: int, operations: list[Operation]
+        part: OwnerState, since: int, operations: list[Operation], share: float
     ) -> tuple[Operation, ...] | None:
         kept = [
             (key, part.records.get(key) if value is None else value) for key, value in operations
         ]
-        return true_merge(part, since, kept)
+        return true_merge(part, since, kept, share)
 
     monkeypatch.setattr(OwnerState, "merge", merge)
     report = run(workload=WorkloadSettings(services=1, instances=8, deregistrations=0.5, lookups=2))

@@ -205,7 +205,7 @@ def test_a_core_that_wants_ticks_without_end_is_caught(mesh: Mesh) -> None:
 
     def again(now: float) -> None:
         core.inside.context.timers.at(now, lambda later: None)
-        core.inside.context.timers.run = lambda now: None  # type: ignore[method-assign]
+        core.inside.context.timers.run = lambda now, most: True  # type: ignore[method-assign]
 
     core.inside.context.timers.at(mesh.now + 0.001, again)
     with pytest.raises(RuntimeError, match="endless ticks"):

@@ -180,6 +180,8 @@ class Resources:
             return pack(listener_for_server(name, *address))
         # `xds:///orders:8080` means a port of `orders`, unless a service has this whole name.
         found = None if self._catalog.knows(service) else split_port(service)
+        if service == ALL_SERVICES:  # the route of this name is Envoy's; 80 means the main port
+            found = service, 80
         route = service if found is None else f"{found[0]}{PORT}:{found[1]}"
         return pack(listener_for_grpc(name, route))
 

@@ -39,7 +39,7 @@ from gossamer.peers.state.records import (
     written_at,
 )
 
-from ._entry import Decision, Entry, Owner, OwnerStatus, Rank, Variants
+from ._entry import Decision, Entry, Owner, OwnerStatus, Rank, Variants, plain
 from ._hide_until_synced import ReturningOwners
 from ._lookup_index import LookupIndex
 from ._overrides import Expiries, Maintenances, show
@@ -267,6 +267,27 @@ class RegistryView:
         if owner is None:
             return ()
         return [*owner.stamps, *self._packed.of(owner)] if owner.packed else owner.stamps
+
+    def staying(self, now: float) -> int:
+        """Return how many instances lookups show, without those of lost owners that end soon.
+
+        These only wait for their slice of the backlog.
+        """
+        count = self.services.instances
+        for name in self.backlog:
+            owner, has_part = self._owners[name], name in self._mesh.parts
+            if has_part and owner.standing is OwnerStatus.HERE:
+                continue
+            for subject in self.instances_of(name):
+                shown = self.services.shown(plain(subject))
+                if shown is None or shown.owner != name:
+                    continue
+                if not has_part:
+                    count -= 1
+                elif not self._keeps(owner, subject[0]) and (entry := self.entry(subject)):
+                    record = entry.records.get(name)
+                    count -= record is not None and now >= owner.shown_until(record)
+        return count
 
     def apply(self, name: str, keys: Iterable[str], now: float) -> None:
         """Read the present values of `keys` in the part of `name`; many keys are read in slices."""

@@ -5,7 +5,7 @@ The families of instances, of remote ops and of reports are read here; other pac
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import field
 from itertools import islice
 from math import inf
@@ -129,6 +129,9 @@ class Backlog:
 
     def __contains__(self, owner: str) -> bool:
         return owner in self._parts
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._parts)
 
     @property
     def oldest(self) -> float:

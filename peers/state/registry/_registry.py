@@ -405,11 +405,11 @@ class Registry:
         """Drop the instances that self-preservation keeps, of one service or of all, at all peers.
 
         They return with their owners.
-        Returns how many instances disappeared from lookups; leased ones stay until their leases
-        end.
+        Returns how many instances disappear from lookups, at once or in the next turns; leased
+        ones stay until their leases end.
         """
         self._advance_leases(now)
-        before = self._services.instances
+        before = self._view.staying(now)
         if service is None and self._mesh.joined:  # before that, the disk makes the peer ready
             self.drop_restored(now)
         with raising_unavailable():
@@ -419,7 +419,7 @@ class Registry:
                     self._view.read_own((key,), now)
         update_reasons(self._inside, now)
         self._commit(now)
-        return before - self._services.instances
+        return before - self._view.staying(now)
 
     def maintain(
         self, wanted: bool, *, reason: str | None = None, by: str | None = None, now: float

@@ -4,6 +4,7 @@ import pytest
 from virtual.instant_mesh import InstantMesh
 
 from gossamer.peers.model import Registration
+from gossamer.peers.state.registry._record_reader import SLICE
 
 LOST = {"of-a", "of-b", "of-c"}
 ALL = LOST | {"of-d", "of-e"}
@@ -100,3 +101,24 @@ def test_the_count_of_preserved_instances_follows_each_service(lost: InstantMesh
     registry.deregister("orders", "of-d", lost.now)
     assert counts() == {"orders": 1, "payments": 1}
     assert registry.statistics()["instances_preserved"] == 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("each", [SLICE, SLICE + 1], ids=["small parts", "large parts"])
+def test_an_accepted_loss_counts_the_instances_that_end_in_later_turns(each: int) -> None:
+    """Leased instances stay, so they do not count."""
+    mesh = InstantMesh(*"abcdef")
+    for name in "def":
+        for number in range(each):
+            ttl = None if number else 600
+            wanted = Registration(service="orders", id=f"{name}{number}", port=1, ttl=ttl)
+            mesh[name].registry.register(wanted, mesh.now)
+    mesh.run(1.0)
+    mesh.kill(*"def")
+    mesh.run(30.0)
+    registry = mesh["a"].registry
+    assert registry.statistics()["instances_preserved"] == 3 * each
+    assert registry.accept_loss(None, mesh.now) == 3 * (each - 1)
+    assert registry.accept_loss(None, mesh.now) == 0
+    mesh.run(1.0)
+    assert mesh["a"].ids() == ["d0", "e0", "f0"]

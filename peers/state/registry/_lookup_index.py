@@ -49,6 +49,10 @@ class Listing:
         """Return the number of unverified instances."""
         return len(self._instances) - bisect_left(self._instances, True, key=is_unverified)
 
+    def last(self, count: int) -> list[Shown]:
+        """Return the last instances."""
+        return self._instances[len(self._instances) - count :]
+
     def freeze(self) -> tuple[Shown, ...]:
         """Return the instances as they are now."""
         return tuple(self._instances)
@@ -247,10 +251,10 @@ class LookupIndex:
         service = self._services.get(subject[0])
         return None if service is None else service.shown.get(subject[1])
 
-    def all_shown(self, name: str) -> Iterable[Shown]:
-        """Return all instances of a service as `shown` does, in no order."""
+    def unverified_of(self, name: str) -> Iterable[Shown]:
+        """Return the unverified instances of a service, as `shown` does."""
         service = self._services.get(name)
-        return () if service is None else service.shown.values()
+        return () if service is None else service.every.last(service.unverified)
 
     def is_used(self, name: str) -> bool:
         """Whether a lookup has unpacked a service, since it last had no instance."""

@@ -345,21 +345,27 @@ class PreservedInstances:
         self._stale = None
 
     def _by_service(self) -> Mapping[str, tuple[int, float]]:
-        if not (kept := set(self._preservation.kept)):
+        preservation = self._preservation
+        if not (ends := {name: preservation.ends_at(name) for name in preservation.kept}):
             self._counted, self._stale = {}, None
             return self._counted
         if self._stale is None:
             self._counted, self._stale = {}, set(self._view.services.snapshots)
         for service in self._stale:
             self._counted.pop(service, None)
-            owners = [
-                each.owner
-                for each in self._view.services.all_shown(service)
-                if each.owner in kept
-                and self._preservation.keeps(each.owner, self._view.spelled((service, each.id))[0])
+            # An instance counts from when lookups show it as unverified. That happens in slices,
+            # so the count of a lost zone is spread over many turns too.
+            found = [
+                ends[each.owner]
+                for each in self._view.services.unverified_of(service)
+                if each.owner in ends
+                and preservation.keeps(
+                    each.owner,
+                    service if service.isascii() else self._view.spelled((service, each.id))[0],
+                )
             ]
-            if owners:
-                self._counted[service] = len(owners), max(map(self._preservation.ends_at, owners))
+            if found:
+                self._counted[service] = len(found), max(found)
         self._stale.clear()
         return self._counted
 

@@ -254,9 +254,8 @@ class ProbeResults(Component):
         # Like memberlist: with relays, only missing nacks count against ourselves.
         asked = len(probe.relays) if self._config.nacks else 0
         missing = asked - len(probe.nacks)
-        if any(self._is_at_home(name) for name in probe.nacks):
-            # This peer works, so silent relays elsewhere are a fault between the zones.
-            missing = sum(self._is_at_home(name) for name in probe.relays.keys() - probe.nacks)
+        if self._is_fault_of_its_zone(probe):
+            missing = 0
         self._health.note(missing if asked else 1)
         # A working relay always answers, so several silent relays mean that this peer cannot
         # receive. Without this check, a peer behind a slow link would accuse several members before
@@ -266,9 +265,22 @@ class ProbeResults(Component):
         self._urgent.draw()
         self._urgent.start(now)
 
-    def _is_at_home(self, name: str) -> bool:
+    def _is_fault_of_its_zone(self, probe: ActiveProbe) -> bool:
+        """Whether a relay at home works, and only relays in the target's zone are silent."""
+        # Not if that zone is most of the mesh. At full speed, this peer would then fail so many
+        # probes that it takes itself for isolated, and declares no member dead for 30 s.
+        home, far = self._me.zone, self._zone_of(probe.target)
+        return (
+            bool(home)
+            and far != home
+            and 2 * len(self._table.zones.members.get(far, ())) <= self._table.living
+            and home in map(self._zone_of, probe.nacks)
+            and all(self._zone_of(name) == far for name in probe.relays.keys() - probe.nacks)
+        )
+
+    def _zone_of(self, name: str) -> str:
         row = self._table.get(name)
-        return row is not None and bool(row.zone) and row.zone == self._me.zone
+        return "" if row is None else row.zone
 
     def _sample_mesh(self, probe: ActiveProbe, answered: bool, now: float) -> None:
         """Record a sample of the mesh, which says nothing about this peer's own health."""

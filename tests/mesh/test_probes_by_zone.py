@@ -157,3 +157,17 @@ def test_most_tests_of_paths_stay_in_the_zone() -> None:
     stand_ins = [order.stand_ins("bb", 1) for _ in range(900)]
     assert {name[0] for names in stand_ins for name in names} == {"a"}
     assert stand_ins.count([]) == pytest.approx(200, rel=0.2)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("zones", ["aabbb", "aabcc"])
+def test_two_peers_that_lose_all_other_zones_declare_them_dead_in_time(zones: str) -> None:
+    """If they took themselves for isolated, that would take about 40 s."""
+    for seed in range(4):
+        mesh = Mesh(seed, trace=False)
+        first, _, *lost = mesh.settle(len(zones), zone_of=zones.__getitem__)
+        mesh.run_for(3.0)
+        for peer in lost:
+            peer.pause()
+        mesh.run_for(20.0)
+        assert {first.gossip.members[peer.name].status for peer in lost} == {Status.DEAD}

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
+from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -23,6 +24,7 @@ pytestmark = [
 ]
 
 MANIFESTS = Path(__file__).resolve().parents[2] / "deploy" / "kubernetes"
+_TRIES = count()
 SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
 # In seconds, on a busy machine.
 LIMIT = 60.0
@@ -181,14 +183,16 @@ def test_changes_arrive_in_spite_of_a_proxy_that_hangs_and_a_restart(
         ("_remote._AGAIN_MOST", 2),
     ):
         monkeypatch.setattr(f"{sources}.{name}", seconds)
-    cluster.run_pod("cart-1", 31, "cart")
-    expose(cluster, "cart", selector={"app": "cart"}, ports=[{"port": 80}])
+    cart = f"cart{next(_TRIES)}"  # a repeat of the test finds the pods of the first try
+    pods = [(f"{cart}-{number}", 80) for number in (1, 2, 3)]
+    cluster.run_pod(pods[0][0], 31, cart)
+    expose(cluster, cart, selector={"app": cart}, ports=[{"port": 80}])
     with hanging_proxy(cluster.port) as proxy, start(port=proxy.port) as peer:
-        shows(peer, "cart", ("cart-1", 80))
+        shows(peer, cart, *pods[:1])
         proxy.hang()
-        cluster.run_pod("cart-2", 32, "cart")
-        shows(peer, "cart", ("cart-1", 80), ("cart-2", 80))
+        cluster.run_pod(pods[1][0], 32, cart)
+        shows(peer, cart, *pods[:2])
         cluster.restart_api()
-        assert len(peer.lookup("cart")) == 2
-        cluster.run_pod("cart-3", 33, "cart")
-        shows(peer, "cart", ("cart-1", 80), ("cart-2", 80), ("cart-3", 80))
+        assert len(peer.lookup(cart)) == 2
+        cluster.run_pod(pods[2][0], 33, cart)
+        shows(peer, cart, *pods)

@@ -213,3 +213,8 @@ def test_nothing_fails_through_an_add_new_certificates_and_a_drain(
             until_end.close()
             assert [each.process.wait(LIMIT) for each in (web, feed, cache)] == [0, 0, 0]
             all_hear((short, {"new"}))
+        # SIGKILL would leave their programs running.
+        for each in mesh.sidecars:
+            each.process.terminate()
+        for each in mesh.sidecars:
+            each.process.wait(LIMIT)

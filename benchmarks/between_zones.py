@@ -9,15 +9,13 @@ All figures are virtual, so the load of the machine does not change them.
 
 import argparse
 import json
-import os
-import subprocess
 import sys
 from itertools import combinations, cycle
 from pathlib import Path
 from random import Random
 from statistics import median
 
-from checkouts import HERE, Side, quantile
+from checkouts import compare, quantile
 
 from gossamer.gossip import Event, PartChanged
 from gossamer.simulations import (
@@ -130,23 +128,7 @@ def main() -> None:
     if given.here:
         json.dump(measure(given), sys.stdout)
         return
-
-    sides = [Side("now", HERE.parent)]
-    if given.against is not None:
-        sides.insert(0, Side("before", given.against.resolve()))
-    tables = [
-        json.loads(
-            subprocess.check_output(
-                [side.python, __file__, "--here", *sys.argv[1:]],
-                env={**os.environ, "PYTHONPATH": str(side.root / "src")},
-            )
-        )
-        for side in sides
-    ]
-    sys.stdout.write(" " * 45 + "".join(f"{side.label:>10}" for side in sides) + "\n")
-    for label in tables[0]:
-        values = "".join(f"{table[label]:10,.3f}" for table in tables)
-        sys.stdout.write(f"{label:45}{values}\n")
+    compare(__file__, given.against, places=3)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,7 @@
 """Shared by benchmarks: the checkouts that they compare, and the use of a process."""
 
+import json
+import os
 import shutil
 import subprocess
 import sys
@@ -79,3 +81,24 @@ def quantile(values: list[float], share: float) -> float:
     """Return the value that `share` of all values are below."""
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, int(share * len(ordered)))]
+
+
+def compare(script: str, against: Path | None, *, places: int) -> None:
+    """Run a script with `--here` for each checkout, and print its figures side by side."""
+    sides = [Side("now", HERE.parent)]
+    if against is not None:
+        sides.insert(0, Side("before", against.resolve()))
+    tables = [
+        json.loads(
+            subprocess.check_output(
+                [side.python, script, "--here", *sys.argv[1:]],
+                env={**os.environ, "PYTHONPATH": str(side.root / "src")},
+            )
+        )
+        for side in sides
+    ]
+    width = max(map(len, tables[0]))
+    sys.stdout.write(" " * width + "".join(f"{side.label:>10}" for side in sides) + "\n")
+    for label in tables[0]:
+        values = "".join(f"{table[label]:10,.{places}f}" for table in tables)
+        sys.stdout.write(f"{label:{width}}{values}\n")

@@ -8,8 +8,6 @@ All figures are virtual, so the load of the machine does not change them.
 
 import argparse
 import json
-import os
-import subprocess
 import sys
 from collections import defaultdict
 from collections.abc import Callable
@@ -18,7 +16,7 @@ from math import inf
 from pathlib import Path
 from statistics import median
 
-from checkouts import HERE, Side
+from checkouts import compare
 
 from gossamer.gossip import MemberFailed, MemberSuspected, Status
 from gossamer.simulations import (
@@ -128,23 +126,7 @@ def main() -> None:
     if given.here:
         json.dump(measure(given), sys.stdout)
         return
-
-    sides = [Side("now", HERE.parent)]
-    if given.against is not None:
-        sides.insert(0, Side("before", given.against.resolve()))
-    tables = [
-        json.loads(
-            subprocess.check_output(
-                [side.python, __file__, "--here", *sys.argv[1:]],
-                env={**os.environ, "PYTHONPATH": str(side.root / "src")},
-            )
-        )
-        for side in sides
-    ]
-    sys.stdout.write(" " * 52 + "".join(f"{side.label:>10}" for side in sides) + "\n")
-    for label in tables[0]:
-        values = "".join(f"{table[label]:10,.2f}" for table in tables)
-        sys.stdout.write(f"{label:52}{values}\n")
+    compare(__file__, given.against, places=2)
 
 
 if __name__ == "__main__":

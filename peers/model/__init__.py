@@ -195,6 +195,12 @@ from ._plan import (
     ServiceFields as ServiceFields,
     without_check as without_check,
 )
+from ._region_names import (
+    ALL_REGIONS as ALL_REGIONS,
+    FAILOVER as FAILOVER,
+    check_region as check_region,
+    read_region as read_region,
+)
 from ._registration import (
     CHECK_STATUSES as CHECK_STATUSES,
     IMPORT as IMPORT,

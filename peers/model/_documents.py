@@ -108,6 +108,10 @@ class InstanceJson(TypedDict):
     """Only for an instance whose address is a host name."""
     permanent: NotRequired[bool]
     """Only for an instance that stays until it is deregistered."""
+    region: NotRequired[str]
+    """The name of its region."""
+    routed: NotRequired[bool]
+    """Only for an instance of another region that yours cannot call; it is false then."""
     output: NotRequired[str]
     checks: NotRequired[list[CheckJson]]
     override: NotRequired[OverrideJson]

@@ -105,6 +105,10 @@ class Instance(Copyable):
     is unknown."""
     permanent: bool = False
     """Whether it stays until it is deregistered; its owner is the peer that has it at present."""
+    region: str | None = None
+    """The name of its region; None if the answer does not name one."""
+    routed: bool = True
+    """False for an instance of another region that yours cannot call; it is never chosen."""
 
     def __post_init__(self) -> None:
         """Set `ip` if the address is numeric."""
@@ -209,6 +213,8 @@ class Instance(Copyable):
             ip=shown.get("ip"),  # peers of earlier versions do not show it
             checks=tuple(map(_read_check, shown.get("checks", ()))),
             permanent=shown.get("permanent", False),
+            region=shown.get("region"),
+            routed=shown.get("routed", True),
         )
 
     def to_json(self) -> InstanceJson:
@@ -238,6 +244,10 @@ class Instance(Copyable):
             shown["ip"] = self.ip
         if self.permanent:
             shown["permanent"] = True
+        if self.region is not None:
+            shown["region"] = self.region
+        if not self.routed:
+            shown["routed"] = False
         if self.output:
             shown["output"] = self.output
         if self.checks:

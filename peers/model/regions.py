@@ -1,0 +1,85 @@
+"""Regions as users see them; only peers that know a region import this."""
+
+from typing import Literal, NotRequired, Self, TypedDict
+
+from gossamer.gossip import Reason, late_dataclass
+
+from ._documents import ReasonJson
+
+RegionStatus = Literal["up", "lost"]
+
+
+class RegionJson(TypedDict):
+    """A region: a mesh of its own, which bridges connect with the others."""
+
+    name: str
+    status: RegionStatus
+    rtt: float | None
+    """Seconds for a round trip between its bridges and ours; null if it is unknown."""
+    age: float | None
+    """Seconds since it was last known to be up to date; null if it is unknown."""
+    services: int
+    instances: int
+    bridges: list[str]
+    """The names of its bridges that are reached."""
+    own: bool
+    """Whether it is the region of the peer that answers."""
+    reasons: list[ReasonJson]
+    """What is wrong with it, such as `region-lost`."""
+    left_out: NotRequired[list[str]]
+    """Only if services or keys did not fit: the first of their names."""
+
+
+@late_dataclass(frozen=True, slots=True)
+class RegionInfo:
+    """A region, as the peer saw it at one moment."""
+
+    name: str
+    status: RegionStatus = "up"
+    rtt: float | None = None
+    """Seconds for a round trip between its bridges and ours; 0 for the own region."""
+    age: float | None = None
+    """Seconds since it was last known to be up to date; 0 while it is `up`."""
+    services: int = 0
+    instances: int = 0
+    bridges: tuple[str, ...] = ()
+    """The names of its bridges that are reached."""
+    own: bool = False
+    """Whether it is the region of the peer that answers."""
+    reasons: tuple[Reason, ...] = ()
+    """What is wrong with it, such as `region-lost`."""
+    left_out: tuple[str, ...] = ()
+    """The first names of the services and keys that did not fit."""
+
+    @classmethod
+    def from_json(cls, shown: RegionJson) -> Self:
+        """Read the document that `to_json` returns."""
+        return cls(
+            shown["name"],
+            shown["status"],
+            shown["rtt"],
+            shown["age"],
+            shown["services"],
+            shown["instances"],
+            tuple(shown["bridges"]),
+            shown["own"],
+            tuple(Reason(each["code"], each["text"]) for each in shown["reasons"]),
+            tuple(shown.get("left_out", ())),
+        )
+
+    def to_json(self) -> RegionJson:
+        """Return the JSON document that `/v1/regions` and `--json` show."""
+        shown: RegionJson = {
+            "name": self.name,
+            "status": self.status,
+            "rtt": self.rtt,
+            "age": self.age,
+            "services": self.services,
+            "instances": self.instances,
+            "bridges": list(self.bridges),
+            "own": self.own,
+            "reasons": [{"code": each.code, "text": each.text} for each in self.reasons],
+        }
+        if self.left_out:
+            shown["left_out"] = list(self.left_out)
+        return shown

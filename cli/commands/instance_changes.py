@@ -80,6 +80,12 @@ def _read_port(ctx: click.Context, param: click.Parameter, text: str | None) -> 
 )
 @click.option("--address", metavar="A", help="Its IP address or host name.  [default: the peer's]")
 @click.option(
+    "--region-address",
+    metavar="HOST:PORT",
+    callback=not_empty,
+    help="Where other regions call it (docs/guides/run/regions.md).",
+)
+@click.option(
     "--id",
     metavar="ID",
     callback=not_empty,
@@ -133,6 +139,7 @@ def register(
     ports: dict[str, int],
     scheme: str | None,
     address: str | None,
+    region_address: str | None,
     id: str | None,
     tags: tuple[str, ...],
     metadata: dict[str, str],
@@ -167,6 +174,7 @@ def register(
         ports=ports,
         scheme=scheme,
         address=address,
+        region_address=region_address,
         tags=tags,
         metadata=metadata,
         weight=weight,
@@ -424,7 +432,7 @@ def _done(answer: Json, as_json: bool, service: str, id: str, what: str) -> None
 # Fields that a service file may set, and the options that exclude a file.
 _FIELDS = (
     "port", "address", "tags", "metadata", "weight", "zone", "ports", "scheme", "checks",
-    "namespace",
+    "namespace", "region_address",
 )  # fmt: skip
 _OF_INSTANCES = ("service", "id", "ttl", "stamp", *_FIELDS)
 

@@ -42,6 +42,7 @@ _IMPORTANT = (
     "owner",
     "verified",
     "override",
+    "region_address",
 )
 # Fields that each line shows anyway, or that its remark explains.
 _SHOWN = {"status", "override", "verified"}

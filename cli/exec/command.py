@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 # Options of `gossamer register`.
 _OF_INSTANCE = (
     "port", "ports", "scheme", "address", "id", "tags", "metadata", "weight", "zone",
-    "namespace",
+    "namespace", "region_address",
 )  # fmt: skip
 # Options of `gossamer run`, for the peer that `exec` starts. It serves only the command.
 _OF_PEER = (

@@ -256,6 +256,7 @@ from ._validation import (
     check_port as check_port,
     check_ports as check_ports,
     check_reason as check_reason,
+    check_region_address as check_region_address,
     check_scheme as check_scheme,
     check_seconds as check_seconds,
     check_source as check_source,

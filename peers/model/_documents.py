@@ -112,6 +112,8 @@ class InstanceJson(TypedDict):
     """The name of its region."""
     routed: NotRequired[bool]
     """Only for an instance of another region that yours cannot call; it is false then."""
+    region_address: NotRequired[str]
+    """The `HOST:PORT` at which other regions call it, if it was registered with one."""
     output: NotRequired[str]
     checks: NotRequired[list[CheckJson]]
     override: NotRequired[OverrideJson]

@@ -109,6 +109,8 @@ class Instance(Copyable):
     """The name of its region; None if the answer does not name one."""
     routed: bool = True
     """False for an instance of another region that yours cannot call; it is never chosen."""
+    region_address: str | None = None
+    """The `HOST:PORT` at which other regions call it, if it was registered with one."""
 
     def __post_init__(self) -> None:
         """Set `ip` if the address is numeric."""
@@ -174,6 +176,7 @@ class Instance(Copyable):
             "status": self.own_status,
             "ports": self.ports,
             "scheme": self.scheme,
+            "region_address": self.region_address,
             "stamp": self.stamp,
         }
         return Registration(
@@ -215,6 +218,7 @@ class Instance(Copyable):
             permanent=shown.get("permanent", False),
             region=shown.get("region"),
             routed=shown.get("routed", True),
+            region_address=shown.get("region_address"),
         )
 
     def to_json(self) -> InstanceJson:
@@ -248,6 +252,8 @@ class Instance(Copyable):
             shown["region"] = self.region
         if not self.routed:
             shown["routed"] = False
+        if self.region_address is not None:
+            shown["region_address"] = self.region_address
         if self.output:
             shown["output"] = self.output
         if self.checks:

@@ -185,6 +185,7 @@ class Registration(Copyable):
     namespace: str | None = None
     permanent: bool | None = None
     """None means no, or in a change without `ttl`, as it is."""
+    region_address: str | None = None
 
     @property
     def full_name(self) -> str:
@@ -258,6 +259,10 @@ class _Values(TypedDict, total=False):
         bool | None,
         "Whether it stays until it is deregistered: another peer takes it over when the registering"
         " one is gone. Not together with `ttl`.",
+    ]
+    region_address: Annotated[
+        str | None,
+        "The `HOST:PORT` at which other regions call it, such as a load balancer in front of it.",
     ]
     stamp: Annotated[
         str | None,

@@ -13,10 +13,10 @@ from string import ascii_letters, digits
 from typing import Final, TypeVar, cast, get_args
 from unicodedata import category, name as name_of, normalize
 
-from gossamer.gossip import show_value
+from gossamer.gossip import format_address, show_value
 from gossamer.peers.system.inputs import read_duration
 
-from ._address import numeric
+from ._address import numeric, parse_address
 from ._errors import BadInput
 from ._limits import (
     ADDRESS_LENGTH,
@@ -443,6 +443,17 @@ def check_scheme(value: object) -> str | None:
             "scheme", f"scheme must be a word such as https, without '://', not {scheme!r}"
         )
     return scheme.lower()
+
+
+def check_region_address(value: object) -> str | None:
+    """Return the `HOST:PORT` at which other regions call an instance, or None for none."""
+    if value is None:
+        return None
+    host, port = parse_address(value, "region_address")
+    try:
+        return format_address((clean_address(host), check_port(port)))
+    except BadInput as error:
+        raise BadInput("region_address", f"region_address has a wrong part: {error}") from None
 
 
 def escape_path(path: object) -> str:

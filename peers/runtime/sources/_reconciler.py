@@ -316,4 +316,5 @@ def _said(instance: Instance) -> tuple[object, ...]:
         instance.zone,
         instance.ports,
         instance.scheme,
+        instance.region_address,
     )

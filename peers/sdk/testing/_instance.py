@@ -36,6 +36,7 @@ class InstanceFields(TypedDict, total=False):
     foreign: str
     ip: str | None
     permanent: bool
+    region_address: str | None
 
 
 def make_instance(service: str = "orders", **fields: Unpack[InstanceFields]) -> Instance:

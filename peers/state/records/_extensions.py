@@ -22,6 +22,7 @@ This version knows these items, in this order:
                     milliseconds; else 0
     portable_checks text: the definitions of a permanent instance's checks, which only the code
                     for checks reads
+    region_address  text: the HOST:PORT at which other regions call it; empty if it has none
 
 A missing item, or one of another type, reads as its default; one of another type is kept.
 A record whose items all have their defaults has no tail.
@@ -49,6 +50,7 @@ from gossamer.peers.model import (
     check_ip,
     check_named_port,
     check_output,
+    check_region_address,
     check_scheme,
     check_source,
     check_text,
@@ -79,6 +81,7 @@ class RecordExtensions(NamedTuple):
     resolved_by: str = ""
     held_since: int = 0
     portable_checks: str = ""
+    region_address: str = ""
 
 
 _DEFAULT = RecordExtensions()
@@ -122,6 +125,8 @@ def _read(tail: bytes) -> RecordExtensions:
         known = known._replace(held_since=_moment(items[11]))
     if len(items) > 12 and type(items[12]) is str:
         known = known._replace(portable_checks=items[12])
+    if len(items) > 13:
+        known = known._replace(region_address=_region_address(items[13]))
     return known
 
 
@@ -141,6 +146,7 @@ def write_tail(
     resolved_by: str | None = None,
     held_since: int | None = None,
     portable_checks: str | None = None,
+    region_address: str | None = None,
     large: bool = False,
 ) -> bytes:
     """Return a copy of a tail with new values for the given items.
@@ -155,6 +161,7 @@ def write_tail(
     given = (
         *(source, report_stamp, output, renewed, lives_with),
         *(flat, scheme, foreign, results, ip, resolved_by, held_since, portable_checks),
+        region_address,
     )
     for position, value in enumerate(given):
         if value is not None:
@@ -282,6 +289,13 @@ def _scheme(value: object) -> str:
         return check_scheme(value) or _DEFAULT.scheme
     except BadInput:
         return _DEFAULT.scheme
+
+
+def _region_address(value: object) -> str:
+    try:
+        return check_region_address(value) or _DEFAULT.region_address
+    except BadInput:
+        return _DEFAULT.region_address
 
 
 def _foreign(value: object) -> str:

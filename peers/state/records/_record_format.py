@@ -173,7 +173,7 @@ class Record:
             and (self.weight, self.zone, self.ttl_ms) == (other.weight, other.zone, other.ttl_ms)
             and (self.source, self.scheme) == (other.source, other.scheme)
             and self.foreign == other.foreign
-            and self.given_ip == other.given_ip
+            and (self.given_ip, self.region_address) == (other.given_ip, other.region_address)
             and dict(self.ports) == dict(other.ports)
             and (self.permanent, self.portable_checks) == (other.permanent, other.portable_checks)
         )
@@ -212,6 +212,11 @@ class Record:
     def scheme(self) -> str | None:
         """The scheme of its URLs; None if it has none."""
         return read_tail(self.tail).scheme or None
+
+    @property
+    def region_address(self) -> str | None:
+        """The `HOST:PORT` at which other regions call it; None if it has none."""
+        return read_tail(self.tail).region_address or None
 
     @property
     def foreign(self) -> str:

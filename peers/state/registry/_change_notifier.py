@@ -33,7 +33,7 @@ _ENDED_MOST = 20_000
 
 FIELDS = (
     "status", "own_status", "override", "output", "address", "ip", "port", "ports", "scheme",
-    "tags", "metadata", "weight", "zone", "ttl", "owner", "verified",
+    "tags", "metadata", "weight", "zone", "ttl", "owner", "verified", "region_address",
 )  # fmt: skip
 """The fields whose changes are reported."""
 _values = attrgetter(*FIELDS)
@@ -47,6 +47,7 @@ def _packed_values(instance: PackedInstance) -> tuple[object, ...]:
         status, status, None, record.output, record.address, record.ip_at(owner), record.port,
         dict(record.ports), record.scheme, [*map(one_name, record.tags)], dict(record.metadata),
         record.weight, one_name(record.zone), record.ttl_ms, owner, instance.verified,
+        record.region_address,
     )  # fmt: skip
 
 

@@ -80,6 +80,7 @@ def show(
         foreign=tail.foreign,
         ip=record.ip_at(owner),
         permanent=tail.held_since > 0 and record.ttl_ms is None,
+        region_address=tail.region_address or None,
     )
 
 

@@ -27,6 +27,7 @@ from gossamer.peers.model import (
     check_port,
     check_ports,
     check_reason,
+    check_region_address,
     check_scheme,
     check_source,
     check_status,
@@ -143,6 +144,7 @@ def _check_all(wanted: Registration, address: str) -> None:
         (check_ttl, wanted.ttl),
         (check_ports, wanted.ports),
         (check_scheme, wanted.scheme),
+        (check_region_address, wanted.region_address),
         (_is_permanent, wanted),
     )
     check_each(*(partial(check, value) for check, value in given))
@@ -187,6 +189,7 @@ def _tail(wanted: Registration, address: str, home: str | None, time_ms: int) ->
         ip=_given_ip(wanted, address, home),
         checks=[CheckState(name, "starting", "", time_ms / 1000) for name in wanted.checked],
         held_since=max(time_ms, 1) if _is_permanent(wanted) else None,
+        region_address=check_region_address(wanted.region_address),
     )
 
 

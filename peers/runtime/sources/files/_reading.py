@@ -27,6 +27,7 @@ from gossamer.peers.model import (
     check_namespace,
     check_port,
     check_ports,
+    check_region_address,
     check_scheme,
     check_tags,
     check_visible,
@@ -70,6 +71,7 @@ _CHECKS: Mapping[str, Callable[[object], object]] = {
     "zone": check_zone,
     "ports": check_ports,
     "scheme": check_scheme,
+    "region_address": check_region_address,
     "namespace": check_namespace,
     "checks": read_checks,
 }

@@ -1,0 +1,66 @@
+"""The address at which other regions call an instance, on each of its ways through a mesh."""
+
+import pytest
+from virtual.whole_peers import open_town, until
+
+from gossamer.peers import BadInput, Instance
+from gossamer.peers.runtime.sources.files import read_services
+
+OUTSIDE = "gateway.example:8443"
+
+
+@pytest.mark.parametrize(
+    ("given", "shown"),
+    [(OUTSIDE, OUTSIDE), ("gateway.example.:80", "gateway.example:80"), ("[fd00::7]:80",) * 2],
+)
+async def test_other_peers_show_it_beside_the_own_address(autojump_clock, given, shown):
+    async with open_town() as town:
+        a, b = await town.start_many(2)
+        a.register("orders", port=80, region_address=given)
+        await until(lambda: b.lookup("orders"), 5)
+        (found,) = b.lookup("orders")
+    assert (found.netloc, found.region_address) == ("10.0.0.1:80", shown)
+    assert Instance.from_json(found.to_json()).region_address == shown
+
+
+@pytest.mark.parametrize("wrong", ["host", "host:0", "0.0.0.0:80", "http://host:80", "", 80])
+async def test_a_wrong_one_is_refused(autojump_clock, wrong):
+    async with open_town() as town:
+        peer = await town.start(1)
+        with pytest.raises(BadInput) as refused:
+            peer.register("orders", port=80, region_address=wrong)
+    assert refused.value.field == "region_address"
+
+
+async def test_an_edit_keeps_it_unless_it_names_it(autojump_clock):
+    async with open_town() as town:
+        peer = await town.start(1)
+        first = peer.register("orders", port=80, region_address=OUTSIDE)
+        second, _ = peer.register_or_replace(first.change(weight=5))
+        third, _ = peer.register_or_replace(second.change(region_address=None))
+    assert (second.region_address, third.region_address) == (OUTSIDE, None)
+    assert "region_address" not in third.to_json()
+
+
+async def test_a_registration_that_differs_only_in_it_is_a_change(autojump_clock):
+    async with open_town() as town:
+        peer = await town.start(1)
+        peer.register("orders", port=80, ttl=30)
+        again = peer.register("orders", port=80, ttl=30, region_address=OUTSIDE)
+    assert again.region_address == OUTSIDE
+
+
+async def test_it_survives_a_restart(autojump_clock, tmp_path):
+    async with open_town() as town:
+        peer = await town.start(1, data_dir=tmp_path)
+        peer.register("db", port=5432, permanent=True, region_address=OUTSIDE)
+        await peer.leave()
+        peer = await town.start(1, data_dir=tmp_path)
+        await until(lambda: peer.lookup("db"), 30)
+        assert peer.lookup("db")[0].region_address == OUTSIDE
+
+
+def test_a_service_file_has_it(tmp_path):
+    file = tmp_path / "orders.toml"
+    file.write_text(f'[[service]]\nname = "orders"\nport = 80\nregion_address = "{OUTSIDE}"\n')
+    assert read_services(file)[0].region_address == OUTSIDE

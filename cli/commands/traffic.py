@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -24,12 +25,17 @@ from gossamer.cli.common.output import Column, Row, moment, natural, note, print
 from gossamer.peers.system.inputs import routes
 
 if TYPE_CHECKING:
-    from gossamer.peers.model import Canary
+    from gossamer.peers.model import Canary, Traffic
 
 _NONE = "none"
+_KEYS, _FAILOVER_KEYS = "gossamer/traffic/", "gossamer/failover/"
 _OTHERS = (
     "These do not follow traffic rules: DNS, HAProxy, clients of Eureka, Consul and Nacos, and"
     " peers of earlier versions."
+)
+_OTHERS_OF_FAILOVER = (
+    "These do not fail over: plain lookups, clients of Eureka and Nacos, those of Consul without a"
+    " prepared query, and peers before 0.10.0."
 )
 
 
@@ -42,6 +48,12 @@ _OTHERS = (
 @click.option(
     "--retries", metavar="N", help="How often a request is sent to another instance; or 'none'."
 )
+@click.option(
+    "--failover",
+    metavar="REGIONS",
+    help="Who serves while this region has no instance UP: 'nearest', regions in their order such"
+    " as us,ap, or 'none'.",
+)
 @peer_options
 @namespace_option
 def traffic(
@@ -49,6 +61,7 @@ def traffic(
     none: str | None,
     timeout: str | None,
     retries: str | None,
+    failover: str | None,
     peer: PeerAt,
     as_json: bool,
 ) -> None:
@@ -57,12 +70,13 @@ def traffic(
     \b
     gossamer traffic
     gossamer traffic orders --timeout 2s --retries 1
+    gossamer traffic orders --failover nearest
     gossamer traffic orders none
 
     Envoy, gRPC, gossamer.balance and the HTTP clients in Python follow them, at all peers.
     The last command undoes all rules of a service, also those of 'gossamer canary'.
     """
-    given = {"timeout": timeout, "retries": retries}
+    given = {"timeout": timeout, "retries": retries, "failover": failover}
     changes = {name: value for name, value in given.items() if value is not None}
     if none is not None and changes:
         raise click.UsageError("Give either 'none' or new rules, not both.")
@@ -96,38 +110,85 @@ def canary(service: str, version: str, share: str | None, peer: PeerAt, as_json:
     _write(peer, service, {"canary": value}, as_json=as_json)
 
 
-def _key(name: str) -> str:
-    return f"gossamer/traffic/{name}"
-
-
 def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: bool) -> None:
     """Change some rules of a service, or undo all if none is given."""
-    from gossamer.peers.model import BadInput, Traffic, full_name, means_rules
+    from gossamer.peers.model import Traffic, full_name
 
     client, name = PeerClient(peer), full_name(service, named_namespace(peer))
-    rules, condition = Traffic(), dict[str, Any]()
-    if changes:
-        found = client.ask(routes.kv_details(_key(name))).get("items", [])
-        before: Row = next(iter(found), {})
-        condition = {"stamp": before.get("stamp"), "is_new": not found}
-        value = str(before.get("value") or "").encode()
-        if not means_rules(value):
-            raise UserError(
-                f"The key {before['key']} has a value that is no rule: delete it first."
-            )
-        try:
-            rules = Traffic.read(value).change(changes)
-        except BadInput as error:
-            raise UserError(f"{error}.") from None
-    written = client.ask(routes.kv_put(_key(name)), str(rules).encode(), **condition)
+    keys, of_failover = _KEYS + name, _FAILOVER_KEYS + name
+    by_key: dict[str, dict[str, str]] = {}
+    for rule, value in changes.items():
+        by_key.setdefault(of_failover if rule == "failover" else keys, {})[rule] = value
+    # All values are checked before the first is written.
+    writes = {key: _changed(client, key, each) for key, each in by_key.items()}
+    if not changes:
+        writes = {keys: (Traffic(), {})}
+        if _may_fail_over(client, of_failover):
+            writes[of_failover] = Traffic(), {}
+    written = [
+        client.ask(routes.kv_put(key), str(rules).encode(), **condition)
+        for key, (rules, condition) in writes.items()
+    ]
     if as_json:
-        print_json(written)
+        print_json(written[0])
         return
-    say(f"{name}: {_describe(str(rules))}")
-    if rules:
+    rules, failover = (
+        writes[key][0] if key in writes else _present(client, key) for key in (keys, of_failover)
+    )
+    say(f"{name}: {_describe(str(replace(rules, failover=failover.failover)))}")
+    if rules and keys in writes:
         note(_OTHERS)
-    with suppress(UserError):  # the token may allow no lookups
-        _note_missing(client, service, rules.canary)
+    regions = failover.failover if of_failover in writes else None
+    if regions:
+        note(_OTHERS_OF_FAILOVER)
+    with suppress(UserError, NegativeAnswer):  # the token may allow no lookups
+        if not regions:
+            _note_missing(client, service, rules.canary)
+
+
+def _latest(client: PeerClient, key: str) -> tuple[bytes, Row]:
+    """Return the value of a key, and its details; both are empty if it has none."""
+    found: Row = next(iter(client.ask(routes.kv_details(key)).get("items", [])), {})
+    return str(found.get("value") or "").encode(), found
+
+
+def _changed(
+    client: PeerClient, key: str, changes: Mapping[str, str]
+) -> tuple[Traffic, dict[str, Any]]:
+    """Return the new rules of a key, and the condition for writing them."""
+    from gossamer.peers.model import BadInput, Traffic, means_rules
+
+    value, before = _latest(client, key)
+    if not means_rules(value, key):
+        raise UserError(f"The key {key} has a value that is no rule: delete it first.")
+    try:
+        rules = Traffic.read(value, key=key).change(changes)
+    except BadInput as error:
+        raise UserError(f"{error}.") from None
+    return rules, {"stamp": before.get("stamp"), "is_new": not before}
+
+
+def _present(client: PeerClient, key: str) -> Traffic:
+    """Return the rules of a key, as far as the caller may read them."""
+    from gossamer.peers.model import BadInput, Traffic
+
+    with suppress(UserError, BadInput):
+        return Traffic.read(_latest(client, key)[0], key=key)
+    return Traffic()
+
+
+def _may_fail_over(client: PeerClient, key: str) -> bool:
+    """Whether the key of `failover` has a rule to undo, and not a user's own value."""
+    from gossamer.peers.model import means_rules
+
+    try:
+        value, found = _latest(client, key)
+    except UserError:
+        # The token may write rules without reading them; the peer then protects other values.
+        with suppress(UserError):
+            client.ask(routes.kv_put(key), _NONE.encode())
+        return False
+    return bool(found) and means_rules(value, key)
 
 
 def _note_missing(client: PeerClient, service: str, canary: Canary | None) -> None:
@@ -155,18 +216,22 @@ def _describe(value: str) -> str:
 def _show(peer: PeerAt, service: str | None, *, as_json: bool) -> None:
     from gossamer.peers.model import (
         ALL_NAMESPACES,
-        TRAFFIC_KEYS,
         full_name,
         means_rules,
+        ruled_service,
         split_name,
     )
 
-    found = PeerClient(peer).ask(routes.kv_items(_key("")))
+    client = PeerClient(peer)
+    found = client.ask(routes.kv_items(_KEYS))
+    items = found.get("items", [])
+    with suppress(UserError):  # a scope kv:read: may cover only the other keys
+        items = [*items, *client.ask(routes.kv_items(_FAILOVER_KEYS)).get("items", [])]
     wanted = None if service is None else full_name(service, named_namespace(peer))
     rows = [
-        {**each, "service": each["key"].removeprefix(TRAFFIC_KEYS)}
-        for each in found.get("items", [])
-        if means_rules(str(each.get("value")).encode())
+        {**each, "service": ruled_service(each["key"])}
+        for each in items
+        if means_rules(str(each.get("value")).encode(), each["key"])
     ]
     if wanted is not None:
         rows = [each for each in rows if each["service"] == wanted]

@@ -230,6 +230,9 @@ from ._toml import (
     parse_toml as parse_toml,
 )
 from ._traffic_rules import (
+    FAILOVER_KEYS as FAILOVER_KEYS,
+    NEAREST as NEAREST,
+    RULE_KEYS as RULE_KEYS,
     TRAFFIC_KEYS as TRAFFIC_KEYS,
     UNDONE as UNDONE,
     Canary as Canary,
@@ -237,6 +240,7 @@ from ._traffic_rules import (
     clean_rules as clean_rules,
     holds_rules as holds_rules,
     means_rules as means_rules,
+    ruled_service as ruled_service,
 )
 from ._validation import (
     check_address as check_address,

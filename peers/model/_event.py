@@ -14,7 +14,7 @@ from ._instance import read_moment, show_moment
 from ._limits import KV_KEY_BYTES, NAMESPACE_LENGTH, SERVICE_LENGTH
 from ._namespaces import split_name
 from ._registration import Copyable
-from ._traffic_rules import TRAFFIC_KEYS
+from ._traffic_rules import ruled_service
 from ._validation import check_text, one_name
 
 EventKind = Literal["instance", "member", "key", "peer", "missed"]
@@ -107,7 +107,7 @@ class HistoryEvent(Copyable):
     def namespace(self) -> str | None:
         """The namespace of its service or its traffic rules; None if it is about neither."""
         if self.kind == "key" and self.why == "traffic":
-            return split_name((self.key or "").removeprefix(TRAFFIC_KEYS))[0]
+            return split_name(ruled_service(self.key or ""))[0]
         return None if self.service is None else split_name(self.service)[0]
 
     @property

@@ -1,4 +1,8 @@
-"""The traffic rules of a service: settings in the key-value store that its callers follow."""
+"""The traffic rules of a service: settings in the key-value store that its callers follow.
+
+`failover` has a key of its own, because commands before 0.10.0 write all rules of the other key
+anew, without those that they do not know.
+"""
 
 import json
 import re
@@ -14,15 +18,23 @@ from gossamer.peers.system.inputs import BadText, decode_text, read_duration
 from ._errors import BadInput
 from ._instance import Instance
 from ._limits import TAG_LENGTH
+from ._region_names import check_region
 from ._toml import parse_toml
 from ._validation import check_seconds, check_text
 
 TRAFFIC_KEYS = "gossamer/traffic/"
 """The keys with the rules: each ends with the full name of a service."""
+FAILOVER_KEYS = "gossamer/failover/"
+"""The same for the rule `failover`."""
+RULE_KEYS = (TRAFFIC_KEYS, FAILOVER_KEYS)
+NEAREST = ("nearest",)
+"""The rule `failover` that takes all regions, by their round trips."""
 UNDONE = "none"
 """The value of a service whose rules were undone; it also stands for a single rule that ends."""
 _BYTES_MOST = 4096
 _RETRIES_MOST = 10
+_REGIONS_MOST = 32
+_EXAMPLES = {"canary": 'canary = "v2 5%"', "failover": 'failover = "nearest"'}
 # A line that sets something, in TOML or with a colon by mistake, also in a comment.
 _SETTING = r"(?m)^[ \t#]*(\w{1,16})[ \t]*[=:]"
 _TIMEOUT_LEAST, _TIMEOUT_MOST = 0.001, 24 * 3600.0
@@ -72,26 +84,28 @@ class Traffic:
     """How often a request that fails is sent to another instance."""
     canary: Canary | None = None
     """A version that gets a share of the requests."""
+    failover: tuple[str, ...] | None = None
+    """The regions that serve while the own one has no instance `UP`, or `("nearest",)`."""
 
     def __bool__(self) -> bool:
         return self != _NO_RULES
 
     @classmethod
-    def read(cls, value: bytes, *, strictly: bool = False) -> Self:
-        """Read the value of a key; raises `BadInput`.
+    def read(cls, value: bytes, *, strictly: bool = False, key: str | None = None) -> Self:
+        """Read a text with rules, or only those that belong into a `key`; raises `BadInput`.
 
         Unknown settings are ignored, since a later version may have more, or refused `strictly`.
         """
-        settings = _read_settings(value)
-        if strictly and (unknown := settings.keys() - _READERS.keys()):
-            raise BadInput(
-                "value",
-                f"there is no traffic rule {show_value(min(unknown))}; known are"
-                f" {', '.join(_READERS)}",
-            )
-        return cls(
-            **{name: read(settings[name]) for name, read in _READERS.items() if name in settings}
-        )
+        names = _rules_of(key)
+        settings = _read_settings(value, _EXAMPLES[names[-1] if key else "canary"])
+        if strictly and (unknown := settings.keys() - set(names)):
+            name = min(unknown)
+            why = f"there is no traffic rule {show_value(name)}; known are {', '.join(names)}"
+            if key is not None and name in _READERS:
+                right = FAILOVER_KEYS if name == "failover" else TRAFFIC_KEYS
+                why = f"the rule {name} belongs into the key {right}{ruled_service(key)}"
+            raise BadInput("value", why)
+        return cls(**{name: _READERS[name](settings[name]) for name in names if name in settings})
 
     def change(self, settings: Mapping[str, object]) -> Self:
         """Return the rules with some others, of which `none` ends a rule; raises `BadInput`."""
@@ -109,6 +123,7 @@ class Traffic:
             "timeout": None if self.timeout is None else f"{self.timeout:g}s",
             "retries": self.retries,
             "canary": None if self.canary is None else str(self.canary),
+            "failover": self.failover and ",".join(self.failover),
         }
         lines = [
             f"{name} = {json.dumps(each)}\n" for name, each in found.items() if each is not None
@@ -119,39 +134,52 @@ class Traffic:
 _NO_RULES = Traffic()
 
 
+def ruled_service(key: str) -> str:
+    """Return the service whose rules a key under `RULE_KEYS` has."""
+    return key.removeprefix(FAILOVER_KEYS if key.startswith(FAILOVER_KEYS) else TRAFFIC_KEYS)
+
+
+def _rules_of(key: str | None) -> tuple[str, ...]:
+    if key is None:
+        return tuple(_READERS)
+    return ("failover",) if key.startswith(FAILOVER_KEYS) else ("timeout", "retries", "canary")
+
+
 def holds_rules(key: str, value: bytes) -> bool:
     """Whether a key has traffic rules and nothing else; users may have other values there."""
-    return key.startswith(TRAFFIC_KEYS) and len(value) <= _BYTES_MOST and _are_rules(value)
+    if not key.startswith(RULE_KEYS) or len(value) > _BYTES_MOST:
+        return False
+    return _are_rules(value, FAILOVER_KEYS if key.startswith(FAILOVER_KEYS) else TRAFFIC_KEYS)
 
 
 # Lists ask for each key, and most services have the same rules.
 @lru_cache(maxsize=256)
-def _are_rules(value: bytes) -> bool:
+def _are_rules(value: bytes, prefix: str) -> bool:
     try:
-        rules = Traffic.read(value, strictly=True)
+        rules = Traffic.read(value, strictly=True, key=prefix)
     except BadInput:
         return False
     return bool(rules) or value.strip().strip(b"\"'").lower() in {b"", UNDONE.encode()}
 
 
-def means_rules(value: bytes) -> bool:
-    """Whether a value under `TRAFFIC_KEYS` has rules, or was meant to; else it is a user's own.
+def means_rules(value: bytes, key: str = TRAFFIC_KEYS) -> bool:
+    """Whether a value under `RULE_KEYS` has rules, or was meant to; else it is a user's own.
 
     Programs could keep any value there before these keys had a meaning.
     """
     from difflib import get_close_matches
 
     with suppress(BadInput):
-        if Traffic.read(value) or _are_rules(value):
+        if Traffic.read(value, key=key) or holds_rules(key, value):
             return True
     try:
         names = re.findall(_SETTING, decode_text(value[:_BYTES_MOST]).lower())
     except BadText:
         return False
-    return any(get_close_matches(name, _READERS, cutoff=0.8) for name in names[:32])
+    return any(get_close_matches(name, _rules_of(key), cutoff=0.8) for name in names[:32])
 
 
-def _read_settings(value: bytes) -> Mapping[str, Any]:
+def _read_settings(value: bytes, example: str) -> Mapping[str, Any]:
     if len(value) > _BYTES_MOST:
         raise BadInput("value", f"traffic rules have at most {_BYTES_MOST} bytes")
     try:
@@ -160,7 +188,6 @@ def _read_settings(value: bytes) -> Mapping[str, Any]:
             return {}
         found = parse_toml(text)
     except BadText as error:
-        example = 'canary = "v2 5%"'
         raise BadInput(
             "value", f"the value {error}: write traffic rules as in '{example}', or 'none'"
         ) from None
@@ -187,19 +214,34 @@ def _read_retries(value: object) -> int:
     return value
 
 
+def _read_failover(value: object) -> tuple[str, ...]:
+    given = value.lower().replace(",", " ").split() if isinstance(value, str) else value
+    with suppress(BadInput):
+        if isinstance(given, list | tuple) and 0 < len(given) <= _REGIONS_MOST:
+            names = tuple(dict.fromkeys(map(check_region, given)))
+            if names == NEAREST or {*NEAREST, UNDONE}.isdisjoint(names):
+                return names
+    raise BadInput(
+        "failover",
+        f"failover must be 'nearest', or at most {_REGIONS_MOST} regions in their order, as in"
+        f" 'us,ap', not {show_value(value)}",
+    )
+
+
 _READERS: Mapping[str, Callable[[object], Any]] = {
     "timeout": _read_timeout,
     "retries": _read_retries,
     "canary": Canary.read,
+    "failover": _read_failover,
 }
 
 
-def clean_rules(value: bytes) -> bytes:
+def clean_rules(value: bytes, key: str = TRAFFIC_KEYS) -> bytes:
     """Return the value of a key with traffic rules in UTF-8; raises `BadInput` for anything else.
 
     Files from Windows may have another encoding, and people read the value as it is.
     """
-    Traffic.read(value, strictly=True)
+    Traffic.read(value, strictly=True, key=key)
     text = decode_text(value)
     # An empty value comes from a slip, such as a variable that is not set.
     if not text.strip().strip("\"'"):

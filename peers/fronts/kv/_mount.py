@@ -13,8 +13,8 @@ from gossamer.peers.model import (
     KV_BATCH,
     KV_KEY_BYTES,
     KV_VALUE_BYTES,
+    RULE_KEYS,
     TEXT_TYPE,
-    TRAFFIC_KEYS,
     BadInput,
     Changed,
     Conflict,
@@ -285,7 +285,7 @@ class KeyValueMount:
         return Response(200, value.value, value.content_type.encode("ascii"), headers)
 
     def _list(self, catalog: Catalog, question: ListQuery, doubt: Headers) -> Response | Pending:
-        if one_name(question.path).startswith(TRAFFIC_KEYS):
+        if one_name(question.path).startswith(RULE_KEYS):
             question = question._replace(reader=current_caller().scopes)
 
         async def wait() -> Response:

@@ -40,7 +40,7 @@ from gossamer.peers.model import (
     ID_LENGTH,
     KEYS_ON_DISK,
     KV_KEY_BYTES,
-    TRAFFIC_KEYS,
+    RULE_KEYS,
     GossamerError,
     Instance,
     KeyValue,
@@ -49,6 +49,7 @@ from gossamer.peers.model import (
     Reason,
     Traffic,
     one_name,
+    ruled_service,
     show_reasons,
     split_name,
 )
@@ -294,7 +295,7 @@ class _Session:
         self._lacks_keys = self._is_new = False
         self._shared: list[str] = []
         self._wake = _Wake()
-        self._rules = mount.subscribe_keys(TRAFFIC_KEYS, self._rules_changed)
+        self._rules = [mount.subscribe_keys(each, self._rules_changed) for each in RULE_KEYS]
 
     def add(self, text: str) -> None:
         self.drop(text)
@@ -337,7 +338,8 @@ class _Session:
                 del self._mount.holders[text]
 
     def close(self) -> None:
-        self._rules.close()
+        for each in self._rules:
+            each.close()
         for text in list(self._topics):
             self.drop(text)
 
@@ -353,7 +355,7 @@ class _Session:
         self._wake.event.set()
 
     def _rules_changed(self, key: str) -> None:
-        service = key.removeprefix(TRAFFIC_KEYS)
+        service = ruled_service(key)
         self._changed(f"service:{service}", service)
 
     async def stream(self, hello: _Line, wake: _Wake, send: Send) -> bool:
@@ -461,7 +463,7 @@ class _Session:
             found = self._mount.kv.get(key)
         except HttpError:
             found = None
-        if key.startswith(TRAFFIC_KEYS):
+        if key.startswith(RULE_KEYS):
             if found is None and key not in topic.keys:
                 return None
             (topic.keys.discard if found is None else topic.keys.add)(key)
@@ -472,7 +474,7 @@ class _Session:
         topic.keys.clear()
         for each in kv.each(topic.name) if topic.kind == "prefix" else [kv.get(topic.name)]:
             if each is not None:
-                if each.key.startswith(TRAFFIC_KEYS):
+                if each.key.startswith(RULE_KEYS):
                     topic.keys.add(each.key)
                 yield {"key": each.to_json()}
 

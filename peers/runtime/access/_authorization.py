@@ -14,7 +14,7 @@ from typing import Any, Generic, Protocol, Self, TypeVar, Unpack
 
 from gossamer.peers.model import (
     ALL_NAMESPACES,
-    TRAFFIC_KEYS,
+    RULE_KEYS,
     ByNamespace,
     EventFields,
     HistoryEvent,
@@ -27,6 +27,7 @@ from gossamer.peers.model import (
     full_name,
     holds_rules,
     one_name,
+    ruled_service,
     split_name,
 )
 from gossamer.peers.model.api import (
@@ -338,7 +339,7 @@ _NACOS_KEYS = "gossamer/nacos/"
 class GuardedKeyValues(Guarded):
     """The key-value store.
 
-    Under `gossamer/traffic/`, a caller without `kv:read` sees only traffic rules, and only those
+    Under `RULE_KEYS`, a caller without `kv:read` sees only traffic rules, and only those
     of the namespaces that it may read. A caller with `kv:write` alone changes only other values,
     and one with `traffic:` alone only rules.
     """
@@ -364,7 +365,7 @@ class GuardedKeyValues(Guarded):
         key, value, scopes = given["key"], given.get("value"), caller.scopes
         if value is not None and key.startswith(_NACOS_KEYS):
             caller.require("operate")
-        is_shared = key.startswith(TRAFFIC_KEYS)
+        is_shared = key.startswith(RULE_KEYS)
         has_own = is_shared and scopes.allow_own_key(key, "write")
         if not is_shared or has_own == scopes.allow("kv", f"write:{key}"):  # both scopes, or none
             caller.require("kv", f"write:{key}")
@@ -389,7 +390,7 @@ class GuardedKeyValues(Guarded):
 
     def _read(self, name: str, method: Callable[..., Any], path: str = "") -> Any:
         found, scopes = method(path), current_caller().scopes
-        if not one_name(path).startswith(TRAFFIC_KEYS) or scopes.allow_own_key(path):
+        if not one_name(path).startswith(RULE_KEYS) or scopes.allow_own_key(path):
             return found
         shown = partial(_may_read_value, scopes)
         match name:
@@ -414,12 +415,12 @@ def _may_read_value(scopes: Scopes, found: KeyValue) -> bool:
     return scopes.allow_own_key(found.key) or (
         not found.is_deleted
         and holds_rules(found.key, found.value)
-        and _may_read_service(scopes, found.key.removeprefix(TRAFFIC_KEYS))
+        and _may_read_service(scopes, ruled_service(found.key))
     )
 
 
 def _require_value(key: str, found: KeyValue | None) -> None:
-    caller, service = current_caller(), key.removeprefix(TRAFFIC_KEYS)
+    caller, service = current_caller(), ruled_service(key)
     caller.require("read", service[: service.rfind("/") + 1])
     if found is not None and not _may_read_value(caller.scopes, found):
         raise caller.refuse(f"This value is no traffic rule; it needs the scope kv:read:{key}.")

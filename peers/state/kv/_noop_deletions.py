@@ -7,7 +7,7 @@ The no-op has the bytes of that write, so all peers that know it make the same r
 
 from contextlib import suppress
 
-from gossamer.peers.model import TRAFFIC_KEYS, one_name
+from gossamer.peers.model import RULE_KEYS, one_name
 from gossamer.peers.state.records import (
     NoopDecision,
     NoopDecisions,
@@ -62,7 +62,7 @@ class NoopDeletions:
     def _after(self, key: str, stamp: int, now: float) -> NoopDecision | None:
         found = [self._noops.after(NoopKind.DELETE, (key,), stamp, now)]
         # Who may delete all keys may still not change traffic rules.
-        if self._prefixes and not key.startswith(TRAFFIC_KEYS):
+        if self._prefixes and not key.startswith(RULE_KEYS):
             found += [
                 self._noops.after(NoopKind.DELETE_ALL, (key[:end],), stamp, now)
                 for end in range(len(key) + 1)

@@ -39,9 +39,9 @@ from gossamer.peers.model import (
     KV_KEY_BYTES,
     KV_VALUE_BYTES,
     MOMENT_MOST,
+    RULE_KEYS,
     TAIL_BYTES,
     TEXT_TYPE,
-    TRAFFIC_KEYS,
     BadInput,
     Instance,
     KeyValue,
@@ -131,8 +131,8 @@ def draft(
     key, data = check_key(key), None if value is None else check_value(value)
     if content_type is None:
         content_type = TEXT_TYPE if isinstance(value, str) else DEFAULT_TYPE
-    if data is not None and key.startswith(TRAFFIC_KEYS) and means_rules(data):
-        data = clean_rules(data)
+    if data is not None and key.startswith(RULE_KEYS) and means_rules(data, key):
+        data = clean_rules(data, key)
     content_type, ttl_ms = check_content_type(content_type), check_ttl(ttl)
     if data is not None and len(data) > most:
         raise TooLarge(

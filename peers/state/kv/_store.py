@@ -30,7 +30,7 @@ from gossamer.gossip import (
 from gossamer.peers.model import (
     DEFAULT_TYPE,
     KV_BATCH,
-    TRAFFIC_KEYS,
+    RULE_KEYS,
     Changed,
     Instance,
     KeyValue,
@@ -334,10 +334,10 @@ class KeyValueStore:
 
         Raises `BadInput` for a value that is no traffic rule, and would end the present ones.
         """
-        if wanted.value is not None and wanted.key.startswith(TRAFFIC_KEYS):
+        if wanted.value is not None and wanted.key.startswith(RULE_KEYS):
             present = self.get(wanted.key)
             if present is not None and holds_rules(wanted.key, present.value):
-                clean_rules(wanted.value)
+                clean_rules(wanted.value, wanted.key)
         return wanted._replace(key=self._keyspace.spellings(wanted.key)[0])
 
     def _check_stamp(self, key: str, wanted: str | None) -> None:

@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from gossamer.gossip import frozen, late_dataclass
-from gossamer.peers.model import ALL_NAMESPACES, TRAFFIC_KEYS, means_rules, one_name
+from gossamer.peers.model import ALL_NAMESPACES, RULE_KEYS, means_rules, one_name, ruled_service
 
 from ._messages import Headers, HttpError
 
@@ -106,9 +106,9 @@ def _of_traffic(verb: str, name: str) -> tuple[str, str]:
     leaves out of each answer what the caller may not read.
     """
     action, _, key = name.partition(":")
-    if verb != "kv" or not key.startswith(TRAFFIC_KEYS):
+    if verb != "kv" or not key.startswith(RULE_KEYS):
         return verb, name
-    service = key.removeprefix(TRAFFIC_KEYS)
+    service = ruled_service(key)
     if action != "read":
         return "traffic", service
     return ("read", service[: service.rindex("/") + 1]) if "/" in service else _READ_ANY
@@ -154,7 +154,7 @@ class Caller:
 
     def require_writing(self, key: str, value: bytes) -> None:
         """Raise 401 or 403 if this caller may not write, replace or delete this value of a key."""
-        if not key.startswith(TRAFFIC_KEYS) or means_rules(value):
+        if not key.startswith(RULE_KEYS) or means_rules(value, key):
             self.require("kv", f"write:{key}")
         elif not self.scopes.allow_own_key(key, "write"):
             raise self.refuse(f"This value is no traffic rule; it needs the scope kv:write:{key}.")

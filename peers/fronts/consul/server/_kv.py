@@ -17,7 +17,7 @@ from zlib import crc32
 import trio
 
 from gossamer.peers.fronts.consul.codec import flags_of, shown_key, stored_key, value_type
-from gossamer.peers.model import KV_BATCH, TEXT_TYPE, TRAFFIC_KEYS, Changed, KeyValue, one_name
+from gossamer.peers.model import KV_BATCH, RULE_KEYS, TEXT_TYPE, Changed, KeyValue, one_name
 from gossamer.peers.model.api import BoundedMap, Catalog, Expected, KeyValueAccess
 from gossamer.peers.system.http import (
     Answer,
@@ -143,7 +143,7 @@ class KvHandlers:
         found = _Values(values, self._indexes.of_list(prefix, checksum), seen)
         is_small = sum(len(each.value) + _KEPT_EACH for each in values) <= _KEPT_BYTES
         # Of traffic rules, each caller may see others.
-        if is_small and not one_name(prefix).startswith(TRAFFIC_KEYS):
+        if is_small and not one_name(prefix).startswith(RULE_KEYS):
             self._lists.keep((prefix, names_only), found)
         return found
 
@@ -235,7 +235,7 @@ class KvHandlers:
         names = [each for each in self._kv.keys(key) if _is_below(each, key)]
         caller = current_caller()
         for name in names:  # a refusal must come before the first change
-            found = self._kv.get(name) if name.startswith(TRAFFIC_KEYS) else None
+            found = self._kv.get(name) if name.startswith(RULE_KEYS) else None
             if found is None:
                 caller.require("kv", f"write:{name}")
             else:

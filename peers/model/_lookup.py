@@ -38,6 +38,9 @@ class FilterFields(TypedDict, total=False):
     namespace: Annotated[
         str | None, "The namespace of the service; the default one if you leave it out."
     ]
+    region: Annotated[
+        str | None, "The name of a region, or `*` for all; the own one if you leave it out."
+    ]
 
 
 class LookupFields(FilterFields, total=False):
@@ -66,11 +69,12 @@ class Filter(NamedTuple):
         zone: object = None,
         near: object = None,
         namespace: object = None,
+        region: object = None,
         **unknown: object,
     ) -> Self:
         """Return the filter of `FilterFields`; raises `BadInput` that names the field.
 
-        The namespace is no filter: it belongs to the name of the service.
+        The namespace and the region are no filters: they say which service is meant.
         """
         if unknown:
             check_arguments(unknown, FilterFields.__annotations__)

@@ -23,6 +23,8 @@ OF_FRONTS = {
     "peek",
     "names_at",
     "watch_names",
+    "watch_regions",
+    "reasons_of",
 }
 # Methods that only one form has, with the reason.
 BESIDES = {

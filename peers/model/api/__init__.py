@@ -53,6 +53,7 @@ from ._protocols import (
     NameWatch as NameWatch,
     Operator as Operator,
     Reading as Reading,
+    RegionWatch as RegionWatch,
     Source as Source,
     register_lasting as register_lasting,
 )

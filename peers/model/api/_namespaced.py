@@ -59,7 +59,7 @@ class _NamespacedCatalog:
     def __init__(self, catalog: Catalog, namespace: str) -> None:
         self._catalog = catalog
         self._namespace = namespace
-        self._kept: dict[tuple[str, bool], tuple[Lookup, Lookup]] = {}
+        self._kept: dict[tuple[str, bool, str | None], tuple[Lookup, Lookup]] = {}
 
     def __getattr__(self, name: str) -> Any:
         subject = PEER[name].subject if name in PEER else None
@@ -90,13 +90,13 @@ class _NamespacedCatalog:
 
     def lookup(self, service: str, *, all: bool = False, **filters: Any) -> Lookup:
         found = self._catalog.lookup(self._full(service), all=all, **filters)
-        return self._show_all(found, all=all)
+        return self._show_all(found, all=all, region=filters.get("region"))
 
-    def services(self) -> Sequence[ServiceSummary]:
-        return list(self.each_service())
+    def services(self, *, region: str | None = None) -> Sequence[ServiceSummary]:
+        return list(self.each_service(region=region))
 
-    def each_service(self) -> Iterator[ServiceSummary]:
-        found = self._catalog.each_service(self._namespace)
+    def each_service(self, *, region: str | None = None) -> Iterator[ServiceSummary]:
+        found = self._catalog.each_service(self._namespace, region=region)
         return (
             ServiceSummary(
                 split_name(each.name)[1], each.instances, each.up, each.statuses, each.unverified
@@ -110,8 +110,9 @@ class _NamespacedCatalog:
     def ended(self) -> Sequence[tuple[float, Instance]]:
         return [(at, _show(each)) for at, each in self._catalog.ended(self._namespace)]
 
-    def watch(self, service: str | None = None) -> LookupWatch:
-        return _NamespacedWatch(self._catalog.watch(self._full(service)), self._show_all)
+    def watch(self, service: str | None = None, *, region: str | None = None) -> LookupWatch:
+        watch = self._catalog.watch(self._full(service), region=region)
+        return _NamespacedWatch(watch, partial(self._show_all, region=region))
 
     def watch_events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
@@ -134,11 +135,11 @@ class _NamespacedCatalog:
             what = replace(what, service=self._full(what.service))
         self._catalog.set_aside(what, error, by=by)
 
-    def _show_all(self, found: Lookup, *, all: bool = False) -> Lookup:
-        kept = self._kept.get((found.service, all))
+    def _show_all(self, found: Lookup, *, all: bool = False, region: str | None = None) -> Lookup:
+        kept = self._kept.get((found.service, all, region))
         if kept is None or kept[0] is not found:
             # Most instances of a large service are as in its last answer.
-            before = kept or self._kept.get((found.service, not all)) or ((), ())
+            before = kept or self._kept.get((found.service, not all, region)) or ((), ())
             known = dict(zip(map(id, before[0]), before[1], strict=True))
             if len(self._kept) >= _KEPT:
                 self._kept.clear()
@@ -151,7 +152,7 @@ class _NamespacedCatalog:
             )
             if len(shown.service) > SERVICE_LENGTH:  # a client's text that is no name
                 return shown
-            kept = self._kept[found.service, all] = found, shown
+            kept = self._kept[found.service, all, region] = found, shown
         return kept[1]
 
 

@@ -98,7 +98,9 @@ def _deregistered(result: Any, drain: float | None, **_: Any) -> str:
     return f"{'deregistered' if drain is None else 'drains'} {result.id} of {result.service}"
 
 
-def _gave_up(service: str | None, result: int, **_: Any) -> str:
+def _gave_up(service: str | None, result: int, region: str | None = None, **_: Any) -> str:
+    if region:
+        return f"gave up the lost region {region}, with its instances: {result}"
     return f"gave up the lost instances of {service or 'all services'}: {result}"
 
 
@@ -148,9 +150,13 @@ PEER: Operations = {
     "info": _asks("read:*/", subject=Scope.SEVERAL),
     "index": _asks(ANYONE, subject=Scope.SERVICE),
     "events": _reads(),
+    "region": _reads(ANYONE, subject=Scope.NONE),
+    "regions": _reads(ANYONE, subject=Scope.NONE),
+    "reasons_of": _reads(ANYONE, subject=Scope.NONE),
     # Following it
     "watch": _acts(ANYONE, subject=Scope.SERVICE),
     "watch_names": _acts(),
+    "watch_regions": _acts(ANYONE, subject=Scope.NONE),
     "watch_events": _acts(ANYONE, subject=Scope.SEVERAL),
     "changed": _waits(ANYONE, late=_unchanged, subject=Scope.SERVICE),
     "wait_for": _waits(late=_too_few),

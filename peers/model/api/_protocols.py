@@ -41,6 +41,8 @@ if TYPE_CHECKING:
 
     import trio
 
+    from gossamer.peers.model.regions import RegionInfo
+
 
 @late_dataclass(frozen=True, slots=True, kw_only=True)
 class Condition:
@@ -111,6 +113,27 @@ class NameWatch(Protocol):
         ...
 
 
+class RegionWatch(Protocol):
+    """An iterator of the lists of regions: the present one, then one after each change."""
+
+    @property
+    def index(self) -> int:
+        """A number that grows with each change."""
+        ...
+
+    def __aiter__(self) -> Self: ...
+
+    async def __anext__(self) -> "list[RegionInfo]": ...
+
+    def take(self) -> "list[RegionInfo] | None":
+        """Return the list if something has changed, without waiting."""
+        ...
+
+    def close(self) -> None:
+        """End the iterator."""
+        ...
+
+
 class InstanceOutline(Protocol):
     """What a peer knows of an instance without decoding its record."""
 
@@ -155,7 +178,27 @@ class Reading(Protocol):
     """Reads the registry, from memory and without waiting, and follows its changes.
 
     A service outside the default namespace has its full name, such as `staging/orders`.
+    `region` is the name of a region, `*` for all, or `FAILOVER` for the one that callers should use
+    now; without it, answers have only the own region. An unknown region gives an empty answer with
+    the reason `region-unknown`; a text that cannot be a name raises `BadInput`.
     """
+
+    @property
+    def region(self) -> str | None:
+        """The name of the own region, from its bridges or the setting; None if there is none."""
+        ...
+
+    def regions(self) -> "list[RegionInfo]":
+        """Return the own region, then the others, the nearest first; empty without a name."""
+        ...
+
+    def watch_regions(self) -> RegionWatch:
+        """Return an iterator of `regions`: now, and when a name, a status or a reason changes."""
+        ...
+
+    def reasons_of(self, region: str | None) -> tuple[Reason, ...]:
+        """Return why some answers about a region, or about all, may be out of date."""
+        ...
 
     @spelled_out(Filter.read)
     def lookup(self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]) -> Lookup:
@@ -174,6 +217,7 @@ class Reading(Protocol):
         wanted: Callable[[InstanceOutline], bool] | None = None,
         *,
         holding: str = "",
+        region: str | None = None,
     ) -> Iterator[Instance]:
         """Yield all instances that a service has now, also those without a port.
 
@@ -183,7 +227,7 @@ class Reading(Protocol):
         """
         ...
 
-    def knows(self, service: str) -> bool:
+    def knows(self, service: str, *, region: str | None = None) -> bool:
         """Return whether a service has an instance, of any status."""
         ...
 
@@ -227,7 +271,9 @@ class Reading(Protocol):
         """
         ...
 
-    def services(self, namespace: str | None = None) -> Sequence[ServiceSummary]:
+    def services(
+        self, namespace: str | None = None, *, region: str | None = None
+    ) -> Sequence[ServiceSummary]:
         """Return every service of a namespace that has an instance, by its full name.
 
         `*` stands for all namespaces that the caller may read.
@@ -235,7 +281,9 @@ class Reading(Protocol):
         """
         ...
 
-    def each_service(self, namespace: str | None = None) -> Iterator[ServiceSummary]:
+    def each_service(
+        self, namespace: str | None = None, *, region: str | None = None
+    ) -> Iterator[ServiceSummary]:
         """Yield what `services` returns now; other tasks may run between two of them."""
         ...
 
@@ -273,7 +321,7 @@ class Reading(Protocol):
         """
         ...
 
-    def watch(self, service: str | None = None) -> LookupWatch:
+    def watch(self, service: str | None = None, *, region: str | None = None) -> LookupWatch:
         """Return an iterator of lookups of a service, or of each service that changes.
 
         `staging/` stands for all services of the namespace `staging`, and `*/` for those of all.
@@ -282,7 +330,7 @@ class Reading(Protocol):
         """
         ...
 
-    def watch_names(self) -> NameWatch:
+    def watch_names(self, *, region: str | None = None) -> NameWatch:
         """As `watch("*/")`, but with only the names, so that no service is looked up."""
         ...
 
@@ -296,11 +344,11 @@ class Reading(Protocol):
         """
         ...
 
-    def index(self, service: str | None) -> int:
+    def index(self, service: str | None, *, region: str | None = None) -> int:
         """Return the index of a service, or of the registry, which grows with every change."""
         ...
 
-    async def changed(self, service: str | None, index: int) -> int:
+    async def changed(self, service: str | None, index: int, *, region: str | None = None) -> int:
         """Return the index of a service, or of the registry, as soon as it is not `index`.
 
         Raises `Unavailable` when the peer stops.
@@ -414,23 +462,27 @@ class ChangedKeys(Protocol):
 class KeyValueAccess(Protocol):
     """The key-value store as mounts use it; `Peer.kv` is one."""
 
-    def get(self, key: str) -> KeyValue | None:
-        """Return the value of a key, with its stamp and writer; None if it has none."""
+    def get(self, key: str, *, region: str | None = None) -> KeyValue | None:
+        """Return the value of a key, with its stamp and writer; None if it has none.
+
+        With `region`, read the keys that another region exports; nobody here can change them.
+        `*` gives the value of the own region, or else that of the nearest one that has the key.
+        """
         ...
 
     def stamp(self, key: str) -> str:
         """Return the stamp of a key's value; empty if it has none."""
         ...
 
-    def items(self, prefix: str = "") -> Sequence[KeyValue]:
+    def items(self, prefix: str = "", *, region: str | None = None) -> Sequence[KeyValue]:
         """Return the values of all keys that begin with a prefix, in the order of the keys."""
         ...
 
-    def each(self, prefix: str = "") -> Iterator[KeyValue]:
+    def each(self, prefix: str = "", *, region: str | None = None) -> Iterator[KeyValue]:
         """Yield the values that `items` returns, one after the other."""
         ...
 
-    def keys(self, prefix: str = "") -> Sequence[str]:
+    def keys(self, prefix: str = "", *, region: str | None = None) -> Sequence[str]:
         """Return the keys that begin with a prefix, in order."""
         ...
 
@@ -622,8 +674,12 @@ class Operator(Protocol):
         """
         ...
 
-    def accept_loss(self, service: str | None = None) -> int:
-        """Give up the instances that self-preservation keeps, at all peers; return how many."""
+    def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int:
+        """Give up the instances that self-preservation keeps, at all peers; return how many.
+
+        With `region`, give up a whole lost region; it returns when its bridges answer again.
+        That raises `NotFound`, or `Conflict` for a region that is not lost.
+        """
         ...
 
     def forget(

@@ -184,27 +184,31 @@ class GuardedCatalog(Guarded):
             found = self.__dict__[name] = _in_readable_namespace(found, row.subject)
         return found
 
-    def services(self, namespace: str | None = None) -> Sequence[ServiceSummary]:
+    def services(
+        self, namespace: str | None = None, *, region: str | None = None
+    ) -> Sequence[ServiceSummary]:
         """As the catalog's."""
         require_reading(namespace or "")
-        found = self.unguarded.services(namespace)
+        found = self.unguarded.services(namespace, region=region)
         if namespace != ALL_NAMESPACES or (scopes := _scopes()) is EVERYTHING:
             return found
         return [each for each in found if _may_read_service(scopes, each.name)]
 
-    def each_service(self, namespace: str | None = None) -> Iterator[ServiceSummary]:
+    def each_service(
+        self, namespace: str | None = None, *, region: str | None = None
+    ) -> Iterator[ServiceSummary]:
         """As the catalog's."""
         require_reading(namespace or "")
-        found = self.unguarded.each_service(namespace)
+        found = self.unguarded.each_service(namespace, region=region)
         if namespace != ALL_NAMESPACES or (scopes := _scopes()) is EVERYTHING:
             return found
         return (each for each in found if _may_read_service(scopes, each.name))
 
-    def watch(self, service: str | None = None) -> LookupWatch:
+    def watch(self, service: str | None = None, *, region: str | None = None) -> LookupWatch:
         """As the catalog's."""
         namespace = split_name(service or "")[0]
         require_reading(namespace)
-        watch = self.unguarded.watch(service)
+        watch = self.unguarded.watch(service, region=region)
         if namespace != ALL_NAMESPACES or _scopes() is EVERYTHING:
             return watch
         return _Filtered(
@@ -388,8 +392,8 @@ class GuardedKeyValues(Guarded):
             found = self.__dict__[name] = partial(self._read, name, found)
         return found
 
-    def _read(self, name: str, method: Callable[..., Any], path: str = "") -> Any:
-        found, scopes = method(path), current_caller().scopes
+    def _read(self, name: str, method: Callable[..., Any], path: str = "", **where: Any) -> Any:
+        found, scopes = method(path, **where), current_caller().scopes
         if not one_name(path).startswith(RULE_KEYS) or scopes.allow_own_key(path):
             return found
         shown = partial(_may_read_value, scopes)
@@ -398,7 +402,7 @@ class GuardedKeyValues(Guarded):
                 _require_value(path, found)
                 return found
             case "keys":
-                return [each.key for each in filter(shown, self._target.each(path))]
+                return [each.key for each in filter(shown, self._target.each(path, **where))]
             case "each" | "each_conflict":
                 return filter(shown, found)
             case "items" | "conflicts":

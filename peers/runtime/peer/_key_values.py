@@ -9,12 +9,15 @@ import trio
 
 from gossamer.gossip import Reason
 from gossamer.peers.model import (
+    ALL_REGIONS,
+    FAILOVER,
     BadInput,
     KeyValue,
     Unavailable,
     check_arguments,
     check_by,
     check_value,
+    read_region,
     spelled_out,
 )
 from gossamer.peers.model.api import (
@@ -69,20 +72,26 @@ class KeyValues(KeyValueAccess):
         """Whether there is a reason to doubt what is read here."""
         return bool(self.reasons)
 
-    def get(self, key: str) -> KeyValue | None:
+    def get(self, key: str, *, region: str | None = None) -> KeyValue | None:
+        if region is not None and read_region(region) not in (None, ALL_REGIONS, FAILOVER):
+            return None
         found = self._store.get(key)
         return None if found is None else self._doubt(found)
 
     def stamp(self, key: str) -> str:
         return self._store.stamp(key)
 
-    def keys(self, prefix: str = "") -> Sequence[str]:
+    def keys(self, prefix: str = "", *, region: str | None = None) -> Sequence[str]:
+        if region is not None:
+            return [each.key for each in self.each(prefix, region=region)]
         return self._store.keys(prefix)
 
-    def items(self, prefix: str = "") -> Sequence[KeyValue]:
-        return list(self.each(prefix))
+    def items(self, prefix: str = "", *, region: str | None = None) -> Sequence[KeyValue]:
+        return list(self.each(prefix, region=region))
 
-    def each(self, prefix: str = "") -> Iterator[KeyValue]:
+    def each(self, prefix: str = "", *, region: str | None = None) -> Iterator[KeyValue]:
+        if region is not None and read_region(region) not in (None, ALL_REGIONS, FAILOVER):
+            return iter(())
         return map(self._doubt, self._store.items(prefix))
 
     def history(self, key: str) -> Sequence[KeyValue]:

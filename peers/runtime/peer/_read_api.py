@@ -14,6 +14,8 @@ import trio
 from gossamer.gossip import Metric, Reason, measured
 from gossamer.peers.model import (
     ALL_NAMESPACES,
+    ALL_REGIONS,
+    FAILOVER,
     EventFields,
     EventFilter,
     Filter,
@@ -31,10 +33,11 @@ from gossamer.peers.model import (
     check_whole,
     full_name,
     one_name,
+    read_region,
     spelled_out,
     split_name,
 )
-from gossamer.peers.model.api import InstanceOutline, NameWatch, Reading
+from gossamer.peers.model.api import InstanceOutline, NameWatch, Reading, RegionWatch
 from gossamer.peers.state.history import EventLog, Reader
 from gossamer.peers.state.registry import DegradedAnswers, PackedInstance, Registry, Shown
 
@@ -45,6 +48,7 @@ from ._watches import EventWatch, Following, Watch, Watches
 
 if TYPE_CHECKING:
     from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
+    from gossamer.peers.model.regions import RegionInfo
 
 _STOPPED = Reason(
     "stopped", "this peer has stopped: its answers are as old as that; open another peer"
@@ -55,6 +59,10 @@ _STALLED = Reason(
     "stalled",
     "this process was stopped, or is too busy: it may have missed what changed meanwhile",
 )
+
+
+def _is_unknown(region: str | None) -> bool:
+    return region is not None and read_region(region) not in (None, ALL_REGIONS, FAILOVER)
 
 
 class Lookups(Reading):
@@ -101,11 +109,31 @@ class Lookups(Reading):
         reasons = self._registry.reasons
         return reasons if time() < self._pulse.due else (*reasons, _STALLED)
 
+    @property
+    def region(self) -> str | None:
+        return None
+
+    def regions(self) -> "list[RegionInfo]":
+        return []
+
+    def watch_regions(self) -> RegionWatch:
+        subscribe = partial(self._registry.subscribe, "")
+        return self._watches.open(
+            lambda alarm: Following(subscribe, lambda _: self.regions(), alarm, [""])
+        )
+
+    def reasons_of(self, region: str | None) -> tuple[Reason, ...]:
+        if _is_unknown(region):
+            return (Reason("region-unknown", f"this peer knows no region {region!r}"),)
+        return self._reasons
+
     @spelled_out(Filter.read)
     def lookup(self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]) -> Lookup:
         self._lookups += 1
         if "namespace" in filters:
             service = full_name(service, filters.pop("namespace"))
+        if "region" in filters and _is_unknown(region := filters.pop("region")):
+            return Lookup(service, reasons=self.reasons_of(region), index=self.index(service))
         if not filters:
             # As the registry would do it, in half the time.
             snapshots = self._snapshots if time() < self._pulse.due else self._doubted
@@ -142,7 +170,10 @@ class Lookups(Reading):
         wanted: Callable[[InstanceOutline], bool] | None = None,
         *,
         holding: str = "",
+        region: str | None = None,
     ) -> Iterator[Instance]:
+        if _is_unknown(region):
+            return iter(())
         if not holding:
             return self._registry.peek(service, wanted)
         data = holding.encode()
@@ -170,19 +201,24 @@ class Lookups(Reading):
         found = self._registry.finding.emptied()
         return [each for each in found if split_name(each)[0] == (namespace or "")]
 
-    def knows(self, service: str, *, namespace: str | None = None) -> bool:
-        return self._registry.knows(full_name(service, namespace))
+    def knows(
+        self, service: str, *, namespace: str | None = None, region: str | None = None
+    ) -> bool:
+        return not _is_unknown(region) and self._registry.knows(full_name(service, namespace))
 
     def traffic(self, service: str) -> Traffic | None:
         # Balancers ask before each call, and most meshes have no rules.
         return self._rules.get(one_name(service)) if self._rules else None
 
-    def services(self, namespace: str | None = None) -> ServiceList:
-        reasons = self._reasons  # first: in the peer's thread, they may end when services appear
-        return ServiceList(self._registry.services(namespace), reasons)
+    def services(self, namespace: str | None = None, *, region: str | None = None) -> ServiceList:
+        # First: in the peer's thread, they may end when services appear.
+        reasons = self.reasons_of(region)
+        return ServiceList(self.each_service(namespace, region=region), reasons)
 
-    def each_service(self, namespace: str | None = None) -> Iterator[ServiceSummary]:
-        return self._registry.each_service(namespace)
+    def each_service(
+        self, namespace: str | None = None, *, region: str | None = None
+    ) -> Iterator[ServiceSummary]:
+        return iter(()) if _is_unknown(region) else self._registry.each_service(namespace)
 
     def set_aside(self, what: Instance | MemberInfo, error: Exception, *, by: str) -> None:
         self._registry.set_aside(what, error, by=by)
@@ -219,21 +255,26 @@ class Lookups(Reading):
 
             raise name_slip(error, found, found.filter, self.knows) from None
 
-    def watch(self, service: str | None = None, *, namespace: str | None = None) -> Watch:
+    def watch(
+        self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
+    ) -> Watch:
         service = full_name(service or "", namespace)
         if service and not service.endswith("/"):
-            return self._follow(service, [service])
-        present = [each.name for each in self._registry.services(service[:-1])]
-        return self._follow(service or None, present)
+            return self._follow(service, region, [service])
+        present = [each.name for each in self.each_service(service[:-1], region=region)]
+        return self._follow(service or None, region, present)
 
-    def watch_names(self) -> NameWatch:
+    def watch_names(self, *, region: str | None = None) -> NameWatch:
         subscribe = partial(self._registry.subscribe, f"{ALL_NAMESPACES}/")
-        present = sorted(self._registry.snapshots)
+        present = [] if _is_unknown(region) else sorted(self._registry.snapshots)
         return self._watches.open(lambda alarm: Following(subscribe, str, alarm, present))
 
-    def _follow(self, service: str | None, present: Iterable[str] = ()) -> Watch:
+    def _follow(
+        self, service: str | None, region: str | None, present: Iterable[str] = ()
+    ) -> Watch:
         subscribe = partial(self._registry.subscribe, service)
-        return self._watches.open(lambda alarm: Watch(subscribe, self.lookup, alarm, present))
+        find = self.lookup if region is None else partial(self.lookup, region=region)
+        return self._watches.open(lambda alarm: Watch(subscribe, find, alarm, present))
 
     @spelled_out(EventFilter.read)
     def events(
@@ -264,7 +305,12 @@ class Lookups(Reading):
         return Reader(self._history, EventFilter.read(**filters), since=since, last=last)
 
     async def wait_for(
-        self, service: str, count: int = 1, *, namespace: str | None = None
+        self,
+        service: str,
+        count: int = 1,
+        *,
+        namespace: str | None = None,
+        region: str | None = None,
     ) -> Lookup:
         """Return the lookup of a service as soon as it has that many instances `UP`.
 
@@ -275,7 +321,7 @@ class Lookups(Reading):
         service = full_name(service, namespace)
         check_whole("count", count, 0, sys.maxsize)
         self._life.check_process()
-        with self.watch(service) as watch:
+        with self.watch(service, region=region) as watch:
             async for found in watch:
                 if self._count_certain(found) >= count:
                     return found
@@ -289,14 +335,14 @@ class Lookups(Reading):
         # A program whose seeds are down can use its own services.
         return 0 if readiness.is_loading else sum(each.owner == self._me for each in found)
 
-    def index(self, service: str | None) -> int:
-        with self._follow(service) as watch:
+    def index(self, service: str | None, *, region: str | None = None) -> int:
+        with self._follow(service, region) as watch:
             return watch.index
 
-    async def changed(self, service: str | None, index: int) -> int:
+    async def changed(self, service: str | None, index: int, *, region: str | None = None) -> int:
         self._life.check_process()
         await trio.lowlevel.checkpoint()
-        with self._follow(service) as watch:
+        with self._follow(service, region) as watch:
             while watch.index == index and not watch.closed:
                 await watch.wait()
                 watch.skip()

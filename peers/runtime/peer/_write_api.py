@@ -272,7 +272,9 @@ class Actions(Changing, Operator):
         with trio.CancelScope(shield=True):
             await self._life.act_in_slices(self._registry.refresh, subjects)
 
-    def accept_loss(self, service: str | None = None) -> int:
+    def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int:
+        if region is not None:
+            raise NotFound(f"this peer knows no region {shorten(region)!r}", field="region")
         with self._life.acting() as now:
             return self._registry.accept_loss(service, now)
 

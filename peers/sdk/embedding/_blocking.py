@@ -120,17 +120,22 @@ class ThreadedPeer(PeerMethods, BlockingProxy):
             timeout: float | None = None,
             *,
             namespace: str | None = None,
+            region: str | None = None,
         ) -> Lookup: ...
         def replicated(  # type: ignore[override]
             self, instance: Instance, peers: int = 2, timeout: float | None = None
         ) -> tuple[str, ...]: ...
 
-    def watch(self, service: str | None = None, *, namespace: str | None = None) -> ThreadedWatch:
+    def watch(
+        self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
+    ) -> ThreadedWatch:
         """Return an iterator of lookups of a service, or of each service that changes.
 
         It begins with the present state; a slow reader skips states, and delays nothing else.
         """
-        watch = self._bridge.call(partial(self._target.watch, service, namespace=namespace))
+        watch = self._bridge.call(
+            partial(self._target.watch, service, namespace=namespace, region=region)
+        )
         return ThreadedWatch(watch, self._bridge)
 
     @spelled_out(EventFilter.read)

@@ -86,7 +86,9 @@ class PeerMethods(ThreadProxy[Peer], Finder):
     addresses = ProxiedProperty[Peer, dict[str, tuple[Address, ...]]](lambda peer: peer.addresses)
     http_address = ProxiedProperty[Peer, Address | None](lambda peer: peer.http_address)
     is_running = ProxiedProperty[Peer, bool](lambda peer: peer.is_running)
+    region = ProxiedProperty[Peer, str | None](lambda peer: peer.region)
 
+    regions = ProxiedMethod(Peer.regions)
     knows = ProxiedMethod(Peer.knows)
     traffic = ProxiedMethod(Peer.traffic)
     services = ProxiedMethod(Peer.services)

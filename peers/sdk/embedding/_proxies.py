@@ -227,10 +227,10 @@ class ProxiedAsyncMethod(Generic[Target, Given, Result]):
     def _timeout_position(self) -> int | None:
         """The number of arguments by position if the last one is the time-out.
 
-        A method with other keywords than `namespace` takes `timeout` by its name alone.
+        A method with other keywords than `namespace` and `region` takes `timeout` by name alone.
         """
         every = inspect.signature(self._method).parameters.values()
-        parameters = [each for each in every if each.name != "namespace"]
+        parameters = [each for each in every if each.name not in ("namespace", "region")]
         by_name = any(each.kind is each.KEYWORD_ONLY for each in parameters)
         return None if by_name else len(parameters)
 

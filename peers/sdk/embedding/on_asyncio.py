@@ -107,12 +107,16 @@ class AsyncioPeer(PeerMethods, AsyncioProxy):
     a millisecond. Methods that wait are awaited; cancelling the task ends the waiting.
     """
 
-    def watch(self, service: str | None = None, *, namespace: str | None = None) -> AsyncioWatch:
+    def watch(
+        self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
+    ) -> AsyncioWatch:
         """Return an iterator of lookups of a service, or of each service that changes.
 
         It begins with the present state; a slow reader skips states, and delays nothing else.
         """
-        watch = self._bridge.call(partial(self._target.watch, service, namespace=namespace))
+        watch = self._bridge.call(
+            partial(self._target.watch, service, namespace=namespace, region=region)
+        )
         return AsyncioWatch(watch, self._bridge)
 
     @spelled_out(EventFilter.read)

@@ -32,7 +32,11 @@ if TYPE_CHECKING:
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _SECTIONS = {
     "Common options": ("name", "join", "bind", "http", "data_dir", "key_file", "zone", "config"),
-    "Mesh and network": ("advertise", "cluster", "region", "profile", "bootstrap_wait"),
+    "Mesh and network": ("advertise", "cluster", "profile", "bootstrap_wait"),
+    "Regions": (
+        "region", "bridge", "bridge_key_file", "bridge_join", "bridge_advertise", "export",
+        "export_keys", "routed",
+    ),
     "Access to HTTP": (
         "http_token_file", "http_cert", "http_key", "http_client_ca", "allow_scripts",
     ),
@@ -85,7 +89,51 @@ _SECTIONS = {
 @click.option(
     "--region",
     metavar="NAME",
-    help="Region of the mesh, which is the datacenter for clients of Consul.",
+    help="Region of the mesh, which is the datacenter for clients of Consul.  [default: that of"
+    " its bridges]",
+)
+@click.option(
+    "--bridge",
+    metavar="HOST:PORT",
+    help="Be a bridge: listen here for the bridges of other regions, on UDP and TCP"
+    " (docs/guides/run/regions.md).  [default: off]",
+)
+@click.option(
+    "--bridge-key-file",
+    metavar="FILE",
+    shell_complete=suggest_files,
+    help="File with the key that the bridges of all regions share; 'gossamer keygen' makes one.",
+)
+@click.option(
+    "--bridge-join",
+    multiple=True,
+    metavar="HOST:PORT",
+    help="Meet the other bridges through the one with this --bridge address; repeatable, and with"
+    " the forms of --join.",
+)
+@click.option(
+    "--bridge-advertise",
+    metavar="HOST:PORT",
+    help="Address that other bridges use to reach this one, with the forms of --advertise.",
+)
+@click.option(
+    "--export",
+    multiple=True,
+    metavar="PATTERN",
+    help="Show other regions only these services, such as 'shop-*'; repeatable.  [default: all]",
+)
+@click.option(
+    "--export-keys",
+    multiple=True,
+    metavar="PREFIX",
+    help="Let other regions read the keys with this prefix; repeatable.  [default: none]",
+)
+@click.option(
+    "--routed",
+    is_flag=True,
+    default=None,
+    help="Other regions can call this region's instances at their own addresses.  [default: only"
+    " at their --region-address]",
 )
 @click.option("--zone", metavar="Z", help="Zone of the peer, and default zone of its instances.")
 @click.option(

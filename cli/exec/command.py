@@ -208,6 +208,9 @@ def exec_command(
         raise user_error(error) from error
     for setting in _NOT_PASSED_ON:
         os.environ.pop(variable_for(setting), None)
+    # This also cancels the other settings of a bridge, and those in a file that the command reads.
+    if variable_for("bridge") in os.environ or getattr(spec.peer, "bridge", None):
+        os.environ[variable_for("bridge")] = "off"
     return supervise(spec)
 
 

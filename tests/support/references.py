@@ -86,7 +86,7 @@ running peer is.
 The peer of `exec` and `sidecar` serves no HTTP, and `exec` with a running peer ignores these \
 variables.
 Their command inherits all but `GOSSAMER_NAME`, `GOSSAMER_BIND`, `GOSSAMER_ADVERTISE` and \
-`GOSSAMER_DATA_DIR`, which only one peer can use."""
+`GOSSAMER_DATA_DIR`, which only one peer can use, and is never a bridge."""
 
 
 def reference_pages() -> dict[Path, str]:

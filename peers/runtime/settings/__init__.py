@@ -3,7 +3,6 @@
 from gossamer.gossip import set_module
 
 from ._config import (
-    SEED_LIMIT as SEED_LIMIT,
     PeerConfig as PeerConfig,
     check_config as check_config,
     ports_to_try as ports_to_try,
@@ -13,6 +12,7 @@ from ._config import (
 )
 from ._validation import (
     ADDRESS_LIMIT as ADDRESS_LIMIT,
+    SEED_LIMIT as SEED_LIMIT,
     Seed as Seed,
     SeedKind as SeedKind,
     parse_bind as parse_bind,

@@ -1,7 +1,6 @@
 """The configuration of a peer: arguments, flags, variables or a TOML file, with the same names."""
 
 import os
-import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import field, fields, replace
 from functools import partial
@@ -23,6 +22,7 @@ from gossamer.peers.model import (
     DnsConfig,
     RegistryConfig,
     check_each,
+    check_region,
     check_text,
     check_visible,
     hide_self,
@@ -33,10 +33,11 @@ from gossamer.peers.model import (
     parse_advertise,
     read_duration,
 )
-from gossamer.peers.system.inputs import at_home, split_addresses
+from gossamer.peers.system.inputs import at_home
 
 from ._toml import place_of, read_table, unknown_key
 from ._validation import (
+    BRIDGE_SETTINGS,
     GOSSIP_PORT,
     PATHS,
     DefaultName,
@@ -48,17 +49,14 @@ from ._validation import (
     parse_bind,
     parse_seed,
     read_recursor,
+    read_seeds,
     served_at,
 )
-from ._variables import name_variables, read_fields, read_variable, split_list
-
-# The peer tries all seeds again and again, so their number is limited.
-SEED_LIMIT = 64
+from ._variables import name_variables, read_fields, read_variable
 
 _PROFILES = ("local", "lan", "wan")
 # Settings of the core that are fields of `PeerConfig`.
 _NOT_PROTOCOL = ("name", "cluster", "zone", "bootstrap_wait")
-_REGION = r"(?!-)[a-z0-9_-]{1,63}(?<!-)"
 # Represents a missing name; no name can have this character.
 _UNNAMED = "\0"
 # Settings that are tables of other settings.
@@ -216,10 +214,37 @@ class PeerConfig:
     log_level: str = "info"
     """The lowest level that the command line logs; for embedded peers, as `log_format`."""
 
-    # The last one, since pickles have the settings by their position.
+    # New settings come last, since pickles have the settings by their position.
     region: str | None = None
     """The name of the region in which the mesh runs, such as `eu1`; clients of Consul see it as the
-    datacenter. Give all peers of a mesh the same one."""
+    datacenter. A bridge needs it, and the other peers of its mesh learn it from there."""
+
+    bridge: str | None = None
+    """The address at which the peer listens for the bridges of other regions, by UDP and TCP. With
+    None or "off" it is no bridge, and "off" also cancels the other settings of a bridge."""
+
+    bridge_advertise: str | None = None
+    """The address at which other bridges reach this one, if it is not the address in `bridge`; it
+    has the forms of `advertise`."""
+
+    bridge_join: Sequence[str] = ()
+    """The addresses of other bridges, as in their setting `bridge`; they have the forms of `join`,
+    and need a port."""
+
+    bridge_key_file: str | os.PathLike[str] | None = None
+    """The file with the keys that the bridges of all regions share; none of them may be a key of
+    the mesh."""
+
+    export: Sequence[str] = ()
+    """The services that other regions see, as names or patterns such as `shop-*`; without any, they
+    see all. Give all bridges of a region the same."""
+
+    export_keys: Sequence[str] = ()
+    """The prefixes of the keys that other regions may read; without any, they read none."""
+
+    routed: bool = False
+    """Whether other regions can call the instances of this region at their own addresses; if not,
+    they call only those with a `region_address`."""
 
     if not TYPE_CHECKING:  # type checkers find a wrong name themselves
 
@@ -377,6 +402,12 @@ class PeerConfig:
         return tuple(map(parse_seed, self.join))
 
     def __post_init__(self) -> None:
+        for label, none in BRIDGE_SETTINGS.items():
+            if getattr(self, label) in (None, []):
+                self._set(label, none)
+        if self.bridge == "off":
+            for label, none in BRIDGE_SETTINGS.items():
+                self._set(label, none)
         for label in PATHS:
             self._set(label, at_home(getattr(self, label)))
         if self.name == _UNNAMED:
@@ -393,6 +424,7 @@ class PeerConfig:
             self._check_bind,
             self._check_join,
             self._check_advertise,
+            self._check_bridge,
             self._check_served,
             self._check_choices,
             partial(check_paths, self),
@@ -411,14 +443,15 @@ class PeerConfig:
             check_visible("zone", check_text("zone", self.zone, ZONE_LENGTH))
 
     def _check_region(self) -> None:
-        if self.region is None:
-            return
-        if type(self.region) is not str or not re.fullmatch(_REGION, self.region):
-            raise ConfigError(
-                "region",
-                "region must be a name such as eu1, with at most 63 small letters, digits, '-' and"
-                " '_', since it is a part of names in DNS",
-            )
+        if self.region is not None:
+            check_region(self.region)
+
+    def _check_bridge(self) -> None:
+        if any(getattr(self, name) != none for name, none in BRIDGE_SETTINGS.items()):
+            from ._bridge import read_bridge
+
+            for name, value in read_bridge(self).items():
+                self._set(name, value)
 
     def _check_bind(self) -> None:
         parse_bind(self.bind)
@@ -426,21 +459,7 @@ class PeerConfig:
             self._set("bind", f"{self.bind}:{GOSSIP_PORT}")
 
     def _check_join(self) -> None:
-        if isinstance(self.join, str):
-            self._set("join", split_list(self.join))
-        if not isinstance(self.join, Sequence):
-            raise BadInput("join", f"join must be a list of HOST:PORT, not {show_value(self.join)}")
-        texts: list[str] = []
-        for each in self.join:
-            # The path of a file may have a comma.
-            several = type(each) is str and not each.startswith("file:")
-            texts += (several and split_addresses(each)) or [each]
-        if len(texts) > SEED_LIMIT:
-            raise BadInput(
-                "join", f"join must name at most {SEED_LIMIT} seeds; two or three are enough"
-            )
-        seeds = (parse_seed(seed).make_absolute().text for seed in texts)
-        self._set("join", tuple(dict.fromkeys(seeds)))
+        self._set("join", read_seeds(self.join, "join"))
 
     def _check_advertise(self) -> None:
         if self.advertise is not None:
@@ -483,7 +502,7 @@ class PeerConfig:
             raise ConfigError(
                 "profile", f"profile must be one of {known}, not {show_value(self.profile)}"
             )
-        for name in ("allow_scripts", "kubernetes"):
+        for name in ("allow_scripts", "kubernetes", "routed"):
             value = getattr(self, name)
             # Text is refused, since "no" would mean yes.
             if value is not None and not isinstance(value, int):
@@ -522,7 +541,7 @@ class PeerConfig:
             binds.append(("bind", self.bind, (host, ports[0])))
         elif not isinstance(self.bind, _DefaultBind):
             self._check_range()
-        for name, texts in self.fronts.items():
+        for name, texts in _other_ports(self).items():
             binds += [(name, text, parse_address(text, name)) for text in texts]
         for (label, text, at), (other, other_text, other_at) in combinations(binds, 2):
             port = at[1]
@@ -554,16 +573,21 @@ PeerConfig.__signature__ = _signature.replace(  # type: ignore[attr-defined]
 )
 
 
+def _other_ports(config: PeerConfig) -> dict[str, tuple[str, ...]]:
+    """Return the addresses at which a peer listens besides `bind`, by their settings."""
+    return config.fronts | ({} if config.bridge is None else {"bridge": (config.bridge,)})
+
+
 def ports_to_try(config: PeerConfig) -> Iterator[int]:
     """Yield the ports for gossip in the order in which a peer tries them; 0 means any."""
     ports = list(parse_bind(config.bind)[1])
     if config.takes_any_port:
         ports += [*parse_bind(_FURTHER_BIND)[1], 0]
     host, _ = config.listens_at
-    # The fronts bind later, and must find their ports free.
-    fronts = [parse_address(at, name) for name, texts in config.fronts.items() for at in texts]
+    # The others bind later, and must find their ports free.
+    others = [parse_address(at, name) for name, ats in _other_ports(config).items() for at in ats]
     for port in dict.fromkeys(ports):
-        if not any(overlap((host, port), at, dual=numeric(host) == "::") for at in fronts):
+        if not any(overlap((host, port), at, dual=numeric(host) == "::") for at in others):
             yield port
 
 

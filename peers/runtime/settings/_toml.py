@@ -64,7 +64,9 @@ def _check(
 
 def _typed(key: str, value: object, path: str | os.PathLike[str]) -> object:
     match key, value:
-        case "join", list() if all(type(each) is str for each in value):
+        case ("join" | "bridge_join" | "export" | "export_keys", list()) if all(
+            type(each) is str for each in value
+        ):
             return tuple(value)
         case ("http" | "dns" | "consul" | "nacos" | "xds" | "dns_recursor", list()) if all(
             type(each) is str for each in value
@@ -76,11 +78,11 @@ def _typed(key: str, value: object, path: str | os.PathLike[str]) -> object:
             return {str(name).replace("-", "_"): each for name, each in value.items()}
         case "service", list() if all(type(each) is dict for each in value):
             return value  # the source of the services checks it
-        case "kubernetes", bool():
+        case "kubernetes" | "routed", bool():
             return value
         case ("service", _):
             wanted = "tables with two brackets, [[service]]"
-        case ("kubernetes", _):
+        case ("kubernetes" | "routed", _):
             wanted = "true or false"
         case "bootstrap_wait", int() | float() | str() if type(value) is not bool:
             return value
@@ -88,7 +90,7 @@ def _typed(key: str, value: object, path: str | os.PathLike[str]) -> object:
             return value
         case ("allow_scripts", _):
             wanted = "true or false"
-        case ("join", _):
+        case ("join" | "bridge_join" | "export" | "export_keys", _):
             wanted = "a list of texts"
         case ("protocol" | "registry" | "dns_answers", _):
             wanted = "a table"

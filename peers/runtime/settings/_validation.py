@@ -28,9 +28,24 @@ from gossamer.peers.model import (
     numeric,
     parse_address,
 )
-from gossamer.peers.system.inputs import at_home
+from gossamer.peers.system.inputs import at_home, split_addresses
+
+from ._variables import split_list
 
 GOSSIP_PORT = 7940
+# The peer tries all seeds again and again, so their number is limited.
+SEED_LIMIT = 64
+
+BRIDGE_SETTINGS: dict[str, object] = {
+    "bridge": None,
+    "bridge_advertise": None,
+    "bridge_join": (),
+    "bridge_key_file": None,
+    "export": (),
+    "export_keys": (),
+    "routed": False,
+}
+"""The settings of a bridge, with the values that they have at other peers."""
 
 _PORT_RANGE = re.compile(r"(?:(.*):)?([0-9]{1,9})-([0-9]{1,9})")
 
@@ -114,6 +129,7 @@ StrPath = str | os.PathLike[str]
 PATHS = {
     "data_dir": None,
     "key_file": None,
+    "bridge_key_file": None,
     "http_token_file": None,
     "http_cert": "http_key",
     "http_key": "http_cert",
@@ -214,6 +230,24 @@ def parse_seed(text: object, field: str = "join") -> Seed:
         # No host name ends in a number, so this one would never resolve.
         raise BadInput(field, f"{field} {text!r} has no IP address: one has four numbers up to 255")
     return Seed(str(text), SeedKind.ADDRESS, host, port)
+
+
+def read_seeds(given: object, field: str) -> tuple[str, ...]:
+    """Return each seed of a list, or of a text with commas; raises `BadInput`."""
+    if isinstance(given, str):
+        given = split_list(given)
+    if not isinstance(given, Sequence):
+        raise BadInput(field, f"{field} must be a list of HOST:PORT, not {show_value(given)}")
+    texts: list[str] = []
+    for each in given:
+        # The path of a file may have a comma.
+        several = type(each) is str and not each.startswith("file:")
+        texts += (several and split_addresses(each)) or [each]
+    if len(texts) > SEED_LIMIT:
+        raise BadInput(
+            field, f"{field} must name at most {SEED_LIMIT} seeds; two or three are enough"
+        )
+    return tuple(dict.fromkeys(parse_seed(each, field).make_absolute(field).text for each in texts))
 
 
 def _parse_record(text: str, field: str) -> Seed:

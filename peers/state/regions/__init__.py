@@ -1,0 +1,7 @@
+"""Regions: meshes of their own, whose bridges copy services and keys between them; without I/O.
+
+bridge    ties a peer's core to a second one, in the mesh of all bridges
+_format   the records of both meshes, and how the copies of several bridges give one answer
+
+It imports nothing, so that a peer loads only what it uses.
+"""

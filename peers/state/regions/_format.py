@@ -1,0 +1,393 @@
+"""The records of regions, and how the copies of several bridges give one answer.
+
+    in the own mesh
+    gb                   [1, region, since, accepted, problems]      a bridge about itself
+    gr \\n REGION         [1, complete, lost, given up, rtt, bridges, left out, count, reasons]
+    gp \\n REGION \\n N    [1, service, rows]                          a pack of imports
+    gg \\n REGION         [1, moment]                                 any peer gives a region up
+
+    in the mesh of bridges
+    gh                   [1, region, peer, mesh ids, since, complete, settings, left out, count,
+                          reasons]
+    gp \\n REGION \\n N    as above: a pack of exports
+
+These items are frozen, as are those of a row and of its body; add new ones behind them.
+
+A *row* is `[id, version, state, body]`: one instance, or one key in the service `KEYS`.
+A *pack* has some rows of one service, and usually fits into a datagram. Its number means nothing:
+each bridge packs in its own way, and a row may move.
+
+Every bridge has a copy of each row. The highest `rank` wins: the version, then a living bridge,
+then the state. So a slow bridge changes nothing, and no bridge is waited for.
+Versions come from the stamps of the region that has the row; clocks of regions are never compared.
+A row that is `GONE` only hides older copies, and is dropped after a while.
+
+Moments are Unix milliseconds in the time of the mesh that has the record.
+"""
+
+from collections.abc import Iterable, Mapping
+from types import MappingProxyType
+from typing import Any, NamedTuple, TypeVar, get_args
+
+from gossamer.gossip import Malformed, Reason, decode, encode
+from gossamer.peers.model import (
+    MOMENT_MOST,
+    BadInput,
+    CheckState,
+    Instance,
+    InstanceStatus,
+    KeyValue,
+    Override,
+    check_region,
+)
+from gossamer.peers.state.records import FORM, RecordRefused, read_items, read_list, read_whole
+
+BRIDGE, REGION, PACK, GIVEN_UP, HEADER = "gb", "gr", "gp", "gg", "gh"
+KEYS = ""
+"""The service whose rows are keys."""
+GONE, UNVERIFIED, VERIFIED = range(3)
+NAMED_MOST = 32
+"""How many names of what was left out a record has."""
+
+_WHOLE_MOST = (1 << 64) - 1
+_T = TypeVar("_T")
+
+
+class Row(NamedTuple):
+    """One instance or key; `read_instance` and `read_key` read its body."""
+
+    id: str
+    version: int
+    state: int
+    body: bytes = b""
+
+
+class Pack(NamedTuple):
+    """Some rows of one service."""
+
+    service: str
+    rows: tuple[Row, ...]
+
+    def encode(self) -> bytes:
+        """Return its record."""
+        return encode([FORM, *self])
+
+
+class BridgeState(NamedTuple):
+    """What a bridge tells its own mesh about itself."""
+
+    region: str
+    since: int
+    """Since when the mesh has had bridges of this name; the oldest name is the region's."""
+    accepted: bool = True
+    """False if another name, or another mesh with this name, was first."""
+    problems: tuple[Reason, ...] = ()
+    """Mistakes of the settings, for operators; they degrade no answer."""
+
+    def encode(self) -> bytes:
+        """Return its record."""
+        return encode([FORM, *self[:3], _pairs(self.problems)])
+
+
+class RegionState(NamedTuple):
+    """What a bridge tells its own mesh about another region."""
+
+    complete: bool = False
+    """Whether this bridge has published all its packs of the region."""
+    lost: int = 0
+    """The moment since which this bridge has no news of the region; 0 while it has."""
+    given_up: bool = False
+    """Whether an operator gave the lost region up; it then has no packs."""
+    rtt: int | None = None
+    """In milliseconds."""
+    bridges: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = ()
+    """The first services that did not fit; keys are named as `key:NAME`."""
+    left_out_count: int = 0
+    reasons: tuple[Reason, ...] = ()
+    """Why all answers about the region are degraded, besides `lost` and `left_out`."""
+
+    def encode(self) -> bytes:
+        """Return its record."""
+        return encode([FORM, *self[:7], _pairs(self.reasons)])
+
+
+class Header(NamedTuple):
+    """What a bridge tells the other bridges about itself."""
+
+    region: str
+    peer: str
+    mesh_ids: tuple[int, ...]
+    since: int
+    """Since when this mesh has claimed the name; 0 while it is refused."""
+    complete: bool
+    """Whether its packs show its region as it is now."""
+    settings: int
+    """A checksum of what it was told to export."""
+    left_out: tuple[str, ...] = ()
+    left_out_count: int = 0
+    reasons: tuple[Reason, ...] = ()
+
+    def encode(self) -> bytes:
+        """Return its record."""
+        return encode([FORM, *self[:8], _pairs(self.reasons)])
+
+
+# One answer from several copies
+
+
+def rank(row: Row, is_living: bool) -> tuple[int, bool, int, bytes]:
+    """Return what orders the copies of a row; `is_living` is about the bridge that has it."""
+    return row.version, is_living, row.state, row.body
+
+
+def merge(packs: Iterable[tuple[Pack, bool]]) -> dict[str, Row]:
+    """Return the rows of a service by id, without those that are gone.
+
+    Give all its packs of the bridges that are `counted`, each with whether its bridge lives.
+    """
+    best: dict[str, tuple[Row, bool]] = {}
+    for pack, is_living in packs:
+        for row in pack.rows:
+            other = best.get(row.id)
+            if other is None or rank(row, is_living) > rank(*other):
+                best[row.id] = row, is_living
+    return {row.id: row for row, _ in best.values() if row.state != GONE}
+
+
+def counted(states: Mapping[str, tuple[RegionState, bool]]) -> list[str]:
+    """Return the bridges whose copies of a region count, the best first.
+
+    Give each bridge's state of the region, and whether the bridge lives.
+    """
+
+    def worth(name: str) -> tuple[bool, ...]:
+        state, is_living = states[name]
+        return state.complete, is_living, not state.lost, state.given_up
+
+    best = max(map(worth, states), default=())
+    found = [name for name in states if worth(name) == best]
+    return sorted(found, key=lambda name: (-states[name][0].lost, name))
+
+
+def own_region(bridges: Iterable[BridgeState]) -> str | None:
+    """Return the name of the region that has these bridges."""
+    first = min(((not each.accepted, each.since, each.region) for each in bridges), default=None)
+    return None if first is None else first[2]
+
+
+# Keys of records
+
+
+def region_key(family: str, region: str) -> str:
+    """Return the key of a record of the family `REGION` or `GIVEN_UP`."""
+    return f"{family}\n{region}"
+
+
+def pack_key(region: str, number: int) -> str:
+    """Return the key of a pack."""
+    return f"{PACK}\n{region}\n{number:x}"
+
+
+def region_in(key: str) -> str:
+    """Return the region that a key names."""
+    return _region(key.partition("\n")[2].partition("\n")[0])
+
+
+# Reading; each function raises `RecordRefused` or `RecordUnknown`.
+
+
+def read_pack(value: bytes) -> Pack:
+    """Return a pack; the bodies of its rows are not checked yet."""
+    service, rows = _items(value, 2)
+    found = []
+    for each in read_list(rows):
+        name, version, state, body = _first(each, 4)
+        version, state = read_whole(version, _WHOLE_MOST), read_whole(state, VERIFIED)
+        found.append(Row(_typed(name, str), version, state, _typed(body, bytes)))
+    return Pack(_typed(service, str), tuple(found))
+
+
+def read_bridge(value: bytes) -> BridgeState:
+    """Return the record of the family `BRIDGE`."""
+    region, since, accepted, problems = _items(value, 4)
+    return BridgeState(_region(region), _moment(since), _typed(accepted, bool), _reasons(problems))
+
+
+def read_region(value: bytes) -> RegionState:
+    """Return a record of the family `REGION`."""
+    complete, lost, given_up, rtt, bridges, left_out, count, reasons = _items(value, 8)
+    return RegionState(
+        _typed(complete, bool), _moment(lost), _typed(given_up, bool),
+        None if rtt is None else _moment(rtt), _texts(bridges), _texts(left_out), _moment(count),
+        _reasons(reasons),
+    )  # fmt: skip
+
+
+def read_header(value: bytes) -> Header:
+    """Return the record of the family `HEADER`."""
+    region, peer, ids, since, complete, settings, left_out, count, reasons = _items(value, 9)
+    return Header(
+        _region(region), _typed(peer, str),
+        tuple(read_whole(each, _WHOLE_MOST) for each in read_list(ids)), _moment(since),
+        _typed(complete, bool), _moment(settings), _texts(left_out), _moment(count),
+        _reasons(reasons),
+    )  # fmt: skip
+
+
+def encode_given_up(moment: int) -> bytes:
+    """Return the record that gives a region up, if it was lost at this moment or before."""
+    return encode([FORM, moment])
+
+
+def read_given_up(value: bytes) -> int:
+    """Return the moment in a record of the family `GIVEN_UP`."""
+    return _moment(_items(value, 1)[0])
+
+
+# The bodies of rows
+
+
+def instance_body(each: Instance) -> bytes:
+    """Return the body for an instance, which has the address for other regions."""
+    override = each.override
+    registered = _ms(each.registered_at)
+    return encode([
+        each.address, each.port, each.routed, each.status, each.own_status, each.tags,
+        [*each.metadata.items()], each.weight, each.zone, _ms(each.ttl), each.owner, registered,
+        _ms(each.updated_at) - registered,
+        override and [override.status, override.reason, override.by, _ms(override.expires_at)],
+        each.output, each.source, each.stamp, [*each.ports.items()], each.scheme,
+        [[*check[:3], _ms(check.since)] for check in each.checks], each.foreign,
+        None if each.ip == each.address else each.ip, each.permanent,
+    ])  # fmt: skip
+
+
+def read_instance(region: str, service: str, row: Row, *, verified: bool = True) -> Instance:
+    """Return the instance in a row; give `verified=False` while its region is lost."""
+    (
+        address, port, routed, status, own_status, tags, metadata, weight, zone, ttl, owner,
+        registered, later, override, output, source, stamp, ports, scheme, checks, foreign, ip,
+        permanent,
+    ) = _body(row, 23)  # fmt: skip
+    if override is not None:
+        wanted, reason, by, expires = _first(override, 4)
+        override = Override(_status(wanted), _maybe(reason), _typed(by, str), _seconds(expires))
+    named_ports = (_first(each, 2) for each in read_list(ports))
+    return Instance(
+        service=service, id=row.id, address=_typed(address, str), port=read_whole(port, 65535),
+        status=_status(status), own_status=_status(own_status), tags=_texts(tags),
+        metadata=MappingProxyType(dict(map(_pair, read_list(metadata)))),
+        weight=read_whole(weight, 65535), zone=_maybe(zone), ttl=_seconds(ttl),
+        owner=_typed(owner, str), verified=verified and row.state == VERIFIED,
+        registered_at=_moment(registered) / 1000,
+        updated_at=_moment(registered + _typed(later, int)) / 1000, override=override,
+        output=_typed(output, str), source=_typed(source, str), stamp=_typed(stamp, str),
+        ports=MappingProxyType({_typed(x, str): read_whole(y, 65535) for x, y in named_ports}),
+        scheme=_maybe(scheme), checks=tuple(map(_check, read_list(checks))),
+        foreign=_typed(foreign, str), ip=_maybe(ip), permanent=_typed(permanent, bool),
+        region=region, routed=_typed(routed, bool),
+    )  # fmt: skip
+
+
+def read_status(row: Row) -> InstanceStatus:
+    """Return the status of the instance in a row, much faster than `read_instance`."""
+    status: InstanceStatus = _status(_body(row, 4)[3])
+    return status
+
+
+def key_body(each: KeyValue) -> bytes:
+    """Return the body for a key."""
+    return encode([
+        each.value, each.content_type, each.by, _ms(each.written_at), _ms(each.expires_at),
+        each.stamp, each.instance,
+    ])  # fmt: skip
+
+
+def read_key(row: Row, reasons: tuple[Reason, ...] = ()) -> KeyValue:
+    """Return the key in a row of the service `KEYS`."""
+    value, content_type, by, written, expires, stamp, instance = _body(row, 7)
+    return KeyValue(
+        row.id, _typed(value, bytes), _typed(content_type, str), _typed(by, str),
+        _moment(written) / 1000, _seconds(expires), _typed(stamp, str),
+        instance=_maybe(instance), reasons=reasons,
+    )  # fmt: skip
+
+
+def _items(value: bytes, count: int) -> list[object]:
+    return read_items(value, count + 1, large=True)[0][1:]
+
+
+def _body(row: Row, count: int) -> list[Any]:
+    try:
+        return _first(decode(row.body), count)
+    except Malformed as error:
+        raise RecordRefused(str(error)) from None
+
+
+def _first(value: object, count: int) -> list[Any]:
+    items = read_list(value)
+    if len(items) < count:
+        raise RecordRefused("an array has too few items")
+    return items[:count]
+
+
+def _typed(value: object, kind: type[_T]) -> _T:
+    if type(value) is not kind:
+        raise RecordRefused("an item is of another type")
+    return value
+
+
+def _maybe(value: object) -> str | None:
+    return None if value is None else _typed(value, str)
+
+
+def _texts(value: object) -> tuple[str, ...]:
+    return tuple(_typed(each, str) for each in read_list(value))
+
+
+def _pair(value: object) -> tuple[str, str]:
+    one, two = _first(value, 2)
+    return _typed(one, str), _typed(two, str)
+
+
+def _pairs(reasons: Iterable[Reason]) -> list[tuple[str, str]]:
+    return [(each.code, each.text) for each in reasons]
+
+
+def _reasons(value: object) -> tuple[Reason, ...]:
+    return tuple(Reason(*_pair(each)) for each in read_list(value))
+
+
+def _region(value: object) -> str:
+    try:
+        return check_region(_typed(value, str))
+    except BadInput as error:
+        raise RecordRefused(str(error)) from None
+
+
+_STATUSES = get_args(InstanceStatus)
+
+
+def _status(value: object) -> Any:
+    if value not in _STATUSES:
+        raise RecordRefused("a status is unknown")
+    return value
+
+
+def _check(value: object) -> CheckState:
+    name, status, output, since = _first(value, 4)
+    _typed(status, str)
+    return CheckState(_typed(name, str), status, _typed(output, str), _moment(since) / 1000)
+
+
+def _moment(value: object) -> int:
+    return read_whole(value, MOMENT_MOST)
+
+
+def _seconds(value: object) -> float | None:
+    return None if value is None else _moment(value) / 1000
+
+
+def _ms(seconds: float | None) -> Any:
+    return None if seconds is None else round(seconds * 1000)

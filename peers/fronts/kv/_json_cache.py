@@ -36,6 +36,7 @@ class ListQuery(NamedTuple):
     """Whether to list the values that lost to a later one, in place of the present ones."""
     reader: object = None
     """The scopes of the caller, for a list whose content depends on them."""
+    region: str | None = None
 
 
 @dataclass(slots=True, eq=False)
@@ -62,7 +63,8 @@ class ListCache:
 
     def at_once(self, question: ListQuery) -> EncodedList | None:
         """Return a list if it is cached or short; None if the caller must wait for it."""
-        is_kept = not question.conflicts  # a short list is built as fast as it is compared
+        # A short list is built as fast as it is compared.
+        is_kept = not (question.conflicts or question.region)
         kept = self._shared.find(question, self._is_new(question)) if is_kept else None
         return kept or self._shared.make_at_once(question, self._encode(question))
 
@@ -75,15 +77,15 @@ class ListCache:
     def _is_new(self, question: ListQuery) -> Callable[[EncodedList], bool]:
         """Return a test of whether a list is of this moment, or a later one."""
         index, now = self._kv.index, trio.current_time()
-        if question.conflicts:
-            # Conflicts appear and disappear without a change of the index.
+        if question.conflicts or question.region:
+            # Conflicts, and the keys of other regions, change without a change of the index.
             return lambda listed: listed.since >= now
         return lambda listed: listed.index >= index
 
     def _encode(self, question: ListQuery) -> Generator[None, None, EncodedList]:
         index, begin, now = self._kv.index, len(question.path), trio.current_time()
         if question.keys:
-            names: Iterable[str] = self._kv.keys(question.path)
+            names: Iterable[str] = self._kv.keys(question.path, region=question.region)
             if not question.recurse:
                 names = dict.fromkeys(_up_to_slash(name, begin) for name in names)
             return EncodedList(index, encode_json({"keys": list(names)}), now)
@@ -91,8 +93,8 @@ class ListCache:
         body = BytesIO()
         body.write(b'{"items":[')
         effort, comma = 0, b""
-        kv, path = self._kv, question.path
-        for each in kv.each_conflict(path) if question.conflicts else kv.each(path):
+        kv, path, region = self._kv, question.path, question.region
+        for each in kv.each_conflict(path) if question.conflicts else kv.each(path, region=region):
             effort += _EACH
             if question.recurse or "/" not in each.key[begin:]:
                 effort += body.write(comma + encode_json(each.to_json()))

@@ -9,6 +9,7 @@ from typing import Annotated, TypedDict
 import trio
 
 from gossamer.peers.model import (
+    ALL_REGIONS,
     KEYS_ON_DISK,
     KV_BATCH,
     KV_KEY_BYTES,
@@ -27,9 +28,11 @@ from gossamer.peers.model import (
     Unavailable,
     one_name,
     read_duration,
+    read_region,
 )
 from gossamer.peers.model.api import Catalog, KeyValueAccess, expect_stamp
 from gossamer.peers.system.http import (
+    OWN_REGION,
     SECURING,
     Answer,
     Contract,
@@ -46,6 +49,7 @@ from gossamer.peers.system.http import (
     Send,
     Streamed,
     current_caller,
+    in_own_region,
     is_excluded,
     json_response,
     next_event,
@@ -127,6 +131,11 @@ _READING = (
         "The X-Gossamer-Index of an earlier answer: wait until the state differs from it.",
         Annotated[int, ("minimum", 0), ("maximum", 10**19 - 1)],
     ),
+    Parameter(
+        "region",
+        "The region whose exported keys to read; with *, the nearest one that has a key."
+        " Not beside history, conflicts, wait or a stream.",
+    ),
 )
 _ENDS = (
     Parameter("ttl", "After how many seconds the key ends; you can also write 5m.", float),
@@ -183,7 +192,7 @@ class KeyValueMount:
             refusals={304: "The client has the value.", 404: "The key has no value."},
         )
         writing = Contract(
-            query=(*_ENDS, _CAS, *SECURING),
+            query=(*_ENDS, _CAS, *SECURING, OWN_REGION),
             headers=(_IF_MATCH, _IF_NONE_MATCH),
             body=bytes,
             answer=KeyValueJson,
@@ -191,13 +200,13 @@ class KeyValueMount:
             refusals={404: _NO_INSTANCE, 409: _NO_DISK, 412: _CHANGED},
         )
         together = Contract(
-            query=(*_ENDS, *SECURING),
+            query=(*_ENDS, *SECURING, OWN_REGION),
             body=TogetherJson,
             answer=WrittenJson,
             refusals={404: _NO_INSTANCE, 409: _NO_DISK},
         )
         deleting = Contract(
-            query=(_CAS, *SECURING),
+            query=(_CAS, *SECURING, OWN_REGION),
             headers=(_IF_MATCH,),
             statuses=(204,),
             refusals={404: "The key has no value.", 409: _NO_DISK, 412: _CHANGED},
@@ -206,9 +215,9 @@ class KeyValueMount:
         routes = [
             Route("GET", "/v1/kv", read, reading),
             Route("GET", "/v1/kv/{key...}", read, reading),
-            Route("POST", "/v1/kv", _with(catalog, self._write_all), together),
-            Route("PUT", "/v1/kv/{key...}", _with(catalog, self._write), writing),
-            Route("DELETE", "/v1/kv/{key...}", _with(catalog, self._delete), deleting),
+            Route("POST", "/v1/kv", _changing(catalog, self._write_all), together),
+            Route("PUT", "/v1/kv/{key...}", _changing(catalog, self._write), writing),
+            Route("DELETE", "/v1/kv/{key...}", _changing(catalog, self._delete), deleting),
         ]
         names = NamespaceNames(
             only_default="Keys have no namespaces; leave it out, and begin your keys with it."
@@ -241,7 +250,20 @@ class KeyValueMount:
         query, path = request.arguments, request.parameters.get("key", "")
         flags = {each.name: read_flag(query, each.name) for each in _READING if each.kind is bool}
         wait, index = _read_wait(query.get("wait", "0")), _read_index(query.get("index"))
-        if b"text/event-stream" in (request.header(b"accept") or b""):
+        is_stream = b"text/event-stream" in (request.header(b"accept") or b"")
+        if "region" in query and (region := read_region(query["region"])) not in {
+            None,
+            catalog.region,
+        }:
+            if is_stream or wait or flags["history"] or flags["conflicts"]:
+                raise HttpError(
+                    400,
+                    "Of another region you can read only the present keys and values; for their"
+                    " history, or to wait for changes, ask a peer of that region.",
+                    "region",
+                )
+            return self._answer(catalog, path, flags, region)
+        if is_stream:
             # Otherwise a proxy may hold the answer back until its end, which never comes.
             headers = ((b"Cache-Control", b"no-store"), (b"X-Accel-Buffering", b"no"))
             write = partial(self._send_changes, catalog, path)
@@ -262,25 +284,32 @@ class KeyValueMount:
 
         return Pending(poll, abandoned=True)
 
-    def _answer(self, catalog: Catalog, path: str, flags: Mapping[str, bool]) -> Response | Pending:
-        doubt = _doubt(catalog.condition().reasons)
-        headers = (*_index(self._kv.index), *doubt)
+    def _answer(
+        self, catalog: Catalog, path: str, flags: Mapping[str, bool], region: str | None = None
+    ) -> Response | Pending:
+        reasons = catalog.reasons_of(region)
+        doubt = _doubt(reasons)
+        headers = (*_index(self._kv.index, region), *doubt)
         if flags["history"]:
             return _list(self._kv.history(path), headers)
         if flags["conflicts"]:
             return self._list(catalog, ListQuery(path, conflicts=True), doubt)
         if not path or flags["keys"] or flags["prefix"] or flags["recurse"]:
             return self._list(
-                catalog, ListQuery(path, keys=flags["keys"], recurse=flags["recurse"]), doubt
+                catalog,
+                ListQuery(path, keys=flags["keys"], recurse=flags["recurse"], region=region),
+                doubt,
             )
-        value = self._kv.get(path)
+        value = self._kv.get(path, region=region)
         if flags["details"]:
             return _list([] if value is None else [value], headers)
         if value is None and not catalog.condition().answers:
             why = "This peer has not joined its mesh yet, and may lack the key: ask again."
             raise HttpError(404, why, "key", headers)
         if value is None:
-            raise _missing(path, headers)
+            raise (
+                _missing(path, headers) if region is None else _missing_in(region, reasons, headers)
+            )
         headers = (*headers, *_stamp(value), *_INERT)
         return Response(200, value.value, value.content_type.encode("ascii"), headers)
 
@@ -291,10 +320,12 @@ class KeyValueMount:
         async def wait() -> Response:
             found = await self._lists.wait(question)
             # The list may be of a later moment than the request.
-            return respond(found, doubt or _doubt(catalog.condition().reasons))
+            return respond(found, doubt or _doubt(catalog.reasons_of(question.region)))
 
         def respond(found: EncodedList, doubt: Headers) -> Response:
-            return Response(200, found.body, headers=(*_index(found.index), *doubt))
+            return Response(
+                200, found.body, headers=(*_index(found.index, question.region), *doubt)
+            )
 
         found = self._lists.at_once(question)
         return Pending(wait, abandoned=True) if found is None else respond(found, doubt)
@@ -431,6 +462,10 @@ def _with(catalog: Catalog, handle: Callable[[Catalog, Request], Answer]) -> Han
     return update_wrapper(partial(handle, catalog), handle)
 
 
+def _changing(catalog: Catalog, handle: Callable[[Catalog, Request], Answer]) -> Handler:
+    return in_own_region(_with(catalog, handle), lambda: catalog.region)
+
+
 def _as_http(error: GossamerError) -> HttpError:
     status = next((code for kind, code in _STATUSES if isinstance(error, kind)), 500)
     return HttpError(status, str(error), error.field)
@@ -440,7 +475,9 @@ def _list(found: Sequence[KeyValue], headers: Headers) -> Response:
     return json_response({"items": [each.to_json() for each in found]}, headers=headers)
 
 
-def _index(index: int) -> Headers:
+def _index(index: int, region: str | None) -> Headers:
+    if region is not None:
+        return ()  # the index counts only the changes of the own region
     return ((b"X-Gossamer-Index", b"%d" % index),)
 
 
@@ -460,6 +497,15 @@ def _missing(key: str, headers: Headers = ()) -> HttpError:
     return HttpError(
         404, f"The key {shown!r} has no value: write one, or list the keys.", "key", headers
     )
+
+
+def _missing_in(region: str, reasons: Sequence[Reason], headers: Headers) -> HttpError:
+    for each in reasons:
+        if each.code == "region-unknown":
+            return HttpError(404, each.text, "region", headers)
+    where = "any region" if region == ALL_REGIONS else f"region {region}"
+    why = "a region shows only the keys that its bridges name with --export-keys"
+    return HttpError(404, f"This key has no value in {where}; {why}.", "key", headers)
 
 
 def _wanted(request: Request, present: str) -> str | None:

@@ -17,8 +17,8 @@ from gossamer.peers.model import Filter, Instance, InstanceJson, Lookup, Reason,
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import ResponseCache, Send, encode_json, next_event
 
-LookupQuery = tuple[str, Filter, bool, bool]
-"""Service, filter, and whether to include instances that are not `UP`, and those without a port."""
+LookupQuery = tuple[str, Filter, bool, bool, str | None]
+"""Service; filter; whether to include instances that are not `UP`, and portless ones; region."""
 
 # Instances that are encoded in one slice, which takes 2 to 3 ms.
 SLICE = 200
@@ -35,8 +35,8 @@ class EncodedLookup:
     index: int
     reasons: tuple[Reason, ...]
     body: bytes
-    pieces: dict[str, tuple[Instance, bytes]] = field(default_factory=dict)
-    """Each instance by its id, with its JSON."""
+    pieces: dict[int, tuple[Instance, bytes]] = field(default_factory=dict)
+    """Each instance with its JSON, by identity: two regions may have the same id."""
     _event: bytes = b""
 
     def covers(self, lookup: Lookup) -> bool:
@@ -106,18 +106,18 @@ class AnswerCache:
         """Return an answer; yield after each slice."""
         before = self._shared.last(question)
         known = {} if before is None else before.pieces
-        pieces: dict[str, tuple[Instance, bytes]] = {}
+        pieces: dict[int, tuple[Instance, bytes]] = {}
         effort = 0.0
         for instance in lookup:
-            piece = known.get(instance.id)
-            if piece is None or piece[0] is not instance:
+            piece = known.get(id(instance))
+            if piece is None:
                 effort += 1 - _COPIED
                 try:
                     piece = instance, encode_json(_show(instance, question))
                 except Exception as error:  # noqa: BLE001 - it must not hide the others
                     self._set_aside(instance, error)
                     continue
-            pieces[instance.id] = piece
+            pieces[id(instance)] = piece
             effort += _COPIED
             if effort > SLICE:
                 effort = 0.0
@@ -142,43 +142,46 @@ GATHERED = 0.05
 # Services whose last change is remembered; the next change of any other one is sent immediately.
 _SERVICES = 1024
 
+# A service, or None for the whole registry; and its region.
+_Subject = tuple[str | None, str | None]
+
 
 class ChangeThrottle:
     """Limits how often changes are sent: immediately after a pause, then once in 50 ms."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
-        # When a change of a service was sent last, and its index at that time; None stands for the
-        # whole registry.
-        self._last: dict[str | None, tuple[float, int]] = {}
+        # When a change of a service was sent last, and its index at that time.
+        self._last: dict[_Subject, tuple[float, int]] = {}
         # All requests for a service wait for the first one, and proceed one after another.
-        self._turns: WeakValueDictionary[str | None, trio.StrictFIFOLock] = WeakValueDictionary()
+        self._turns: WeakValueDictionary[_Subject, trio.StrictFIFOLock] = WeakValueDictionary()
 
-    async def keep(self, service: str | None, index: int) -> None:
+    async def keep(self, service: str | None, index: int, region: str | None) -> None:
         """Return when this state of a service, or a later one, may be sent."""
-        if self._was_sent(service, index):
+        subject = service, region
+        if self._was_sent(subject, index):
             return
-        turns = self._turns.setdefault(service, trio.StrictFIFOLock())
+        turns = self._turns.setdefault(subject, trio.StrictFIFOLock())
         async with turns:
-            if not self._was_sent(service, index):
-                since, _ = self._last.get(service, (-inf, -1))
+            if not self._was_sent(subject, index):
+                since, _ = self._last.get(subject, (-inf, -1))
                 if trio.current_time() < since + GATHERED:
                     await trio.sleep_until(since + GATHERED)
-                self._note(service, trio.current_time())
+                self._note(subject, trio.current_time())
 
-    def _was_sent(self, service: str | None, index: int) -> bool:
+    def _was_sent(self, subject: _Subject, index: int) -> bool:
         """Whether this state of a service, or a later one, was already sent."""
-        return index <= self._last.get(service, (-inf, -1))[1]
+        return index <= self._last.get(subject, (-inf, -1))[1]
 
-    def _note(self, service: str | None, now: float) -> None:
-        self._last.pop(service, None)
-        self._last[service] = now, self._catalog.index(service)
+    def _note(self, subject: _Subject, now: float) -> None:
+        self._last.pop(subject, None)
+        self._last[subject] = now, self._catalog.index(subject[0], region=subject[1])
         if len(self._last) > _SERVICES:
             del self._last[next(iter(self._last))]
 
 
 async def wait_for_change(
-    catalog: Catalog, service: str, index: int | None, seconds: float
+    catalog: Catalog, service: str, index: int | None, seconds: float, region: str | None
 ) -> None:
     """Return when the service has left the state of `index`, or after some seconds.
 
@@ -186,15 +189,16 @@ async def wait_for_change(
     """
     with trio.move_on_after(seconds):
         if index is not None:
-            await catalog.changed(service, index)
+            await catalog.changed(service, index, region=region)
             return
-        while not catalog.knows(service):
-            await catalog.changed(service, catalog.lookup(service).index)
+        while not catalog.knows(service, region=region):
+            await catalog.changed(service, catalog.index(service, region=region), region=region)
 
 
 async def send_events(
     catalog: Catalog,
     service: str | None,
+    region: str | None,
     keep_alive: float,
     encode: Callable[[Lookup], Awaitable[tuple[int, bytes]]],
     pace: ChangeThrottle,
@@ -205,15 +209,15 @@ async def send_events(
     `encode` returns the event for a state, or a later one, with its index.
     It returns when the peer stops. After `keep_alive` seconds of silence it sends a comment.
     """
-    began = catalog.index(service)
+    began = catalog.index(service, region=region)
     # The index that was sent for each service, if it was newer than the watch's state.
     ahead: dict[str, int] = {}
-    with closing(catalog.watch(service)) as watch:
+    with closing(catalog.watch(service, region=region)) as watch:
         while (found := await next_event(watch, keep_alive, send)) is not None:
             if found.index <= ahead.pop(found.service, -1):
                 continue
             if found.index > began:
-                await pace.keep(found.service, found.index)
+                await pace.keep(found.service, found.index, region)
             index, event = await encode(found)
             if index > found.index:
                 ahead[found.service] = index

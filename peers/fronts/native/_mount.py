@@ -11,6 +11,7 @@ from typing import Any
 from gossamer.peers.model import METADATA_VALUE_LENGTH, RECORD_BYTES, GossamerError
 from gossamer.peers.model.api import Catalog, Operator
 from gossamer.peers.system.http import (
+    OWN_REGION,
     Contract,
     HttpError,
     Remedies,
@@ -19,6 +20,7 @@ from gossamer.peers.system.http import (
     Route,
     describe,
     encode_json,
+    in_own_region,
     json_response,
     reading_any,
     translating,
@@ -65,8 +67,8 @@ class NativeMount:
             *EventRoutes(catalog, self._limits).routes(),
             *OverviewRoutes(catalog, operator).routes(),
             *SummaryRoutes(catalog).routes(),
-            *InstanceRoutes(catalog).routes(),
-            *Batch(catalog).routes(),
+            *(_only_here(each, catalog) for each in InstanceRoutes(catalog).routes()),
+            *(_only_here(each, catalog) for each in Batch(catalog).routes()),
             *OperatorRoutes(catalog, operator).routes(),
             *KeyRoutes(operator).routes(),
         ]
@@ -82,6 +84,14 @@ class NativeMount:
     def refuse(self, error: HttpError) -> Response:
         """Return an error in the form that all native errors have."""
         return json_response(error_document(error), error.status)
+
+
+def _only_here(route: Route, catalog: Catalog) -> Route:
+    """Return a route whose changes cannot be meant for another region."""
+    if route.method == "GET" or route.contract is None:
+        return route
+    handler = in_own_region(route.handler, lambda: catalog.region)
+    return route._replace(handler=handler, contract=route.contract.also(OWN_REGION))
 
 
 class ApiDescription:

@@ -109,6 +109,15 @@ class OperatorRoutes:
                 Contract(answer=DroppedJson, refusals={404: "The service has no instance."}),
             ),
             Route(
+                "POST",
+                "/v1/regions/{region}/accept-loss",
+                self._give_up_region,
+                Contract(
+                    answer=DroppedJson,
+                    refusals={404: "There is no such region.", 409: "The region is not lost."},
+                ),
+            ),
+            Route(
                 "PUT",
                 "/v1/maintenance",
                 self._begin_maintenance,
@@ -172,6 +181,11 @@ class OperatorRoutes:
         if service is not None and not self._catalog.knows(service):
             raise missing(service, meant=self._catalog.lookup(service).meant)
         return json_response({"dropped": self._operator.accept_loss(service)})
+
+    def _give_up_region(self, request: Request) -> Response:
+        """Drop the instances and keys of a lost region."""
+        dropped = self._operator.accept_loss(region=request.parameters["region"])
+        return json_response({"dropped": dropped})
 
     def _begin_maintenance(self, request: Request) -> Pending:
         """Take the peer out of service with all its instances; this outlasts restarts."""

@@ -1,15 +1,17 @@
-"""Read-only routes: the peer itself, its members, its services."""
+"""Read-only routes: the peer itself, its members, its regions, its services."""
 
 import re
 from collections.abc import Generator, Hashable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
-from typing import Annotated
+from typing import Annotated, TypedDict
 
 import trio
 
 from gossamer.peers.model import (
+    ALL_REGIONS,
+    FAILOVER,
     BadInput,
     DoubtJson,
     Filter,
@@ -20,13 +22,16 @@ from gossamer.peers.model import (
     LookupJson,
     MemberInfo,
     MemberJson,
+    NotFound,
     Reason,
     SummaryJson,
     full_name,
     missing,
+    read_region,
     show_reasons,
 )
 from gossamer.peers.model.api import Catalog, Operator
+from gossamer.peers.model.regions import RegionJson
 from gossamer.peers.system.http import (
     Answer,
     Contract,
@@ -67,6 +72,11 @@ _FILTERS = (
 )
 _ALL = Parameter("all", "Whether to include instances that are not UP.", bool)
 _PORTLESS = Parameter("portless", "Whether to include instances without a port.", bool)
+_REGION = Parameter(
+    "region",
+    "The name of a region; * for all; @failover for the one that callers should use now."
+    " Without it, the region of this peer.",
+)
 INDEX = Parameter(
     "index",
     "The X-Gossamer-Index of an earlier answer: wait until the state differs from it.",
@@ -82,6 +92,12 @@ class MembersJson(DoubtJson):
     """All members in the peer's records, and why the list may be out of date."""
 
     members: list[MemberJson]
+
+
+class RegionsJson(TypedDict):
+    """All regions that the peer knows, its own first; none if that has no name."""
+
+    regions: list[RegionJson]
 
 
 class ServicesJson(DoubtJson):
@@ -119,6 +135,7 @@ class ReadRoutes:
 
     def routes(self) -> list[Route]:
         """Return the routes."""
+        wait = wait_parameter(self._limits.wait)
         return [
             Route("GET", "/v1/info", self._info, Contract(answer=InfoJson), scope=reading_any),
             Route(
@@ -130,11 +147,14 @@ class ReadRoutes:
                 namespace=NamespaceNames(query=(NAMESPACE.name,), allows_all=True),
             ),
             Route(
+                "GET", "/v1/regions", self._regions, Contract(answer=RegionsJson), scope=reading_any
+            ),
+            Route(
                 "GET",
                 "/v1/services",
                 self._services,
                 Contract(
-                    query=(wait_parameter(self._limits.wait), INDEX, NAMESPACE),
+                    query=(wait, INDEX, NAMESPACE, _REGION),
                     answer=ServicesJson,
                 ),
                 namespace=OF_LISTS,
@@ -144,9 +164,9 @@ class ReadRoutes:
                 "/v1/services/{service}",
                 self._lookup,
                 Contract(
-                    query=(*_FILTERS, _ALL, _PORTLESS, wait_parameter(self._limits.wait), INDEX),
+                    query=(*_FILTERS, _ALL, _PORTLESS, wait, INDEX, _REGION),
                     answer=LookupJson,
-                    refusals={404: "The service has no instance."},
+                    refusals={404: "The service has no instance, or there is no such region."},
                 ),
             ),
             Route(
@@ -159,6 +179,7 @@ class ReadRoutes:
                         _ALL,
                         _PORTLESS,
                         NAMESPACE,
+                        _REGION,
                     ),
                     answer=str,
                     content_type="text/event-stream",
@@ -188,6 +209,10 @@ class ReadRoutes:
 
         return Pending(encode, abandoned=False)
 
+    def _regions(self, _: Request) -> Response:
+        """Return each region with its state."""
+        return json_response({"regions": [each.to_json() for each in self._catalog.regions()]})
+
     def _set_aside(self, what: Instance | MemberInfo, error: Exception) -> None:
         self._catalog.set_aside(what, error, by="http")
 
@@ -198,35 +223,38 @@ class ReadRoutes:
         """
         index = read_index(request.arguments)
         wait = read_wait(request.arguments, self._limits.wait)
-        namespace = request.namespace
+        namespace, region = request.namespace, read_region(request.arguments.get("region"))
         every = f"{namespace}/" if namespace else None
+        present = partial(self._catalog.index, every, region=region)
 
         # Callers with other scopes see other namespaces.
-        key = namespace, current_caller().scopes if namespace else None
+        key = namespace, region, current_caller().scopes if namespace else None
 
         def is_new(index: int, kept: EncodedList) -> bool:
-            return kept.index >= index and kept.reasons == self._catalog.condition().reasons
+            return kept.index >= index and kept.reasons == self._catalog.reasons_of(region)
 
         async def encode() -> Response:
-            is_enough = partial(is_new, self._catalog.index(every))
-            make = partial(self._list, namespace, every)
+            is_enough = partial(is_new, present())
+            make = partial(self._list, namespace, every, region)
             return respond(await self._lists.wait(key, is_enough, make))
 
         async def poll() -> Response:
             with trio.move_on_after(wait):
-                await self._catalog.changed(every, index or 0)
-            await self._pace.keep(every, self._catalog.index(every))
+                await self._catalog.changed(every, index or 0, region=region)
+            await self._pace.keep(every, present(), region)
             return await encode()
 
         if wait and index is not None:
             return Pending(poll, abandoned=True)
-        kept = self._lists.find(key, partial(is_new, self._catalog.index(every)))
+        kept = self._lists.find(key, partial(is_new, present()))
         return Pending(encode, abandoned=False) if kept is None else respond(kept)
 
-    def _list(self, namespace: str, every: str | None) -> Generator[None, None, EncodedList]:
+    def _list(
+        self, namespace: str, every: str | None, region: str | None
+    ) -> Generator[None, None, EncodedList]:
         """Encode the services as they are now, in slices."""
-        index, reasons = self._catalog.index(every), self._catalog.condition().reasons
-        services = self._catalog.each_service(namespace or None)
+        index, reasons = self._catalog.index(every, region=region), self._catalog.reasons_of(region)
+        services = self._catalog.each_service(namespace or None, region=region)
         pieces = []
         # A separate field: clients of earlier versions reject unknown fields in a summary.
         unverified: dict[str, int] = {}
@@ -252,34 +280,39 @@ class ReadRoutes:
         every, filters = read_flag(query, "all"), _read_filters(query)
         if portless := "portless" in query and read_flag(query, "portless"):
             filters["portless"] = True
+        region = read_region(query["region"]) if "region" in query else None
         look_up = partial(self._catalog.lookup, service, all=every, **filters)
+        if region is not None:
+            look_up = partial(look_up, region=region)
         index = read_index(query)
         wait = read_wait(query, self._limits.wait)
         found = look_up()  # also before a wait: the registry checks the filters
-        key = (service, found.filter, every, portless)
+        key = (service, found.filter, every, portless, region)
 
         async def encode() -> Response:
-            self._check_known(look_up())
+            self._check_known(look_up(), region)
             return respond(await self._answers.wait(key, look_up))
 
         async def poll() -> Response:
-            await wait_for_change(self._catalog, service, index, wait)
-            if self._catalog.knows(service):
-                await self._pace.keep(service, self._catalog.index(service))
+            await wait_for_change(self._catalog, service, index, wait, region)
+            if self._catalog.knows(service, region=region):
+                await self._pace.keep(service, self._catalog.index(service, region=region), region)
             return await encode()
 
         if wait:
             return Pending(poll, abandoned=True)
-        self._check_known(found)
+        self._check_known(found, region)
         answer = self._answers.at_once(key, found)
         return Pending(encode, abandoned=False) if answer is None else respond(answer)
 
-    def _check_known(self, found: Lookup) -> None:
+    def _check_known(self, found: Lookup, region: str | None) -> None:
         """Raise 404 for a service without any instance."""
-        if not self._catalog.knows(found.service):
-            error = missing(found.service, reasons=found.reasons, meant=found.meant)
-            headers = _index_header(found.index)
-            raise HttpError(404, str(error), error.field, headers, found.to_json())
+        if found or self._catalog.knows(found.service, region=region):
+            return
+        error = missing(found.service, reasons=found.reasons, meant=found.meant)
+        if region not in {None, FAILOVER}:
+            error = _missing_in(region, found)
+        raise HttpError(404, str(error), error.field, _index_header(found.index), found.to_json())
 
     def _watch(self, request: Request) -> Streamed:
         """Send each state of a service, or of all, as server-sent events."""
@@ -288,23 +321,45 @@ class ReadRoutes:
             raise HttpError(400, "service must not be empty; leave it out for all.", "service")
         if request.namespace and "/" not in (service or ""):
             service = full_name(service, request.namespace) if service else f"{request.namespace}/"
+        region = read_region(request.arguments.get("region"))
         encode = partial(
             self._encode,
+            region,
             read_flag(request.arguments, "all"),
             read_flag(request.arguments, "portless"),
         )
         write = partial(
-            send_events, self._catalog, service, self._limits.keep_alive, encode, self._pace
+            send_events, self._catalog, service, region, self._limits.keep_alive, encode, self._pace
         )
         # Otherwise a proxy may hold the answer back until its end, which never comes.
         headers = ((b"Cache-Control", b"no-store"), (b"X-Accel-Buffering", b"no"))
         return Streamed(b"text/event-stream; charset=utf-8", write, headers)
 
-    async def _encode(self, every: bool, portless: bool, found: Lookup) -> tuple[int, bytes]:
+    async def _encode(
+        self, region: str | None, every: bool, portless: bool, found: Lookup
+    ) -> tuple[int, bytes]:
         """Return the event for a state, or for a later one, with its index."""
-        look_up = partial(self._catalog.lookup, found.service, all=every, portless=portless)
-        answer = await self._answers.wait((found.service, found.filter, every, portless), look_up)
+        look_up = partial(
+            self._catalog.lookup, found.service, all=every, portless=portless, region=region
+        )
+        key = found.service, found.filter, every, portless, region
+        answer = await self._answers.wait(key, look_up)
         return answer.index, answer.event
+
+
+def _missing_in(region: str | None, found: Lookup) -> NotFound:
+    """Return the error for a service that the named regions do not have."""
+    for reason in found.reasons:
+        if reason.code == "region-unknown":
+            return NotFound(reason.text, field="region")
+    where = "any region" if region == ALL_REGIONS else f"region {region}"
+    why = "; ".join(dict.fromkeys(reason.text for reason in found.reasons))
+    remedy = (
+        f", but {why}" if why else ": see which services there are; a region may export only some"
+    )
+    return NotFound(
+        f"there is no service {shorten(found.service)!r} in {where}{remedy}", field="service"
+    )
 
 
 def _read_filters(query: Query) -> LookupFields:

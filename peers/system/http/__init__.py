@@ -13,7 +13,9 @@ from ._access_control import (
     require_reading as require_reading,
 )
 from ._handler_tools import (
+    OWN_REGION as OWN_REGION,
     SECURING as SECURING,
+    in_own_region as in_own_region,
     is_excluded as is_excluded,
     next_event as next_event,
     on_condition as on_condition,

@@ -13,6 +13,8 @@ from typing import Annotated, Protocol, TypeVar
 
 import trio
 
+from gossamer.peers.model import read_region
+
 from ._messages import Answer, Handler, HttpError, Pending, Request, Response, Send, find_header
 from ._parsing import read_flag
 from ._router import Parameter
@@ -189,3 +191,25 @@ async def next_event(
         with trio.move_on_after(keep_alive):
             return await anext(watch, None)
         await send(still())
+
+
+OWN_REGION = Parameter("region", "The region of this peer; a change for another one is refused.")
+
+
+def in_own_region(handler: Handler, own: Callable[[], str | None]) -> Handler:
+    """Wrap the handler of a change, to refuse it if `?region=` names another region."""
+
+    @wraps(handler)
+    def handle(request: Request) -> Answer:
+        if "region" in request.arguments:
+            region = read_region(request.arguments["region"])
+            if region not in {None, own()}:
+                raise HttpError(
+                    400,
+                    f"This peer changes only its own region, and {region!r} is not its name:"
+                    " send the change to a peer of that region. Nothing was changed.",
+                    "region",
+                )
+        return handler(request)
+
+    return handle

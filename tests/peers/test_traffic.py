@@ -118,7 +118,7 @@ async def test_rules_that_a_peer_cannot_read_have_no_effect(
 ) -> None:
     """A peer of another version may have accepted them."""
     peer = await town.start(1)
-    monkeypatch.setattr("gossamer.peers.state.kv._record_format.clean_rules", lambda value, key: value)
+    monkeypatch.setattr("gossamer.peers.state.kv._record_format.clean_rules", lambda text, _: text)
     with caplog.at_level(logging.WARNING):
         peer.kv.put(KEY, "retries = many")
     assert peer.traffic("orders") == Traffic()

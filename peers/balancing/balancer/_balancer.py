@@ -5,7 +5,8 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from functools import partial
 from random import Random
 from types import TracebackType
 from typing import Generic, Protocol, TypeVar
@@ -18,10 +19,15 @@ from gossamer.peers.balancing.policies import (
     Pool,
     PoolRules,
     Target,
+    by_region,
+    home_of,
+    name_of,
     name_slip,
     read_policy,
 )
 from gossamer.peers.model import (
+    ALL_REGIONS,
+    FAILOVER,
     SERVICE_LENGTH,
     ZONE_LENGTH,
     BadInput,
@@ -35,6 +41,7 @@ from gossamer.peers.model import (
     check_subject,
     check_text,
     full_name,
+    read_region,
 )
 
 
@@ -46,13 +53,13 @@ class Call:
     `Exception`, is neither a success nor a failure.
     """
 
-    __slots__ = ("_balancer", "_barred", "_began", "_failed", "_key", "_target")
+    __slots__ = ("_balancer", "_began", "_failed", "_key", "_target", "_tried")
 
-    def __init__(self, balancer: "Balancer", key: str | None, barred: Collection[str]) -> None:
+    def __init__(self, balancer: "Balancer", key: str | None, tried: Collection[Instance]) -> None:
         """Use `Balancer.call`."""
         self._balancer = balancer
         self._key = key
-        self._barred = barred
+        self._tried = tried
         self._target: Target | None = None
         self._began = 0.0
         self._failed = False
@@ -66,7 +73,7 @@ class Call:
         if self._target is not None:
             raise RuntimeError("this call is under way: take another one with balancer.call()")
         self._failed = False
-        self._target, self._began = self._balancer.begin(self._key, self._barred)
+        self._target, self._began = self._balancer.begin(self._key, self._tried)
         return self._target.instance
 
     def __exit__(
@@ -106,6 +113,12 @@ class Call:
 T = TypeVar("T")
 
 
+class _Slow(tuple[Instance, ...]):
+    """Instances that are slow and have not failed: that is no reason to leave the region."""
+
+    __slots__ = ()
+
+
 class Hedge(Generic[T]):
     """One request, sent to one instance or to two."""
 
@@ -135,7 +148,7 @@ class Hedge(Generic[T]):
     async def _attempt(self) -> None:
         self._running += 1
         try:
-            async with self._balancer.call(key=self._key, exclude=self._tried) as instance:
+            async with Call(self._balancer, self._key, _Slow(self._tried)) as instance:
                 self._tried.append(instance)
                 self._answers.append(await self._request(instance))
         except Exception as error:  # noqa: BLE001 - it is raised if the other one fails too
@@ -220,6 +233,7 @@ class Balancer:
         service: str,
         *,
         namespace: str | None = None,
+        region: str | None = None,
         policy: PolicyName | Policy = "p2c",
         zone: str | None = None,
         subset: int | None = None,
@@ -233,6 +247,8 @@ class Balancer:
         """Begin to balance; raises `BadInput` that names the argument.
 
         `service` is a name in `namespace`, or a full name such as `staging/orders`.
+        `region` is the only region to call, or `*` for all; without it, calls stay in your own,
+        unless the traffic rule `failover` says otherwise.
         `zone` is your own zone: its instances come first, as far as they have the capacity.
         `subset` is the largest number of instances of a zone that this balancer calls.
         `tag` and `metadata` select instances, as in `peer.lookup`.
@@ -245,6 +261,9 @@ class Balancer:
         # In tests of users, the peer may be an object with `lookup` alone, or one with any method.
         self._find_rules = getattr(peer, "traffic", lambda _: None)
         self._service = _read_service(service, namespace)
+        region = read_region(region)
+        self._region = None if region == FAILOVER else region
+        self._home = partial(home_of, peer, region)
         _check_whole("subset", subset, 1)
         _check_whole("eject_after", eject_after, 0)
         check_seconds("slow_start", slow_start, 0, _SLOW_START_MOST)
@@ -257,6 +276,7 @@ class Balancer:
             caller=str(getattr(peer, "name", "")),
             failures=eject_after,
             slow_start=slow_start,
+            home=self._home,
         )
         self._clock = clock
         self._rng = rng or Random()
@@ -271,16 +291,17 @@ class Balancer:
         Calls with the same `key`, such as a user's id, go to the same instance, if the policy is
         `ring` or `maglev`; the others ignore it.
         `exclude` are instances that you have tried before.
-        Entering raises `NoInstanceError` if there is no other one.
+        Entering raises `NoInstanceError` if there is no other one, nor one in the regions of the
+        traffic rule `failover`.
         """
         if key is not None and not isinstance(key, str):
-            raise BadInput("key", f"key must be text, not {type(key).__name__}")
+            _check_key(key)
         if not exclude:
             return Call(self, key, ())
         tried = (exclude,) if isinstance(exclude, Instance) else exclude
         if not all(isinstance(each, Instance) for each in tried):
             raise BadInput("exclude", "exclude must be the instances that calls have returned")
-        return Call(self, key, frozenset([each.id for each in tried]))
+        return Call(self, key, tuple(tried))
 
     def may_retry(self) -> bool:
         """Take a retry from the budget; return False if none is left.
@@ -320,6 +341,7 @@ class Balancer:
         Two instances may carry out the same request: use it only where this does no harm, as with
         reads.
         """
+        _check_key(key)
         return await Hedge(self, request, key).run(self.hedge_after(quantile))
 
     @property
@@ -338,21 +360,25 @@ class Balancer:
 
     # For calls
 
-    def begin(self, key: str | None, barred: Collection[str]) -> tuple[Target, float]:
+    def begin(self, key: str | None, tried: Collection[Instance]) -> tuple[Target, float]:
         """Choose an instance, and count the call; for `Call`."""
         rules = self.traffic
-        if rules.retries is not None and len(barred) > rules.retries:
-            raise NoInstanceError(
-                f"the traffic rules of {self._service} have retries = {rules.retries}: give up",
-                field="exclude",
-            )
+        barred = self._bar(tried, rules) if tried else ()
         with self._lock:
             # Within the lock, so that an older lookup never replaces a newer one.
             now = self._clock()
-            found = self._peer.lookup(self._service)
+            if rules.failover is None and self._region is None:
+                found = self._peer.lookup(self._service)
+            else:
+                found = self._find_in(region=self._region or FAILOVER)
             try:
                 return self._pool.begin_call(found, now, key, barred, rules.canary), now
             except NoInstanceError as error:
+                # The registry lists an instance that has died for some seconds more.
+                if barred and rules.failover and not (self._region or isinstance(tried, _Slow)):
+                    others = self._for_retry(rules.failover)
+                    if target := self._pool.begin_elsewhere(others, now, key, barred):
+                        return target, now
                 # In tests of users, the peer may be an object with `lookup` alone.
                 knows = getattr(self._peer, "knows", None)
                 if knows is None:
@@ -360,6 +386,24 @@ class Balancer:
                 # An attached program would begin to follow each name that is tried.
                 knows = getattr(self._peer, "_knows_already", knows)
                 raise name_slip(error, found, self._rules.filter, knows) from None
+
+    def _find_in(self, **region: str) -> Lookup:
+        # `Finder` has no `region`, so that the objects in tests of users still are one.
+        return self._peer.lookup(self._service, **region)
+
+    def _bar(self, tried: Collection[Instance], rules: Traffic) -> frozenset[str]:
+        home = self._home() if any(each.region for each in tried) else None
+        barred = frozenset([name_of(each, home) for each in tried])
+        if rules.retries is not None and len(barred) > rules.retries:
+            raise NoInstanceError(
+                f"the traffic rules of {self._service} have retries = {rules.retries}: give up",
+                field="exclude",
+            )
+        return barred
+
+    def _for_retry(self, failover: tuple[str, ...]) -> Iterator[Lookup]:
+        yield self._find_in()  # the own region may be back, and held
+        yield from by_region(self._find_in(region=ALL_REGIONS), failover)
 
     def end(self, target: Target, began: float, succeeded: bool | None) -> None:
         """Record the end of a call; for `Call`."""
@@ -391,6 +435,11 @@ def _read_service(service: object, namespace: str | None) -> str:
     if isinstance(service, str) and "/" in (name := full_name(service, namespace)):
         return check_subject(name, "id")[0]
     return check_name("service", service, SERVICE_LENGTH)
+
+
+def _check_key(key: object) -> None:
+    if key is not None and not isinstance(key, str):
+        raise BadInput("key", f"key must be text, not {type(key).__name__}")
 
 
 def _check_whole(field: str, value: object, least: int) -> None:

@@ -2,8 +2,8 @@
 
 from gossamer.gossip import set_module
 
-from ._chooser import Chooser as Chooser, name_slip as name_slip
-from ._picker import Target as Target
+from ._chooser import Chooser as Chooser, home_of as home_of, name_slip as name_slip
+from ._picker import Target as Target, name_of as name_of
 from ._policies import (
     PICKERS as PICKERS,
     Maglev as Maglev,
@@ -14,6 +14,6 @@ from ._policies import (
     WeightedRandom as WeightedRandom,
     read_policy as read_policy,
 )
-from ._pool import Pool as Pool, PoolRules as PoolRules, subset as subset
+from ._pool import Pool as Pool, PoolRules as PoolRules, by_region as by_region, subset as subset
 
 set_module("gossamer", RoundRobin, WeightedRandom)

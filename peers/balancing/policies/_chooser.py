@@ -5,7 +5,16 @@ from random import Random
 from string import ascii_lowercase
 from typing import NamedTuple
 
-from gossamer.peers.model import UNFILTERED, Filter, Instance, Lookup, NoInstanceError
+from gossamer.peers.model import (
+    ALL_REGIONS,
+    FAILOVER,
+    UNFILTERED,
+    Filter,
+    Instance,
+    Lookup,
+    NoInstanceError,
+    read_region,
+)
 
 from ._picker import Picker, Target
 from ._policies import Policy, PolicyName, read_policy
@@ -36,7 +45,7 @@ def spread(targets: Sequence[Target], zone: str | None) -> list[ZoneGroup]:
         return [ZoneGroup(1.0, list(targets))]
     zones: dict[str | None, list[Target]] = {zone: []}
     for each in targets:
-        zones.setdefault(each.instance.zone, []).append(each)
+        zones.setdefault(each.zone, []).append(each)
     own = zones.pop(zone)
     if not own or not zones:
         return [ZoneGroup(1.0, list(targets))]
@@ -70,11 +79,19 @@ def prefer(targets: Sequence[Target], now: float) -> list[Target]:
     return [each for each in best if each.ejected_until <= now] or best
 
 
+def home_of(peer: object, region: str | None) -> str | None:
+    """Return the region of the caller's zone: the one that it asks for by name, or its own."""
+    region = read_region(region)
+    return getattr(peer, "region", None) if region in (None, ALL_REGIONS, FAILOVER) else region
+
+
 def nothing(found: Lookup, wished: Filter) -> NoInstanceError:
     """Return the error for an answer in which no instance fits a filter."""
     wanted = f" {wished}" if any(wished) else ""
     remedy = "wait for one, or look up all"
-    if found.meant is not None:
+    if found and not any(each.routed for each in found):
+        remedy = "none is routed; give them a region address, or their bridges --routed"
+    elif found.meant is not None:
         remedy = f"did you mean {found.meant}?"
     return NoInstanceError(
         f"no instance of {found.service!r}{wanted} can be chosen: {remedy}", field="service"
@@ -94,18 +111,27 @@ class Chooser:
     It prepares each lookup once, until the service changes.
     """
 
-    def __init__(self, rng: Random | None = None) -> None:
+    def __init__(self, rng: Random | None = None, peer: object = None) -> None:
+        """`peer` knows the name of the own region."""
         self._rng = rng or Random()
-        self._prepared: dict[str, dict[str | tuple[str, Filter], _Prepared]] = {}
+        self._peer = peer
+        self._prepared: dict[str, dict[object, _Prepared]] = {}
 
-    def choose(self, found: Lookup, policy: PolicyName | Policy) -> Instance:
+    def choose(
+        self, found: Lookup, policy: PolicyName | Policy, region: str | None = None
+    ) -> Instance:
         """Return an instance; prefer the verified, then those with a weight above 0, then the near.
 
+        `region` is what the lookup has asked for.
         Raises `NoInstanceError` if there is none, `BadInput` for an unknown policy.
         """
         if not isinstance(policy, str):
-            return self._prepare(found, policy).pick(0.0, None).instance
-        key = found.service if found.filter is UNFILTERED else (found.service, found.filter)
+            return self._prepare(found, policy, region).pick(0.0, None).instance
+        key = (
+            found.service
+            if region is None and found.filter is UNFILTERED
+            else (found.service, found.filter, region)
+        )
         try:
             known, pick = self._prepared[policy][key]
         except KeyError:
@@ -113,21 +139,22 @@ class Chooser:
         else:
             if known is found or known == found:
                 return pick(0.0, None).instance
-        pick = self._prepare(found, policy).pick
+        pick = self._prepare(found, policy, region).pick
         prepared = self._prepared.setdefault(policy, {})
         if len(prepared) >= _LIMIT:
             prepared.clear()
         prepared[key] = found, pick
         return pick(0.0, None).instance
 
-    def _prepare(self, found: Lookup, policy: PolicyName | Policy) -> Picker:
+    def _prepare(self, found: Lookup, policy: PolicyName | Policy, region: str | None) -> Picker:
         make = read_policy(policy)
-        if not found:
+        home = home_of(self._peer, region) if any(each.region for each in found) else None
+        best = prefer([Target(each, 0.0, home) for each in found if each.routed], 0.0)
+        if not best:
             raise nothing(found, found.filter)
-        best = prefer([Target(each, 0.0) for each in found], 0.0)
         near = found.filter.near
         if near is not None:
-            best = [each for each in best if each.instance.zone == near] or best
+            best = [each for each in best if each.zone == near] or best
         return make(best, self._rng)
 
 

@@ -18,6 +18,12 @@ _DECAY = 10.0
 _COLD = 0.1
 
 
+def name_of(instance: Instance, home: str | None) -> str:
+    """Return its id, after its region unless that is `home`: two regions may have one id."""
+    region = instance.region
+    return instance.id if region is None or region == home else f"{region}/{instance.id}"
+
+
 class Target:
     """An instance with the state of the calls to it."""
 
@@ -28,14 +34,16 @@ class Target:
         "instance",
         "latency",
         "measured_at",
+        "name",
         "outstanding",
         "since",
         "warmth",
         "weight",
     )
 
-    def __init__(self, instance: Instance, since: float) -> None:
+    def __init__(self, instance: Instance, since: float, home: str | None = None) -> None:
         """Begin without results; `since` is the time from which the instance warms up."""
+        self.name = name_of(instance, home)
         self.since = since
         self.outstanding = 0
         self.latency = 0.0
@@ -51,6 +59,12 @@ class Target:
         self.instance = instance
         # Instances without a weight get calls only if none has one, and then equal shares.
         self.weight = self.warmth * (instance.weight or 1)
+
+    @property
+    def zone(self) -> str | None:
+        """Its zone; that of another region is never the caller's, even if it has the same name."""
+        instance = self.instance
+        return instance.zone if self.name == instance.id else f"\n{instance.region}/{instance.zone}"
 
     def is_at(self, instance: Instance) -> bool:
         """Whether an instance of the same id is the same process, as far as one can see."""
@@ -107,8 +121,8 @@ class Picker(ABC):
         """Return the target of the next call; policies that know no keys ignore `key`."""
 
     def pick_other(self, now: float, key: str | None, barred: Collection[str]) -> Target:
-        """As `pick`, without the instances of some ids; there must be others."""
-        rest = [each for each in self.targets if each.instance.id not in barred]
+        """As `pick`, without the instances of some names; there must be others."""
+        rest = [each for each in self.targets if each.name not in barred]
         return type(self)(rest, self._rng).pick(now, key)
 
 

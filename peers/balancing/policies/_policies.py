@@ -273,7 +273,7 @@ class Ring(KeyedPicker):
         self._owners: dict[int, Target] = {}
         for target, weight in zip(targets, self.weights, strict=True):
             count = max(1, round(_POINTS * weight / heaviest))
-            self._owners.update(dict.fromkeys(hashes_of(target.instance.id, count), target))
+            self._owners.update(dict.fromkeys(hashes_of(target.name, count), target))
         self._points = sorted(self._owners)
 
     def pick(self, now: float, key: str | None) -> Target:
@@ -281,7 +281,7 @@ class Ring(KeyedPicker):
         return self.pick_other(now, key, ())
 
     def pick_other(self, now: float, key: str | None, barred: Collection[str]) -> Target:
-        """As `pick`, without the instances of some ids; there must be others."""
+        """As `pick`, without the instances of some names; there must be others."""
         place = self._place(key)
         points = self._points
         begin = bisect(points, place)
@@ -290,7 +290,7 @@ class Ring(KeyedPicker):
         share = 0.0
         for step in range(begin, begin + len(points)):
             target = self._owners[points[step % len(points)]]
-            if target.instance.id in barred or (is_cold and target is home):
+            if target.name in barred or (is_cold and target is home):
                 continue
             if not target.outstanding:
                 return target
@@ -304,7 +304,7 @@ class Ring(KeyedPicker):
         """Return how many calls an instance of weight 1 may have, with the one that begins."""
         calls, weight = 1, 0.0
         for each in self.targets:
-            if each.instance.id not in barred:
+            if each.name not in barred:
                 calls += each.outstanding
                 weight += each.weight
         return (1 + self._spare) * calls / weight
@@ -331,14 +331,14 @@ class Maglev(KeyedPicker):
     def __init__(self, targets: Sequence[Target], rng: Random, *, places: int = _PLACES) -> None:
         """Fill the table; `places` must be a prime above the number of targets."""
         super().__init__(targets, rng)
-        self.table = _fill([each.instance.id for each in targets], self.weights, places)
+        self.table = _fill([each.name for each in targets], self.weights, places)
 
     def pick(self, now: float, key: str | None) -> Target:
         """Return the instance of a key; without a key, any."""
         place = self._place(key)
         target = self.targets[self.table[place % len(self.table)]]
         if len(self.targets) > 1 and self._passes_on(target, place):
-            return self._next(place, (target.instance.id,))
+            return self._next(place, (target.name,))
         return target
 
     def pick_other(self, now: float, key: str | None, barred: Collection[str]) -> Target:
@@ -348,10 +348,10 @@ class Maglev(KeyedPicker):
     def _next(self, place: int, barred: Collection[str]) -> Target:
         for step in range(len(self.table)):
             target = self.targets[self.table[(place + step) % len(self.table)]]
-            if target.instance.id not in barred:
+            if target.name not in barred:
                 return target
         # More instances than places: some have none.
-        return next(each for each in self.targets if each.instance.id not in barred)
+        return next(each for each in self.targets if each.name not in barred)
 
 
 def _fill(ids: Sequence[str], weights: Sequence[float], places: int) -> list[int]:
@@ -432,15 +432,15 @@ class _Own(Picker):
         super().__init__(targets, rng)
         self._policy = policy
         self._candidates = tuple([each.instance for each in targets])
-        self._by_id = {each.instance.id: each for each in targets}
+        self._by_id = {(each.instance.region, each.instance.id): each for each in targets}
 
     def pick(self, now: float, key: str | None) -> Target:
         chosen = self._policy(self._candidates)
-        target = self._by_id.get(getattr(chosen, "id", ""))
+        target = self._by_id.get((getattr(chosen, "region", None), getattr(chosen, "id", "")))
         if target is None:
             raise BadInput("policy", "policy must return one of the instances that it is given")
         return target
 
     def pick_other(self, now: float, key: str | None, barred: Collection[str]) -> Target:
-        rest = [each for each in self.targets if each.instance.id not in barred]
+        rest = [each for each in self.targets if each.name not in barred]
         return _Own(rest, self._rng, self._policy).pick(now, key)

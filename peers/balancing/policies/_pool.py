@@ -2,7 +2,7 @@
 
 A call gets its instance in these steps:
 
-1. Only instances that the filter selects are there.
+1. Only instances that are routed, and that the filter selects, are there.
 2. Verified ones come before others, and those that failed again and again rest.
 3. A canary gets its share of the calls, and in each version the caller's own zone comes first.
 4. Of many instances a caller uses a few, always the same ones.
@@ -15,15 +15,24 @@ Step 2 follows Envoy's outlier ejection, with exponential backoff. Step 4 is kno
 Unlike a proxy, a pool sees only the calls of its own process. `RetryBudget` follows Finagle.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
 from math import exp, frexp, inf, ldexp
 from random import Random
 
 from gossamer.gossip import frozen
-from gossamer.peers.model import UNFILTERED, Canary, Filter, Instance, Lookup, NoInstanceError
+from gossamer.peers.model import (
+    NEAREST,
+    UNFILTERED,
+    Canary,
+    Filter,
+    Instance,
+    Lookup,
+    NoInstanceError,
+)
 
 from ._chooser import ZoneGroup, nothing, prefer, spread
-from ._picker import Picker, Target, WeightedDraw
+from ._picker import Picker, Target, WeightedDraw, name_of
 from ._policies import BITS, PickerMaker, hash_of
 
 
@@ -38,7 +47,7 @@ def subset(targets: Sequence[Target], size: int | None, caller: str) -> list[Tar
     """
     if size is None or len(targets) <= size:
         return list(targets)
-    return sorted(targets, key=lambda each: hash_of(f"{caller}\n{each.instance.id}"))[:size]
+    return sorted(targets, key=lambda each: hash_of(f"{caller}\n{each.name}"))[:size]
 
 
 # Limits retries, so that they do not multiply the load of a busy service.
@@ -197,6 +206,18 @@ class PoolRules:
     """The share of the instances that may be ejected at the same time."""
     slow_start: float = 10.0
     """Seconds in which the calls of a new instance grow to its share; 0 for at once."""
+    home: Callable[[], str | None] | None = None
+    """Returns the name of the region that has the caller's zone."""
+
+
+def by_region(found: Lookup, failover: tuple[str, ...]) -> list[Lookup]:
+    """Split an answer about all regions into those that a rule allows, in the order of retries."""
+    regions: dict[str | None, list[Instance]] = {}
+    for each in found:
+        regions.setdefault(each.region, []).append(each)
+    names = regions if failover == NEAREST else [each for each in failover if each in regions]
+    answers = [Lookup(found.service, regions[each]) for each in names]
+    return sorted(answers, key=lambda answer: not any(each.verified for each in answer))
 
 
 class Pool:
@@ -229,7 +250,7 @@ class Pool:
         """Return the target of a call that begins now; `found` is the present lookup.
 
         `canary` is a version that gets a share of the calls.
-        Raises `NoInstanceError` if there is none besides those with the `barred` ids.
+        Raises `NoInstanceError` if there is none besides the `barred` ones, by `name_of`.
         """
         if found is not self._found or now >= self._stale_at or canary != self._canary:
             self._canary = canary
@@ -245,6 +266,21 @@ class Pool:
         target.outstanding += 1
         self.calls += 1
         return target
+
+    def begin_elsewhere(
+        self, answers: Iterable[Lookup], now: float, key: str | None, barred: Collection[str]
+    ) -> Target | None:
+        """Return a target of the first answer that has one, for a retry that finds none here.
+
+        Its results are not kept: the registry will soon fail over too.
+        """
+        for found in answers:
+            with suppress(NoInstanceError):
+                other = Pool(self._rules, self._rng)
+                target = other.begin_call(found, now, key, barred, self._canary)
+                self.calls += 1
+                return target
+        return None
 
     def give(self, target: Target, now: float, seconds: float, succeeded: bool | None) -> None:
         """Record the end of a call with its duration; `succeeded` is None after a cancellation."""
@@ -278,7 +314,7 @@ class Pool:
     def _pick_other(
         self, picker: Picker, now: float, key: str | None, barred: Collection[str]
     ) -> Target:
-        if any(each.instance.id not in barred for each in picker.targets):
+        if any(each.name not in barred for each in picker.targets):
             return picker.pick_other(now, key, barred)
         rest = [each for name, each in self._targets.items() if name not in barred]
         if not rest:
@@ -333,7 +369,7 @@ class Pool:
             for each in spread(version, near)
         ]
 
-    def _meet(self, instances: Iterable[Instance], now: float) -> None:
+    def _meet(self, instances: Sequence[Instance], now: float) -> None:
         """Keep the results of instances that are still there."""
         # Instances that come soon after the pool itself do not start slowly: else the first one
         # would get all the calls.
@@ -341,13 +377,17 @@ class Pool:
             self._began_at = now
         since = -inf if now - self._began_at <= self._rules.slow_start else now
         known, self._targets = self._targets, {}
+        find_home = self._rules.home
+        home = find_home() if find_home and any(each.region for each in instances) else None
         for instance in instances:
-            target = known.get(instance.id)
+            if not instance.routed:
+                continue
+            target = known.get(name_of(instance, home))
             if target is None or not target.is_at(instance):
-                target = Target(instance, since)
+                target = Target(instance, since, home)
             else:
                 target.meet(instance)
-            self._targets[instance.id] = target
+            self._targets[target.name] = target
 
     def _picker(self, targets: list[Target]) -> Picker:
         """Return a picker for these targets, if possible the present one with its state."""

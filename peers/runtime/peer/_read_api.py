@@ -227,7 +227,7 @@ class Lookups(Reading):
     def _chooser(self) -> "Chooser":
         from gossamer.peers.balancing.policies import Chooser
 
-        return Chooser(self._rng)
+        return Chooser(self._rng, self)
 
     @spelled_out(Filter.read)
     def choose(
@@ -242,14 +242,22 @@ class Lookups(Reading):
         `gossamer.balance.Balancer` is for them.
         The filters are those of `lookup`. With `near`, an instance of another zone is chosen only
         while no instance of that zone is verified.
+        Without `region`, it follows the traffic rule `failover`.
         """
         if filters:
             # Earlier versions took it, and then chose what was not UP.
             filters.pop("all", None)  # type: ignore[typeddict-item]
             filters.pop("portless", None)  # type: ignore[typeddict-item]
-        found = self.lookup(service, **filters) if filters else self.lookup(service)
+            found, region = self.lookup(service, **filters), filters.get("region")
+        else:
+            found, region = self.lookup(service), None
+        if self._rules and not region:
+            rules = self._rules.get(found.service)
+            if rules is not None and rules.failover:
+                filters["region"] = FAILOVER
+                found = self.lookup(service, **filters)
         try:
-            return self._chooser.choose(found, policy)
+            return self._chooser.choose(found, policy, region)
         except NoInstanceError as error:
             from gossamer.peers.balancing.policies import name_slip
 

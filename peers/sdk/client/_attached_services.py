@@ -13,6 +13,7 @@ from time import monotonic
 from typing import TYPE_CHECKING, Any, Unpack, cast
 
 from gossamer.peers.model import (
+    FAILOVER,
     ID_LENGTH,
     UNNAMED,
     Filter,
@@ -112,14 +113,20 @@ class AttachedServices:
         """Return one instance that is `UP`, as `Peer.choose` does; raises `NoInstanceError`."""
         if filters:
             filters.pop("all", None)  # type: ignore[typeddict-item]
-        found = self.lookup(service, **filters) if filters else self.lookup(service)
+            found, region = self.lookup(service, **filters), filters.get("region")
+        else:
+            found, region = self.lookup(service), None
+        rules = self._rules.get(found.service)
+        if rules is not None and rules.failover and not region:
+            filters["region"] = FAILOVER
+            found = self.lookup(service, **filters)
         if self._chooser is None:
             from gossamer.peers.balancing.policies import Chooser
 
             # The generator of the module is seeded anew after a fork.
-            self._chooser = Chooser(cast("random.Random", random))
+            self._chooser = Chooser(cast("random.Random", random), self)
         try:
-            return self._chooser.choose(found, policy)
+            return self._chooser.choose(found, policy, region)
         except NoInstanceError as error:
             if (doubt := self._replica.doubt) is None:
                 raise

@@ -10,6 +10,7 @@ member of the mesh can take over requests to `api.example.com` by registering it
 2. If the connection broke later, the instance may have processed the request. Only a request that
    changes nothing is sent again, and only while the service's retry budget lasts.
 3. Each instance is tried once, and at most `retries` instances after the first.
+4. When all instances here were tried, the regions of the traffic rule `failover` are next.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -21,7 +22,14 @@ from typing import TypedDict, Unpack
 
 from gossamer.peers.balancing.balancer import Balancer, Call, Finder
 from gossamer.peers.balancing.policies import Policy, PolicyName
-from gossamer.peers.model import BadInput, Instance, NoInstanceError, full_name, split_name
+from gossamer.peers.model import (
+    ALL_REGIONS,
+    BadInput,
+    Instance,
+    NoInstanceError,
+    full_name,
+    split_name,
+)
 
 # Programs call fewer services than this. Beyond it, the oldest balancer and its latencies go.
 _BALANCERS_LIMIT = 1000
@@ -139,6 +147,7 @@ class Balancing(TypedDict, total=False):
     """How calls are balanced: arguments of `gossamer.balance.Balancer`."""
 
     namespace: str | None
+    region: str | None
     policy: PolicyName | Policy
     zone: str | None
     subset: int | None
@@ -188,6 +197,9 @@ class ServiceCalls:
     def _balancer(self, name: str) -> Balancer:
         asked = full_name(name, self._balancing.get("namespace"))
         found = self._peer.lookup(asked)
+        if not found and not found.meant and isinstance(getattr(self._peer, "region", None), str):
+            # Only another region may have it. `Finder` has no `region`, for the tests of users.
+            found = self._peer.lookup(asked, **{"region": ALL_REGIONS})  # noqa: PIE804
         # Clients write the host of a URL in lower case, but a service's name may have capitals.
         meant = found.meant or asked
         namespace, spelled = split_name(meant)

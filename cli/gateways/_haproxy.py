@@ -129,7 +129,12 @@ def read_question(line: str) -> tuple[str, str]:
 
 
 def answer(pools: Pools, service: str, which: str) -> str:
-    """Return the answer for one instance; raises `PoolUnknown` and `PoolUncertain`."""
+    """Return the answer for one instance; raises `PoolUnknown` and `PoolUncertain`.
+
+    An instance of another region counts only by its address: one of ours may have the same id.
+    """
+    if not any(which in {each.netloc, each.ip_netloc} for each in pools.lookup(service)):
+        pools = pools.at_home(service)
     up = pools.lookup(service)
     heaviest = max((each.weight for each in up), default=0)
     for each in up:

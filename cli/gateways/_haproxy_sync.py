@@ -60,12 +60,12 @@ class HaproxySync:
 
     async def _await_answer(self, service: str) -> None:
         """Follow a service, and return when a peer has answered."""
-        self._following.need(service)
         while True:
             changed = self._following.changed
             try:
-                self._following.pools.lookup(service)
-            except PoolUnknown:
+                self._following.pools.lookup(service, **self._filters)
+            except PoolUnknown as error:
+                self._following.supply(error)
                 await changed.wait()
             except PoolUncertain:
                 return
@@ -78,6 +78,8 @@ class HaproxySync:
         for backend, service in self._backends.items():
             try:
                 problems += [each async for each in self._update(backend, service)]
+            except PoolUnknown as error:
+                self._following.supply(error)
             except PoolUncertain as error:
                 problems.append(f"{backend} stays as it is: {error}; see --allow-empty.")
             except OSError as error:

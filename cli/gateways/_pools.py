@@ -5,6 +5,10 @@ peer with `degraded` answers may be cut off from the instances, or has just star
 peer shows no instance, the pool stays as it was, until the peer is sure or shows some: the rule is
 `may_lack`, as for Envoy. All other changes apply immediately: the gateway's own checks find
 instances that do not answer.
+
+Pools follow the fail-over, unless a lookup names a region or a zone: another region may have a zone
+of the same name. Each other value of `region` has pools of its own, which are filled when they are
+first asked. Instances that are not routed are in no pool.
 """
 
 from __future__ import annotations
@@ -15,6 +19,7 @@ from typing import Unpack
 
 from gossamer.gossip import BoundedMap
 from gossamer.peers.model import (
+    FAILOVER,
     Filter,
     FilterFields,
     Instance,
@@ -23,11 +28,12 @@ from gossamer.peers.model import (
     full_name,
     may_lack,
     one_name,
+    read_region,
     split_name,
 )
 
-LookupQuery = tuple[str, Filter, bool]
-"""Service, filter, and whether to include instances that are not `UP`."""
+LookupQuery = tuple[str, str | None, Filter, bool]
+"""Service, region, filter, and whether to include instances that are not `UP`."""
 
 # The most pools to remember for degraded answers.
 _REMEMBERED = 4096
@@ -36,9 +42,10 @@ _REMEMBERED = 4096
 class PoolUnknown(Exception):
     """No peer has listed the instances of this service yet, or all services if it is None."""
 
-    def __init__(self, service: str | None) -> None:
-        super().__init__(service)
+    def __init__(self, service: str | None, region: str | None = FAILOVER) -> None:
+        super().__init__(service, region)
         self.service = service
+        self.region = region
 
 
 class UnknownKey(PoolUnknown):
@@ -75,12 +82,24 @@ def is_newcomer(found: Lookup) -> bool:
     return any(each.code == "not-joined" for each in found.reasons)
 
 
+def _usable(found: Lookup) -> Lookup:
+    """Return an answer without instances that are not routed, and without doubts about regions.
+
+    The peer itself keeps the instances of a lost region, until an operator gives them up.
+    """
+    reasons = [each for each in found.reasons if not each.code.startswith("region-")]
+    return Lookup(found.service, [each for each in found if each.routed], reasons=reasons)
+
+
 class Pools:
     """The latest instances of services, without mistakes that would empty a pool."""
 
     def __init__(self, *, trusting: bool = False, namespace: str = "") -> None:
         """With `trusting`, accept every answer as it is. Plain names are of `namespace`."""
         self._namespace = namespace
+        self._region: str | None = FAILOVER
+        self.regions: dict[str | None, Pools] = {FAILOVER: self}
+        """The pools of each value of `region` that was asked for; None is the own region."""
         self.is_trusting = trusting
         # The last answers: those with instances or degraded, and those surely empty.
         self._answers: dict[str, Lookup] = {}
@@ -93,12 +112,26 @@ class Pools:
         self.values: dict[str, str | None] = {}
         """The values of keys as text; None for a key without a value."""
 
+    def of(self, region: str | None) -> Pools:
+        """Return the pools of a region."""
+        if region not in self.regions:
+            made = self.regions[region] = Pools(
+                trusting=self.is_trusting, namespace=self._namespace
+            )
+            made._region, made.regions, made.remembered = region, self.regions, self.remembered
+        return self.regions[region]
+
+    def at_home(self, service: str) -> Pools:
+        """Return pools in which a service has only instances of the own region."""
+        found = self._answers.get(one_name(full_name(service, self._namespace)), ())
+        return self.of(None) if any(each.region for each in found) else self
+
     def store_lookup(self, found: Lookup, *, is_early: bool = False) -> bool:
         """Store a peer's answer with all instances of a service; return whether it has changed.
 
         `is_early` means that the peer may have restarted, and its instances will register again.
         """
-        service = found.service
+        service, found = found.service, _usable(found)
         before = self._answers.get(service) or self._empty.get(service)
         # `lookup` applies the rule for degraded answers, since it knows the filters.
         would_lose = not found or any(each.status == "UP" for each in before or ())
@@ -126,7 +159,7 @@ class Pools:
     def services(self) -> Sequence[str]:
         """Return the plain names of all services that have instances; raises `PoolUnknown`."""
         if not self._is_whole:
-            raise PoolUnknown(None)
+            raise PoolUnknown(None, self._region)
         names = map(split_name, self._answers)
         return sorted(name for namespace, name in names if namespace == self._namespace)
 
@@ -138,13 +171,18 @@ class Pools:
         """
         wanted = Filter.read(**filters)
         service = full_name(service, filters.get("namespace") or self._namespace)
+        if region := read_region(filters.get("region")):
+            return self.of(region)._pool(service, wanted, all)
+        return (self if wanted.zone is None else self.at_home(service))._pool(service, wanted, all)
+
+    def _pool(self, service: str, wanted: Filter, all: bool) -> Lookup:
         found = self._answers.get(service, self._empty.get(service))
         if found is None:  # the template may spell the name in another way than the peer
             name = one_name(service)
             found = self._answers.get(name, self._empty.get(name))
         if found is None:
-            raise PoolUnknown(service)
-        question = service, wanted, all
+            raise PoolUnknown(service, self._region)
+        question = service, self._region, wanted, all
         chosen = wanted.select(tuple([each for each in found if all or each.status == "UP"]))
         pool = Lookup(service, lend_weights(chosen), reasons=found.reasons, filter=wanted)
         if not pool and may_lack(pool, is_degraded=pool.degraded) and not self.is_trusting:

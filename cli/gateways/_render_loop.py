@@ -19,7 +19,7 @@ from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.output import note
 
 from ._output_file import CommandFailed, OutputFile, TextRefused
-from ._pools import PoolUncertain, PoolUnknown, UnknownKey
+from ._pools import PoolUncertain, PoolUnknown
 from ._service_watch import ServiceWatch
 from ._template_renderer import RenderFailed, Subject, Template, find_bad
 
@@ -82,10 +82,7 @@ class RenderLoop:
                 return await self._text()
             except PoolUnknown as error:
                 try:
-                    if isinstance(error, UnknownKey):
-                        self._following.need_value(error.service or "")
-                    else:
-                        self._following.need(error.service)
+                    self._following.supply(error)
                 except UserError as refusal:
                     # Instances may have made the template look up too much: do not exit for that.
                     raise RenderFailed(refusal.message.rstrip(".")) from None

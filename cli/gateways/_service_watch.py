@@ -5,7 +5,7 @@ a peer stops, falls silent or has not joined its mesh yet, the next peer takes o
 instances stay. A peer that is not ready is not asked at all: it would say that keys and services do
 not exist. Two changes are not in the stream: a peer becomes sure that a service has no instances,
 or the last instance ends between two streams. So services without instances are polled every
-second.
+second, as are the keys of other regions, which have no stream.
 """
 
 from __future__ import annotations
@@ -14,17 +14,19 @@ import math
 import random
 from base64 import b64decode
 from collections.abc import Callable, Sequence
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 import click
 import trio
 
 from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
-from gossamer.peers.model import RESTART_GRACE, Lookup, LookupJson
+from gossamer.peers.model import FAILOVER, RESTART_GRACE, Lookup, LookupJson
 from gossamer.peers.system.inputs import Json, routes
 
-from ._pools import Pools, is_newcomer
+from ._pools import Pools, PoolUnknown, UnknownKey, is_newcomer
+
+T = TypeVar("T")
 
 # The most services with a stream of their own.
 STREAMS = 100
@@ -32,6 +34,9 @@ STREAMS = 100
 _AGAIN = 1.0
 # In seconds. A peer sends a comment every 15 s; a silent one has stopped, or its host is gone.
 _SILENCE = 25.0
+
+_Topic = tuple[str | None, str | None]
+"""A service, None for all, or a key; and its region, as for a lookup."""
 
 
 class ServiceWatch:
@@ -61,10 +66,12 @@ class ServiceWatch:
         self._has_begun = False
         self._early_until = -math.inf
         # The services that have had an instance that is `UP` in this time.
-        self._returned: set[str] = set()
-        self._streams: set[str | None] = set()
-        self._keys: set[str] = set()
-        self._is_listed = True
+        self._returned: set[_Topic] = set()
+        self._streams: set[_Topic] = set()
+        self._keys: set[_Topic] = set()
+        # The regions whose list of services is missing, and those that the peer does not know.
+        self._unlisted: set[str | None] = set()
+        self._unknown: set[str | None] = set()
         # Each stream occupies a thread.
         self._threads = trio.CapacityLimiter(math.inf)
         self._nursery: trio.Nursery | None = None
@@ -78,36 +85,46 @@ class ServiceWatch:
                     await self._ask_again()
                 except click.ClickException:
                     pass  # the streams notice and report it
-                await trio.sleep(_AGAIN if self._is_listed else _AGAIN / 10)
+                await trio.sleep(_AGAIN / 10 if self._unlisted else _AGAIN)
 
-    def need(self, service: str | None) -> None:
+    def supply(self, missing: PoolUnknown) -> None:
+        """Follow what the pools lack; raises `UserError` above the limit."""
+        if isinstance(missing, UnknownKey):
+            self.need_value(missing.service or "", missing.region)
+        else:
+            self.need(missing.service, missing.region)
+
+    def need(self, service: str | None, region: str | None = FAILOVER) -> None:
         """Follow a service from now on, or all with None; raises `UserError` above the limit."""
-        if service in self._streams:
+        if (service, region) in self._streams:
             return
-        if len(self._streams) >= STREAMS:
+        # A stream of the own region alone is only ever the second one of its service.
+        if region and sum(each is not None for _, each in self._streams) >= STREAMS:
             raise UserError(f"You can follow at most {STREAMS} services by name; follow fewer.")
         assert self._nursery is not None
-        self._streams.add(service)
-        self._nursery.start_soon(self._follow, self._read, service)
+        self._streams.add((service, region))
+        self._nursery.start_soon(self._follow, self._read, service, region)
 
-    def need_value(self, key: str) -> None:
+    def need_value(self, key: str, region: str | None = FAILOVER) -> None:
         """Follow the value of a key from now on; raises `UserError` above the limit."""
         if len(self._keys) >= STREAMS:
             raise UserError(f"You can follow at most {STREAMS} keys; follow fewer.")
         assert self._nursery is not None
-        if key not in self._keys:
-            self._keys.add(key)
-            self._nursery.start_soon(self._follow, self._read_value, key)
+        if (key, region) not in self._keys:
+            self._keys.add((key, region))
+            self._nursery.start_soon(self._follow, self._read_value, key, region)
 
-    async def _follow(self, read: Callable[[PeerClient, Any], None], what: str | None) -> None:
+    async def _follow(
+        self, read: Callable[..., None], what: str | None, region: str | None
+    ) -> None:
         while True:
             client = self._clients[self._at]
             if what is None:
-                self._is_listed = False
+                self._unlisted.add(region)
             try:
                 if not self.pools.is_trusting:
                     await self._in_thread(_check_ready, client)
-                await self._in_thread(read, client, what)
+                await self._in_thread(read, client, what, region)
             except click.ClickException as error:
                 self._leave(client, error)
             await trio.sleep(_AGAIN * random.uniform(0.1, 1))
@@ -124,32 +141,39 @@ class ServiceWatch:
             raise error
         self._report(f"{error.format_message()} Until then, the known instances stay in use.")
 
-    def _read(self, client: PeerClient, service: str | None) -> None:
-        for document in client.events(routes.watch(service, all=True), silence=_SILENCE):
-            trio.from_thread.run_sync(self._receive, client, document)
+    def _read(self, client: PeerClient, service: str | None, region: str | None) -> None:
+        def read(line: routes.RequestLine) -> None:
+            for document in client.events(line, silence=_SILENCE):
+                trio.from_thread.run_sync(self._receive, client, document, region)
 
-    def _read_value(self, client: PeerClient, key: str) -> None:
+        _in_region(read, routes.watch(service, all=True), region)
+
+    def _read_value(self, client: PeerClient, key: str, region: str | None) -> None:
+        other = None if region == FAILOVER else region
         # The stream has no event for a key without a value.
-        for found in client.ask(routes.kv_details(key))["items"] or [{"key": key}]:
-            trio.from_thread.run_sync(self._take_value, found)
-        for document in client.events(routes.kv_value(key), silence=_SILENCE):
+        for found in _in_region(client.ask, routes.kv_details(key), other)["items"] or [
+            {"key": key}
+        ]:
+            trio.from_thread.run_sync(self._take_value, found, region)
+        for document in () if other else client.events(routes.kv_value(key), silence=_SILENCE):
             if document.get("key") == key:
-                trio.from_thread.run_sync(self._take_value, document)
+                trio.from_thread.run_sync(self._take_value, document, region)
 
-    def _take_value(self, found: Json) -> None:
+    def _take_value(self, found: Json, region: str | None) -> None:
         key, value = found["key"], found.get("value")
         if value is not None and found.get("encoding") == "base64":
             value = b64decode(value).decode("utf-8", "replace")
-        if self.pools.values.get(key, ...) != value:
-            self.pools.values[key] = value
+        values = self.pools.of(region).values
+        if values.get(key, ...) != value:
+            values[key] = value
             self._note_change()
 
-    def _receive(self, client: PeerClient, document: Json) -> None:
+    def _receive(self, client: PeerClient, document: Json, region: str | None) -> None:
         found = _read_lookup(client, document)
         if self._has_begun and self._failures:
             self._early_until = trio.current_time() + RESTART_GRACE
             self._returned.clear()
-        self._store_lookup(found)
+        self._store_lookup(found, region)
         if is_newcomer(found) and len(self._clients) > 1:
             raise NoPeer(f"The peer at {client.authority} has not joined its mesh yet.")
         if self._failures >= len(self._clients):
@@ -157,11 +181,16 @@ class ServiceWatch:
         self._failures = 0
         self._has_begun = True
 
-    def _store_lookup(self, found: Lookup) -> None:
-        is_early = trio.current_time() < self._early_until and found.service not in self._returned
+    def _store_lookup(self, found: Lookup, region: str | None) -> None:
+        for each in found.reasons:
+            if each.code == "region-unknown" and region not in self._unknown:
+                self._unknown.add(region)
+                self._report(f"The pools of {region} are empty: {each.text}.")
+        topic = found.service, region
+        is_early = trio.current_time() < self._early_until and topic not in self._returned
         if is_early and not is_newcomer(found) and any(each.status == "UP" for each in found):
-            self._returned.add(found.service)
-        if self.pools.store_lookup(found, is_early=is_early):
+            self._returned.add(topic)
+        if self.pools.of(region).store_lookup(found, is_early=is_early):
             self._note_change()
 
     def _note_change(self) -> None:
@@ -170,16 +199,17 @@ class ServiceWatch:
 
     async def _ask_again(self) -> None:
         client = self._clients[self._at]
-        if not self._is_listed:
-            listed = await self._in_thread(client.ask, routes.services())
+        for region in list(self._unlisted):
+            listed = await self._in_thread(_in_region, client.ask, routes.services(), region)
             names = {each["name"] for each in listed["services"]}
-            if self._believes(listed) and self.pools.list(names):
-                self._is_listed = True
+            if self._believes(listed) and self.pools.of(region).list(names):
+                self._unlisted.discard(region)
                 self._note_change()
-        for service in sorted(self.pools.open):
-            found = await self._in_thread(_look_up, client, service)
-            if self._believes(found):
-                self._store_lookup(_read_lookup(client, found))
+        for region, pools in list(self.pools.regions.items()):
+            for service in sorted(pools.open):
+                found = await self._in_thread(_look_up, client, service, region)
+                if self._believes(found):
+                    self._store_lookup(_read_lookup(client, found), region)
 
     def _believes(self, document: Json) -> bool:
         return self.pools.is_trusting or not says_starting(document)
@@ -200,9 +230,21 @@ def _check_ready(client: PeerClient) -> None:
             ) from None
 
 
-def _look_up(client: PeerClient, service: str) -> Json:
+def _in_region(
+    ask: Callable[[routes.RequestLine], T], line: routes.RequestLine, region: str | None
+) -> T:
+    """Send a request about a region; peers before 0.10.0 refuse that, and have no fail-over."""
     try:
-        return client.ask(routes.lookup(service, all=True))
+        return ask(line.with_query(region=region))
+    except UserError:
+        if region != FAILOVER:
+            raise
+    return ask(line)
+
+
+def _look_up(client: PeerClient, service: str, region: str | None) -> Json:
+    try:
+        return _in_region(client.ask, routes.lookup(service, all=True), region)
     except NegativeAnswer as error:
         return dict(error.document)
 

@@ -39,7 +39,16 @@ from jinja2.utils import pass_environment
 from jinja2.visitor import NodeTransformer
 from markupsafe import Markup
 
-from gossamer.peers.model import BadText, FilterFields, Instance, Lookup, decode_text, shorten
+from gossamer.peers.model import (
+    FAILOVER,
+    BadText,
+    FilterFields,
+    Instance,
+    Lookup,
+    decode_text,
+    read_region,
+    shorten,
+)
 
 from ._limited_process import MEMORY_BYTES, Aborted, restart_timer, run_isolated
 from ._pools import LookupQuery, Pools, PoolUncertain, PoolUnknown, UnknownKey, lend_weights
@@ -241,7 +250,7 @@ _REASON = 1000
 _LEARNED = "_all", "_proven", "_failing", "_refused", "_judged", "left_out"
 
 Subject = tuple[str, str]
-"""Service and id of an instance."""
+"""Service and id of an instance; ids can be equal in two regions, so its region follows it."""
 Search = Generator[frozenset[Subject], str | None, dict[Subject, str]]
 
 
@@ -501,13 +510,15 @@ class Template:
 
     # The functions for templates
 
-    def _services(self) -> Sequence[str]:
-        return self._pools.services()
+    def _services(self, *, region: str | None = None) -> Sequence[str]:
+        return self._pools.of(read_region(region) or FAILOVER).services()
 
-    def _value(self, key: str) -> str | Undefined:
-        if key not in self._pools.values:
-            raise UnknownKey(str(key))
-        value = self._pools.values[key]
+    def _value(self, key: str, *, region: str | None = None) -> str | Undefined:
+        region = read_region(region) or FAILOVER
+        values = self._pools.of(region).values
+        if key not in values:
+            raise UnknownKey(str(key), region)
+        value = values[key]
         if value is None:
             return self._language.undefined(f"the key {key!r} has no value")
         return value
@@ -518,7 +529,7 @@ class Template:
         found = self._pools.lookup(str(service), all=all, **filters)
         left = []
         for each in found:
-            subject = each.service, each.id
+            subject = each.service, f"{each.id} in {each.region}" if each.region else each.id
             self._given[subject] = each
             if subject not in self._hidden and self._failing.get(subject) != each:
                 left.append(each)

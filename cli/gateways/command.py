@@ -85,7 +85,8 @@ def render(
     {% endfor %}
 
     Templates can also call 'services()' for the names of all services, and 'kv("app/limit")' for
-    the value of a key.
+    the value of a key. All three accept a region, as in 'lookup("orders", region="us")'; without
+    one, a service follows its traffic rule 'failover'.
 
     If a peer shows no instance of a service but may be cut off, the known ones stay in OUT.
     With --once, the exit code is then 1, and 3 if no peer answers.
@@ -318,6 +319,7 @@ def agent_check(
     if which is not None and len(services) > 1:
         raise click.UsageError("--id works with one service only; leave out the others, or --id.")
     pools = Pools(namespace=named_namespace(peers[0]))
+    following = ServiceWatch(peers, pools, note)
 
     async def reply(stream: trio.SocketStream) -> None:
         try:
@@ -327,11 +329,12 @@ def agent_check(
                     service, instance = read_question(await _read_line(stream))
                 if service in services:
                     await stream.send_all(f"{answer(pools, service, instance)}\n".encode())
-        except (PoolUnknown, PoolUncertain, ValueError, trio.BrokenResourceError):
+        except PoolUnknown as missing:
+            following.supply(missing)
+        except (PoolUncertain, ValueError, trio.BrokenResourceError):
             pass  # without an answer, HAProxy leaves the server as it is
 
     async def work() -> None:
-        following = ServiceWatch(peers, pools, note)
         host, port = listen
         async with trio.open_nursery() as nursery:
             await nursery.start(following.serve)

@@ -2,7 +2,7 @@
 
 After an error, Prometheus keeps its targets; otherwise it drops the targets that are missing in
 the answer. So a peer that has not joined answers with an error, and a service without instances
-is an empty list.
+is an empty list. Instances of other regions that are not routed are no targets.
 """
 
 import logging
@@ -21,6 +21,7 @@ from gossamer.peers.model import (
     Instance,
     full_name,
     one_namespace,
+    read_region,
     split_name,
 )
 from gossamer.peers.model.api import Catalog, Metric
@@ -64,6 +65,7 @@ DISCOVERY = Contract(
         Parameter("tag", "A tag that each must have, or with '!': must not have.", repeated=True),
         Parameter(_METADATA, "A value that the metadata must have, or with '!': must not have."),
         Parameter("zone", "Return only instances of this zone."),
+        Parameter("region", "The region of the instances; the own one without it, * for all."),
         Parameter("all", "Whether to include instances that are not UP.", bool),
         Parameter(
             "namespace", "The namespace of the services; the default one without it, * for all."
@@ -111,7 +113,7 @@ class Discovery:
             if not named or namespace == ALL_NAMESPACES:
                 services = [
                     each.name
-                    for each in catalog.services(namespace)
+                    for each in catalog.services(namespace, region=filters.get("region"))
                     if not named or not {each.name, split_name(each.name)[1]}.isdisjoint(named)
                 ]
             groups: list[bytes] = []
@@ -122,7 +124,8 @@ class Discovery:
                 for number, instance in enumerate(found):
                     if number % SLICE == 0:
                         await trio.lowlevel.checkpoint()
-                    groups += self._encode(instance, is_apart=bool(namespace))
+                    if instance.routed:
+                        groups += self._encode(instance, is_apart=bool(namespace))
             return Response(200, b"[%b]" % b",".join(groups))
 
         return Pending(encode, abandoned=False)
@@ -132,6 +135,8 @@ class Discovery:
         try:
             self._check_labels(instance)
             labels = labels_of(instance)
+            if region := instance.region or self._catalog.region:
+                labels[f"{_LABEL}region"] = region
             namespace, name = split_name(instance.service)
             if namespace and is_apart:
                 labels |= {f"{_LABEL}service": name, f"{_LABEL}namespace": namespace}
@@ -188,6 +193,8 @@ def _read_filters(query: Query) -> FilterFields:
         filters["metadata"] = metadata
     try:
         Filter.read(**filters)
+        if region := read_region(query.get("region")):
+            filters["region"] = region
     except BadInput as error:
         raise HttpError(400, str(error), error.field) from error
     return filters

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from math import inf
 from typing import Final
 
-from gossamer.peers.model import Instance, format_address, split_name
+from gossamer.peers.model import FAILOVER, Instance, format_address, split_name
 from gossamer.peers.model.api import Catalog, Metric, counter
 
 _log = logging.getLogger("gossamer.xds")
@@ -45,7 +45,7 @@ def as_host(service: str) -> bytes:
 def rank(service: str, catalog: Catalog) -> tuple[bool, float, str]:
     """Order the services of one host: the one in lower case first, then the oldest."""
     has_capitals = split_name(service)[1].encode() != as_host(service)
-    found = catalog.lookup(service, all=True)
+    found = catalog.lookup(service, all=True, region=FAILOVER)
     return has_capitals, min((each.registered_at for each in found), default=inf), service
 
 

@@ -14,11 +14,14 @@ _HEALTHY = 1
 _WITH_TLS = frozenset({"https", "wss", "grpcs"})
 
 
-def assign(name: str, usable: Sequence[Instance], zone: str, canary: Canary | None = None) -> Any:
+def assign(
+    name: str, usable: Sequence[Instance], zone: str, canary: Canary | None = None, *, region: str
+) -> Any:
     """Return the endpoints of a cluster: those in the zone of the client first.
 
     If there is a canary, the instances of the other version come after those of the cluster's own.
     Behind all others come instances whose peers do not answer, since they may be gone.
+    All are of one `region`, whose name is empty if it has none.
     """
     is_canary = name.endswith(CANARY)
     groups: dict[tuple[bool, bool, bool], dict[str, list[Instance]]] = {}
@@ -30,13 +33,15 @@ def assign(name: str, usable: Sequence[Instance], zone: str, canary: Canary | No
     # Clients refuse priorities with a gap.
     for priority, (_, by_zone) in enumerate(sorted(groups.items())):
         for where, instances in sorted(by_zone.items()):
-            _add_locality(assignment, priority, where, instances)
+            _add_locality(assignment, priority, region, where, instances)
     return assignment
 
 
-def _add_locality(assignment: Any, priority: int, zone: str, instances: Sequence[Instance]) -> None:
+def _add_locality(
+    assignment: Any, priority: int, region: str, zone: str, instances: Sequence[Instance]
+) -> None:
     locality = assignment.endpoints.add(priority=priority)
-    locality.locality.zone = zone
+    locality.locality.region, locality.locality.zone = region, zone
     # Without a weight, gRPC ignores the whole locality.
     locality.load_balancing_weight.value = sum(max(each.weight, 1) for each in instances)
     for each in instances:

@@ -4,16 +4,18 @@ A listing never changes. The next one is a copy in which only the changed servic
 and it knows their names, so that no client has to compare all.
 A service without instances has no cluster. Its host stays in the route, so that Envoy does not look
 for it in DNS, as long as the registry remembers it, or it has traffic rules.
+The instances of a service are those that callers should use now, which another region may have.
 """
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Set as AbstractSet
+from functools import partial
 from itertools import count
 from typing import Final, NamedTuple
 
 import trio
 
-from gossamer.peers.model import TRAFFIC_KEYS, one_name, split_name
+from gossamer.peers.model import FAILOVER, RULE_KEYS, one_name, ruled_service, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 
 from ._conflicts import can_be_cluster, rank, report, why_no_host
@@ -128,6 +130,7 @@ class Listings:
         Who gives it must `note` all changes. Without it, all services are read after each change.
         """
         self._catalog = catalog
+        self._knows = partial(catalog.knows, region=FAILOVER)
         self._keys = keys
         self._counts = counts
         self._pace = pace
@@ -142,7 +145,7 @@ class Listings:
             return True
         old = kept.listing.entries.get(host_name(service), _NOTHING)
         # While a listing is made, the kept one says nothing about the next.
-        stays = not self._lock.locked() and old.clusters and self._catalog.knows(service)
+        stays = not self._lock.locked() and old.clusters and self._knows(service)
         if stays and self._entry({service, *old.services}, kept.emptied) == old:
             return False
         if kept.noted is not None:
@@ -188,15 +191,16 @@ class Listings:
         catalog, changed = self._catalog, kept.noted
         kept.noted = None if self._relisted is None else set()
         if changed is None:
-            indices = catalog.index(f"{namespace}/" if namespace else None), self._keys.index
+            every = f"{namespace}/" if namespace else None
+            indices = catalog.index(every, region=FAILOVER), self._keys.index
             if indices == kept.indices:
                 return set()
             kept.indices = indices
             changed = {each.name for each in catalog.services(namespace)}
             changed.update(*(each.services for each in kept.listing.entries.values()))
-            ruled = (each.removeprefix(TRAFFIC_KEYS) for each in self._keys.keys(TRAFFIC_KEYS))
+            ruled = (ruled_service(key) for each in RULE_KEYS for key in self._keys.keys(each))
             changed.update(one_name(each) for each in ruled if split_name(each)[0] == namespace)
-        elif all(map(catalog.knows, changed)):
+        elif all(map(self._knows, changed)):
             return changed
         before, kept.emptied = kept.emptied, frozenset(catalog.emptied(namespace))
         return changed | (before ^ kept.emptied)
@@ -234,12 +238,13 @@ class Listings:
         for service in sorted(services):
             rules, why = catalog.traffic(service), why_no_host(service)
             canary = f"{service}{CANARY}"
-            if not (catalog.knows(service) or service in former or canary in former):
+            if not (self._knows(service) or service in former or canary in former):
                 if why is None and (service in emptied or rules not in {None, NO_RULES}):
                     empty.append(service)
                 continue
             known.append(service)
-            ports[service] = Ports.of(catalog.lookup(service, all=True), numbers.get(service, ()))
+            found = catalog.lookup(service, all=True, region=FAILOVER)
+            ports[service] = Ports.of(found, numbers.get(service, ()))
             if ports[service].has_more:
                 most = f"a route has the {NUMBERS_MOST} most frequent numbers"
                 left_out[f"some named ports of the service {service}"] = most

@@ -6,7 +6,7 @@ from collections import Counter
 import trio
 from google.protobuf.message import DecodeError
 
-from gossamer.peers.model import TRAFFIC_KEYS, BadInput, one_name, split_name
+from gossamer.peers.model import FAILOVER, RULE_KEYS, BadInput, one_name, ruled_service, split_name
 from gossamer.peers.model.api import Catalog, KeyValueAccess, unguarded
 from gossamer.peers.system.grpc import GrpcStream
 from gossamer.peers.system.http import HttpError, shorten
@@ -80,14 +80,15 @@ class Discovery:
             for kind, known in client.kinds.items():
                 client.look_at(kind, known.names)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow_rules)
+            for prefix in RULE_KEYS:
+                nursery.start_soon(self._follow_rules, prefix)
             await self._follow_services()
 
-    async def _follow_rules(self) -> None:
-        watch = self._keys.watch(TRAFFIC_KEYS)
+    async def _follow_rules(self, prefix: str) -> None:
+        watch = self._keys.watch(prefix)
         try:
             async for found in watch:
-                service = one_name(found.key.removeprefix(TRAFFIC_KEYS))
+                service = one_name(ruled_service(found.key))
                 self._followers.tell(ENDPOINTS, service)
                 self._followers.tell(ROUTE, service)
                 if self._resources.listings.note(service):
@@ -96,7 +97,7 @@ class Discovery:
             watch.close()
 
     async def _follow_services(self) -> None:
-        watch = unguarded(self._catalog).watch_names()
+        watch = unguarded(self._catalog).watch_names(region=FAILOVER)
         try:
             async for first in watch:
                 changed = {first, *iter(watch.take, None)}

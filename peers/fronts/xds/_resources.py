@@ -7,6 +7,8 @@ service by its name in the header `Host`. Some get it in pieces: see `_virtual_h
 A service with traffic rules has a second cluster: that of its canary.
 An unknown service has all of these too, without endpoints: a resource that does not exist makes
 clients tear down what they have.
+In a fail-over only the endpoints change: they are those of one other region, whose zones are all
+far away, whatever their names.
 
 Only what belongs to a service of the registry is kept, so a client's names end with its request.
 """
@@ -20,7 +22,7 @@ from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 from envoy.config.route.v3.route_pb2 import RouteConfiguration
 from google.protobuf.json_format import MessageToDict
 
-from gossamer.peers.model import Instance, Lookup, Traffic, split_name
+from gossamer.peers.model import FAILOVER, Instance, Lookup, Traffic, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog, KeyValueAccess
 
 from ._clusters import PLAIN_TCP, cluster_fields, cluster_name
@@ -82,6 +84,7 @@ class _Endpoints(NamedTuple):
 
     found: Lookup
     rules: Traffic | None
+    own_region: str | None
     usable: Sequence[Instance]
     zones: AbstractSet[str | None]
     left_out: Mapping[str, str]
@@ -179,22 +182,28 @@ class Resources:
         if (address := address_of_server(name)) is not None:
             return pack(listener_for_server(name, *address))
         # `xds:///orders:8080` means a port of `orders`, unless a service has this whole name.
-        found = None if self._catalog.knows(service) else split_port(service)
+        found = None if self._catalog.knows(service, region=FAILOVER) else split_port(service)
         if service == ALL_SERVICES:  # the route of this name is Envoy's; 80 means the main port
             found = service, 80
         route = service if found is None else f"{found[0]}{PORT}:{found[1]}"
         return pack(listener_for_grpc(name, route))
 
     def _get_endpoints(self, name: str, service: str, zone: str) -> Resource:
-        if not self._catalog.knows(service):
+        if not self._catalog.knows(service, region=FAILOVER):
             self._endpoints.pop(service, None)
             return pack(ClusterLoadAssignment(cluster_name=name))
-        found, rules = self._catalog.lookup(service), self._catalog.traffic(service)
+        found = self._catalog.lookup(service, region=FAILOVER)
+        rules, own = self._catalog.traffic(service), self._catalog.region
         kept = self._endpoints.get(service)
-        if kept is None or kept.found is not found or kept.rules is not rules:
+        is_same = kept is not None and kept.found is found and kept.rules is rules
+        if kept is None or not is_same or kept.own_region != own:
             usable, left_out = one_per_address(found)
+            zones = {each.zone for each in usable}
+            if usable and usable[0].region not in (None, own):
+                # Its instances may well share one region address.
+                zones, left_out = set(), {}
             report(self._counts, left_out, {} if kept is None else kept.left_out)
-            kept = _Endpoints(found, rules, usable, {each.zone for each in usable}, left_out, {})
+            kept = _Endpoints(found, rules, own, usable, zones, left_out, {})
             self._endpoints.keep(service, kept)
         # From all zones without instances, the service looks the same.
         zone = zone if zone in kept.zones else ""
@@ -212,10 +221,11 @@ class Resources:
         _, kind, port = split_cluster(name)
         usable, canary = kept.usable, None if kept.rules is None else kept.rules.canary
         if kind:
-            named = name_of(port, self._catalog.lookup(service, all=True))
+            named = name_of(port, self._catalog.lookup(service, all=True, region=FAILOVER))
             if kind == PORT and named.isdecimal():
                 named = ""  # as in `Host`, a number that no port has means the main one
             usable, _ = one_per_address(at_port(kept.found, kind, named))
+        region = (usable[0].region if usable else None) or kept.own_region or ""
         if kind == TCP and canary is not None:
-            return assign(name, *share_connections(usable, zone, canary))
-        return assign(name, usable, zone, canary)
+            return assign(name, *share_connections(usable, zone, canary), region=region)
+        return assign(name, usable, zone, canary, region=region)

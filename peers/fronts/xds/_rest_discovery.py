@@ -14,7 +14,14 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.peers.model import TRAFFIC_KEYS, BadInput, Unavailable, check_namespace, split_name
+from gossamer.peers.model import (
+    FAILOVER,
+    RULE_KEYS,
+    BadInput,
+    Unavailable,
+    check_namespace,
+    split_name,
+)
 from gossamer.peers.model.api import Catalog, KeyValueAccess, Metric
 from gossamer.peers.system.http import (
     Answer,
@@ -129,8 +136,8 @@ class XdsMount:
             until = trio.current_time() + min(held, _HELD_MOST)
             while True:
                 changes: list[Callable[[], Awaitable[object]]]
-                changes = [partial(catalog.changed, each, catalog.index(each)) for each in followed]
-                changes.append(partial(self._keys.changed, TRAFFIC_KEYS, self._keys.index))
+                changes = [_next_change(catalog, each) for each in followed]
+                changes += [partial(self._keys.changed, key, self._keys.index) for key in RULE_KEYS]
                 if self._grace is not None and not self._grace.is_sure():
                     changes.append(
                         partial(_await_sure, self._grace, is_table=_KINDS[kind] != "endpoints")
@@ -215,6 +222,11 @@ def _followed(namespace: str) -> str | None:
         return f"{check_namespace(namespace)}/" if namespace else None
     except BadInput as error:
         raise HttpError(400, str(error), "resource_names") from None
+
+
+def _next_change(catalog: Catalog, services: str | None) -> Callable[[], Awaitable[object]]:
+    index = catalog.index(services, region=FAILOVER)
+    return partial(catalog.changed, services, index, region=FAILOVER)
 
 
 async def _wait(

@@ -20,7 +20,7 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from gossamer.peers.model import RESTART_GRACE, may_lack, split_name
+from gossamer.peers.model import FAILOVER, RESTART_GRACE, may_lack, split_name
 from gossamer.peers.model.api import BoundedMap, Catalog
 
 from ._pacing import TimeBudget
@@ -68,7 +68,8 @@ class RestartGrace:
         if self.is_sure():
             return False
         catalog = self._catalog
-        found = catalog.lookup(service, all=True) if catalog.knows(service) else ()
+        is_known = catalog.knows(service, region=FAILOVER)
+        found = catalog.lookup(service, all=True, region=FAILOVER) if is_known else ()
         return may_lack(
             [each for each in found if each.ip],
             is_early=trio.current_time() < self._early_until,

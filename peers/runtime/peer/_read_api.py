@@ -39,7 +39,13 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import InstanceOutline, NameWatch, Reading, RegionWatch
 from gossamer.peers.state.history import EventLog, Reader
-from gossamer.peers.state.registry import DegradedAnswers, PackedInstance, Registry, Shown
+from gossamer.peers.state.registry import (
+    DegradedAnswers,
+    PackedInstance,
+    Registry,
+    Shown,
+    Subscription,
+)
 
 from ._info import DEGRADED, LOOKUPS
 from ._lifecycle import Lifecycle
@@ -277,10 +283,16 @@ class Lookups(Reading):
         present = [] if _is_unknown(region) else sorted(self._registry.snapshots)
         return self._watches.open(lambda alarm: Following(subscribe, str, alarm, present))
 
+    # Also for the streams of attached programs.
+    def _subscribe(
+        self, service: str | None, region: str | None, changed: Callable[[str], None]
+    ) -> Subscription:
+        return self._registry.subscribe(service, changed)
+
     def _follow(
         self, service: str | None, region: str | None, present: Iterable[str] = ()
     ) -> Watch:
-        subscribe = partial(self._registry.subscribe, service)
+        subscribe = partial(self._subscribe, service, region)
         find = self.lookup if region is None else partial(self.lookup, region=region)
         return self._watches.open(lambda alarm: Watch(subscribe, find, alarm, present))
 

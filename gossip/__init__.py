@@ -124,6 +124,7 @@ if TYPE_CHECKING:
         is_mass_loss as is_mass_loss,
     )
     from .envelope import (
+        BRIDGE_CLUSTER as BRIDGE_CLUSTER,
         FINGERPRINT_SIZE as FINGERPRINT_SIZE,
         KEY_ID_MOST as KEY_ID_MOST,
         PLAIN as PLAIN,
@@ -154,7 +155,7 @@ else:
         "sync": "QuestionCall",
         "envelope": (
             "FINGERPRINT_SIZE KEY_ID_MOST PLAIN PROOF_SIZE RING_LIMIT SECRET_SIZE Key KeyRing "
-            "Seal check_key_id describe_key key_label"
+            "BRIDGE_CLUSTER Seal check_key_id describe_key key_label"
         ),
     }
     _LAZY = {name: home for home, names in _HOMES.items() for name in names.split()}

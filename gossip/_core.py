@@ -13,7 +13,7 @@ from ._components import Components
 from ._new_mesh import enter_new_mesh
 from .admission import EarlierMesh, Given, MeshIds, as_given
 from .context import Context, Exchange, Identity, MeshClock
-from .envelope import ChecksumSeal, Seal
+from .envelope import BRIDGE_CLUSTER, ChecksumSeal, Seal
 from .join import SplitCoordinator
 from .replication import WriteAck
 from .state import (
@@ -31,6 +31,7 @@ from .util import GossipConfig, Metric, by_key
 
 # The suspicions of a whole zone can end together, and followers need 0.2 ms for each death.
 _TIMERS_IN_A_TICK = 64
+_BRIDGE_MESH = (1,)
 
 
 class Output:
@@ -93,6 +94,10 @@ class Gossip:
         context = Context.create(config, me, own_seal, rng, now, wall_ms=wall_ms)
         earlier = earlier_mesh or EarlierMesh()
         mesh_ids = MeshIds(me, earlier.ids, earlier.parted)
+        if config.cluster == BRIDGE_CLUSTER:
+            # The key alone says who belongs. With ids of their own, the bridges of a region that
+            # restart together would begin a mesh that stays apart from the others.
+            mesh_ids.share(_BRIDGE_MESH)
         self._context = context
         self._components = Components(context, mesh_ids, earlier_mesh, now)
         # If input arrives this late, the process was suspended.
@@ -362,6 +367,15 @@ class Gossip:
         """
         self._components.joining.join(as_given(seeds), joined, now)
         self._components.join_diagnosis.start_reporting(now)
+
+    def try_unmet_seeds(self, now: float) -> None:
+        """After the join, begin exchanges with the seeds at which no member is known."""
+        self._components.join_diagnosis.try_unmet(now)
+
+    @property
+    def unmet_seeds(self) -> list[str]:
+        """A sentence about each of these seeds whose exchange has failed, or has no answer yet."""
+        return self._components.join_diagnosis.unmet
 
     def acquaint(self, members: Iterable[bytes], now: float) -> None:
         """Start with these living members, given by their `own_update`, without any announcement.

@@ -222,6 +222,11 @@ class Runner:
             return self._awaited
         return core
 
+    @property
+    def is_draining(self) -> bool:
+        """Whether a turn is under way."""
+        return self._draining
+
     def tick(self, now: float) -> float:
         """Run what is due in the core, then in the followers; return the next deadline."""
         self._gossip.tick(now, None if self._wall is None else self._wall())

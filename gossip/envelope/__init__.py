@@ -13,8 +13,10 @@ from ._keys import (
     key_label as key_label,
 )
 from ._seal import (
+    BRIDGE_CLUSTER as BRIDGE_CLUSTER,
     PROTOCOL_VERSION as PROTOCOL_VERSION,
     ChecksumSeal as ChecksumSeal,
+    ForeignCluster as ForeignCluster,
     ForeignKey as ForeignKey,
     ForeignVersion as ForeignVersion,
     Refused as Refused,

@@ -25,6 +25,8 @@ PROTOCOL_VERSION = 1
 MAGIC = b"Gs"
 FORM_CHECKSUM = 0
 FORM_AES_GCM = 1
+BRIDGE_CLUSTER = "gossamer bridges"
+"""The cluster in which the bridges of all regions meet; those of users have no space."""
 
 HEADER = struct.Struct(">2sBBB8sQ")
 _TAG_SIZE = 8
@@ -59,6 +61,19 @@ def describe_key(key_id: int, *, held: bool) -> str:
     if held:
         return f"seals with a different key {key_id} than this peer"
     return f"seals with key {key_id}, which this peer does not accept"
+
+
+class ForeignCluster(Refused):
+    """An envelope is of another cluster."""
+
+    def __init__(self, theirs: bytes) -> None:
+        super().__init__("cluster")
+        self._theirs = theirs
+
+    @property
+    def is_bridge(self) -> bool:
+        """Whether it comes from the port that a bridge has for other regions."""
+        return self._theirs == cluster_hash(BRIDGE_CLUSTER)
 
 
 class ForeignVersion(Refused):
@@ -116,7 +131,7 @@ def check_header(data: bytes, cluster: bytes) -> tuple[int, int, int]:
     if version != PROTOCOL_VERSION:
         raise ForeignVersion(version)
     if theirs != cluster:
-        raise Refused("cluster")
+        raise ForeignCluster(theirs)
     return form, key_id, to_epoch
 
 

@@ -2,6 +2,9 @@
 
 The first line of the log comes soon, and each later one after twice the time.
 Before a line, the seeds that do not answer over TCP are pinged: a firewall may drop only TCP.
+
+One seed is enough for a join, but each seed of a bridge may be its only way to a region.
+So a driver can also have the other seeds tried, and ask what is wrong with them.
 """
 
 from collections.abc import Iterator
@@ -49,6 +52,8 @@ class JoinDiagnosis(Component):
         self._broken: tuple[str, ...] = ()
         # The seeds that were pinged for the next line, and whether each has answered.
         self._pinged: dict[Address, bool] = {}
+        # The problem with each seed that `try_unmet` tried last; empty if it has none.
+        self._unmet: dict[Address, str] = {}
         context.signals.contact_answered.listen(self._ping_answered)
         exchanges.ended.listen(self._exchange_ended)
 
@@ -59,6 +64,29 @@ class JoinDiagnosis(Component):
             self._wait = _FIRST_LINE
             self._plan(now)
         self._update_reason()
+
+    def try_unmet(self, now: float) -> None:
+        """After the join, begin exchanges with the seeds at which no member is known."""
+        self._unmet = {}
+        if self._joining.exchanged:
+            known = {row.address for row in self._table}
+            seeds = [each for each in self._seeds.others if each not in known]
+            self._rng.shuffle(seeds)  # only a few exchanges run at once
+            for address in seeds:
+                if self._exchanges.start_sync("heal", address, now):
+                    self._unmet[address] = SILENCE
+
+    @property
+    def unmet(self) -> list[str]:
+        """A sentence about each seed that `try_unmet` could not use."""
+        if not self._joining.exchanged:
+            return []
+        found = (
+            (seed, why if address is None else self._unmet.get(address))
+            for seed, address, why in self._seeds.failures()
+            if address is None or not self._table.lives_at(address)
+        )
+        return [f"seed {seed} {why}" for seed, why in found if why]
 
     @property
     def _is_awaited(self) -> bool:
@@ -100,6 +128,9 @@ class JoinDiagnosis(Component):
         self._plan(now)
 
     def _exchange_ended(self, exchange: SyncExchange, reason: str | None, _now: float) -> None:
+        if exchange.address in self._unmet:
+            is_fine = reason is None or exchange.retry_after is not None
+            self._unmet[exchange.address] = "" if is_fine else explain(exchange, reason or "")
         if self._began_at is not None:
             if reason is not None and exchange.brought and exchange.purpose != "inbound":
                 self._broken = (f"{exchange.peer} {explain(exchange, reason)}",)

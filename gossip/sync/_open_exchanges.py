@@ -8,7 +8,7 @@ Only if too many do so, the oldest is ended; its initiator resumes it later.
 from collections.abc import Mapping
 
 from gossamer.gossip.context import REFUSAL, Component, Context, Purpose
-from gossamer.gossip.envelope import ForeignKey, describe_key
+from gossamer.gossip.envelope import ForeignCluster, ForeignKey, describe_key
 from gossamer.gossip.messages import Denial, Denied
 from gossamer.gossip.state import Address, Member, format_address
 from gossamer.gossip.util import BoundedMap, FairSlots, Signal
@@ -210,6 +210,8 @@ def explain(exchange: SyncExchange, reason: str) -> str:
     refused = exchange.refused
     if isinstance(refused, ForeignKey):
         return describe_key(refused.key_id, held=refused.held)
+    if isinstance(refused, ForeignCluster) and refused.is_bridge:
+        return "is the port that a bridge has for other regions: give its ordinary gossip port"
     if refusal is None and exchange.brought and reason in ("timeout", "closed", "broken"):
         what = "stalled" if reason == "timeout" else "broke"
         return f"answers, but the stream {what} after {exchange.received // 1000} kB"

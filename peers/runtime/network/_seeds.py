@@ -15,7 +15,7 @@ from gossamer.gossip import Absence, Address, BoundedMap, Resolved
 from gossamer.peers.model import BadInput, BadText, decode_text, numeric
 from gossamer.peers.runtime.settings import SEED_LIMIT, Seed, SeedKind, parse_seed
 from gossamer.peers.system.files import read_file
-from gossamer.peers.system.log import logger
+from gossamer.peers.system.log import Log, logger
 from gossamer.peers.system.process import none_left
 
 from ._network import Network
@@ -40,8 +40,9 @@ _NO_SERVER = Resolved((), "does not resolve, because no name server answers", Ab
 class SeedAddresses:
     """The seeds, each with its present addresses."""
 
-    def __init__(self, network: Network, bound: str) -> None:
+    def __init__(self, network: Network, bound: str, log: Log = logger) -> None:
         self._network = network
+        self._log = log
         # A socket bound to one family cannot send to the other.
         self._six = ":" in bound
         self._four = ":" not in bound or bound == "::"
@@ -114,7 +115,7 @@ class SeedAddresses:
             self.keep(await self.look_up(seeds), alone=alone())
             for text in unresolved:
                 if text not in self.unresolved:
-                    logger.info("seed %s now resolves", text)
+                    self._log.info("seed %s now resolves", text)
             if self.resolved != before:
                 changed()
 
@@ -173,7 +174,9 @@ class SeedAddresses:
         except (BadInput, BadText) as error:
             complaint = f"is not a list of seeds: {error}"
         if complaint and complaint != self._complaints.get(seed.target):
-            logger.warning("seed %s %s; this peer reads it again and again", seed.text, complaint)
+            self._log.warning(
+                "seed %s %s; this peer reads it again and again", seed.text, complaint
+            )
         self._complaints.keep(seed.target, complaint)
         lines = await self.look_up(self._lines.get(seed.target, ()))
         found = [

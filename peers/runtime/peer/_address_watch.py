@@ -37,7 +37,7 @@ from gossamer.peers.runtime.network import (
     refuse_loopback,
 )
 from gossamer.peers.state.registry import Registry
-from gossamer.peers.system.log import logger
+from gossamer.peers.system.log import Log, logger
 
 # In seconds. Routes and the like change shortly after an address.
 _SETTLE = 0.1
@@ -58,14 +58,16 @@ class AddressWatch:
     def __init__(
         self,
         gossip: Gossip,
-        registry: Registry,
+        registry: Registry | None,
         network: Network,
         seeds: SeedAddresses,
         own: OwnAddress,
         found: OwnAddresses,
+        log: Log = logger,
     ) -> None:
         self._gossip = gossip
         self._registry = registry
+        self._log = log
         self._network = network
         self._seeds = seeds
         self._own = own
@@ -114,7 +116,7 @@ class AddressWatch:
         is_expected = self._own.is_free or self._found.sure
         is_near = all(is_loopback(each[0]) for each in self._seeds.addresses)
         if self._is_loopback and not (is_expected and is_near):
-            logger.warning("%s", self._own.describe_wait(), extra={"peer": self._gossip.name})
+            self._log.warning("%s", self._own.describe_wait(), extra={"peer": self._gossip.name})
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._listen)
             while True:
@@ -202,7 +204,7 @@ class AddressWatch:
             )
         else:
             problem = f"the peer at {where} advertises {told}, which is loopback: give that peer"
-        logger.warning(
+        self._log.warning(
             "%s an address of its host with the setting bind or the setting advertise",
             problem,
             extra={"peer": self._gossip.name, "about": met.address[0]},
@@ -219,8 +221,9 @@ class AddressWatch:
         if found.address == address:
             return True
         self._was_here, self._unreached = True, False
-        self._registry.move(found.address[0], now)
-        logger.info(
+        if self._registry is not None:  # the second port of a bridge has no instances
+            self._registry.move(found.address[0], now)
+        self._log.info(
             "this peer is now at %s, and no longer at %s",
             format_address(found.address),
             format_address(address),

@@ -251,6 +251,8 @@ class Driver:
         self._hears_for_tick = False
         self._ticked_at = float("-inf")
         self._counters = dict.fromkeys((each.key for each in DRIVER), 0)
+        self.after_turn: Callable[[], None] | None = None
+        """Called after each turn, for followers that act on another core."""
 
     async def serve(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run until cancelled."""
@@ -264,6 +266,12 @@ class Driver:
                 task_status.started()
         finally:
             self._nursery = None
+
+    @property
+    def has_output(self) -> bool:
+        """Whether `drain` would carry out anything of the core."""
+        is_on = self._nursery is not None and not self._brake.is_on
+        return is_on and self._gossip.has_output(trio.current_time())
 
     def stop(self) -> None:
         """Send nothing more."""
@@ -303,6 +311,8 @@ class Driver:
             self._fail(error)
             raise
         self._set_alarm(deadline)
+        if self.after_turn is not None and not self._runner.is_draining:
+            self.after_turn()
 
     def metrics(self) -> Iterator[Metric]:
         """Return the numbers of streams by outcome, and of ticks."""
@@ -372,6 +382,8 @@ class Driver:
             self._ticked_at = now
             self._counters["ticks"] += 1
             self._set_alarm(self._runner.tick(now))
+            if self.after_turn is not None:
+                self.after_turn()
 
     async def _hear_pending(self) -> None:
         """Give the core the datagrams that have arrived, so that it misses no answer."""

@@ -40,6 +40,8 @@ from ._loop_lag import LagWatch, LoopHeartbeat, LoopLag, watch_lags
 if TYPE_CHECKING:
     from gossamer.peers.runtime.storage import DataDirectory, DiskWriter
 
+    from ._bridge_port import BridgePort
+
 # In seconds: how long a leaving peer waits for the tasks of `before_leaving`.
 _HAND_OVER = 2.0
 # In seconds, beyond the core's own timeout for leaving.
@@ -75,7 +77,9 @@ class Lifecycle:
         quarantine: Quarantine,
         supervisor: Supervisor,
         brake: PauseSwitch | None = None,
+        bridge: BridgePort | None = None,
     ) -> None:
+        self.bridge = bridge
         self.quarantine = quarantine
         self.supervisor = supervisor
         self._gossip = gossip
@@ -90,6 +94,14 @@ class Lifecycle:
             gossip, endpoint, followers,
             wall=wall, boot_time=self._lags.now, quarantine=quarantine, brake=brake,
         )  # fmt: skip
+        if bridge is not None:
+            bridge.connect(
+                self._driver,
+                wall=wall,
+                boot_time=self._lags.now,
+                quarantine=quarantine,
+                brake=brake,
+            )
         self._clock = trio.lowlevel.current_clock()
         self.began = trio.current_time()
         self._scope = trio.CancelScope()
@@ -162,6 +174,8 @@ class Lifecycle:
                     if self.disk is not None:
                         await nursery.start(self.disk.serve, self.supervisor)
                     await nursery.start(self._driver.serve)
+                    if self.bridge is not None:
+                        await nursery.start(self.bridge.serve, self.supervisor)
                     nursery.start_soon(keep, "seeds", self._look_up_seeds)
                     nursery.start_soon(
                         keep, "address", partial(self._own_address.serve, self.join_seeds)
@@ -179,6 +193,8 @@ class Lifecycle:
         self._stop()
         with trio.CancelScope(shield=True):
             await self._endpoint.aclose()
+            if self.bridge is not None:
+                await self.bridge.aclose()
         if self.disk is not None:
             self.disk.close()
         if self._storage is not None:
@@ -198,6 +214,8 @@ class Lifecycle:
         """End this copy in a forked process; the peer goes on in the original process only."""
         self._is_copy = self._is_cancelled = True
         self._driver.after_fork()
+        if self.bridge is not None:
+            self.bridge.driver.after_fork()
 
     async def ended(self) -> None:
         """Return when it has ended."""
@@ -305,6 +323,8 @@ class Lifecycle:
 
     def _stop(self) -> None:
         self._driver.stop()
+        if self.bridge is not None:
+            self.bridge.driver.stop()
         for callback in self._at_end:
             callback()
         self._wake_waiting()
@@ -326,6 +346,9 @@ class Lifecycle:
         self._gossip.leave(trio.current_time())
         self._driver.drain()
         with trio.move_on_after(settings.leave_timeout + _LEAVE_SLACK):
+            # After the own mesh, so that other regions learn the end of this peer's instances.
+            if self.bridge is not None:
+                await self.bridge.leave()
             await self._departed.wait()
         if any(each.status is Status.ALIVE for each in self._gossip.members.values()):
             await trio.sleep(settings.drain)
@@ -340,8 +363,7 @@ class Lifecycle:
 
     def _note_stop(self, seconds: float) -> None:
         if self.is_running:
-            self._gossip.lagged(seconds, trio.current_time())
-            self._driver.drain()
+            self._report_lag(seconds, trio.current_time())
 
     def _note_lag(self, lag: LoopLag) -> None:
         starts = trio.current_time() - lag.seconds < self.began + _START
@@ -351,7 +373,12 @@ class Lifecycle:
         others_notice = lag.seconds > self._gossip.config.probe_timeout / 2
         level = logging.WARNING if others_notice else logging.INFO
         logger.log(level, "%s", lag, extra=extra)
-        self._gossip.lagged(lag.seconds, self._driver.now())
+        self._report_lag(lag.seconds, self._driver.now())
+
+    def _report_lag(self, seconds: float, now: float) -> None:
+        self._gossip.lagged(seconds, now)
+        if self.bridge is not None:
+            self.bridge.gossip.lagged(seconds, now)
         self._driver.drain()
 
     def _was_frozen(self, lag: LoopLag) -> bool:

@@ -7,6 +7,7 @@ from ._rate_limits import (
     keep_log as keep_log,
 )
 from ._sentences import (
+    Log as Log,
     describe_event as describe_event,
     log_event as log_event,
     logger as logger,

@@ -1,6 +1,7 @@
 """The sentences of the log."""
 
 import logging
+from typing import TypeAlias
 
 from gossamer.gossip import (
     PLAIN,
@@ -43,6 +44,8 @@ from gossamer.gossip import (
 from gossamer.peers.model import EventLevel, EventLine, format_address
 
 logger = logging.getLogger("gossamer")
+Log: TypeAlias = "logging.Logger | logging.LoggerAdapter[logging.Logger]"
+"""`logger`, or an adapter that changes the words of its lines."""
 
 _LEVELS: dict[int, EventLevel] = {
     logging.INFO: "info",
@@ -61,14 +64,14 @@ _LIFE = (
 )
 
 
-def log_event(peer: str, event: Event) -> None:
+def log_event(peer: str, event: Event, log: Log = logger) -> None:
     """Log an event of the membership; changes of the registry are not logged."""
     found = _sentence(peer, event)
     if found is None:
         return
     level, member, sentence = found
     extra = {"peer": peer, "event": type(event).__name__, "member": member}
-    logger.log(level, "%s", sentence, extra=extra | _marks(event, member))
+    log.log(level, "%s", sentence, extra=extra | _marks(event, member))
 
 
 def describe_event(peer: str, event: Event) -> EventLine | None:

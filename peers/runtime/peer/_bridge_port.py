@@ -1,0 +1,298 @@
+"""The second port of a bridge, at which it gossips with the bridges of other regions.
+
+It has all that the first port has: an endpoint, a key, seeds, an address, a core and a driver.
+`Bridge` (state/regions) decides what crosses. Its followers of each core act on the other core, so
+after a turn of one driver both run until neither has any output.
+
+The code that both ports share speaks of `bind`, `join` and peers. Errors and lines of the log get
+the words for a bridge here, so that an operator changes the right setting.
+Only a bridge loads this file.
+"""
+
+import logging
+import os
+import random
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AsyncExitStack, contextmanager
+from functools import partial
+from typing import Any
+
+import trio
+
+from gossamer.gossip import (
+    BRIDGE_CLUSTER,
+    Event,
+    Follower,
+    Gossip,
+    GossipConfig,
+    IsolationChanged,
+    KeyRing,
+    LeaveCompleted,
+    Observer,
+    Quarantine,
+)
+from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
+from gossamer.peers.model import ConfigError, parse_address
+from gossamer.peers.runtime.encryption import read_key_file
+from gossamer.peers.runtime.network import (
+    Endpoint,
+    Network,
+    OwnAddress,
+    SeedAddresses,
+    refuse_loopback,
+)
+from gossamer.peers.runtime.settings import PeerConfig, parse_seed
+from gossamer.peers.system.inputs import rename_settings
+from gossamer.peers.system.log import log_event, logger
+from gossamer.peers.system.process import Supervisor
+
+from ._address_watch import AddressWatch
+from ._driver import Driver, PauseSwitch
+from ._fronts_and_sources import bind_error
+
+_SETTINGS = {"bind": "bridge", "advertise": "bridge_advertise"}
+_WORDS = {
+    "this peer": "this bridge",
+    "belongs to another cluster": (
+        "is an ordinary gossip port: give the address that a bridge has in the setting bridge"
+    ),
+    "refused the connection": (
+        "refused the connection: no bridge listens there, or a firewall rejects it"
+    ),
+    "start that peer with the mesh's key file": "give it the setting bridge_key_file",
+    "one of the two peers has the wrong key file": (
+        "all bridges need the same file in the setting bridge_key_file"
+    ),
+    "compare 'gossamer keys list' at both peers": (
+        "all bridges need the same file in the setting bridge_key_file"
+    ),
+    "is alone in its mesh": "has met no other bridge",
+    "has not joined after": "has met no other bridge after",
+    "; it begins a mesh in": "; it goes on alone in",
+    "began a mesh as its first member: no other peer": "no other bridge",
+    "joined the mesh": "met the other bridges",
+}
+# In seconds: until the first look at seeds without a bridge, and the longest time between two.
+_FIRST_LOOK, _RAREST_LOOK = 4.0, 600.0
+# In seconds: a few round trips over a long link.
+_ANSWER = 3.0
+
+
+class _BridgeLog(logging.LoggerAdapter[logging.Logger]):
+    """Writes lines about the second port in the words for a bridge."""
+
+    def log(self, level: int, msg: object, *args: object, **more: Any) -> None:
+        """Write a line; its event gets a name of its own, which alerts can tell apart."""
+        sentence = rename_settings(str(msg) % args, _SETTINGS, everywhere=False)
+        for usual, own in _WORDS.items():
+            sentence = sentence.replace(usual, own)
+        extra = {**more.get("extra", {}), **(self.extra or {})}
+        extra["event"] = f"Bridge{extra.get('event', '')}"
+        self.logger.log(level, "bridge: %s", sentence, extra=extra)
+
+
+@contextmanager
+def _naming_bridge_settings() -> Iterator[None]:
+    try:
+        yield
+    except ConfigError as error:
+        field = _SETTINGS.get(error.field or "", "bridge")
+        raise ConfigError(field, rename_settings(str(error), _SETTINGS)) from None
+
+
+def read_bridge_keys(config: PeerConfig) -> KeyRing:
+    """Return the keys of the bridges; raises `ConfigError`."""
+    field, path = "bridge_key_file", config.bridge_key_file
+    assert path is not None
+    try:
+        ring = read_key_file(path)
+    except ConfigError as error:
+        raise ConfigError(field, str(error).replace("key file", field, 1)) from None
+    if ring.plain:
+        raise ConfigError(
+            field, f"{field} {path} accepts plain text, which bridges never do: set plain = false"
+        )
+    own = () if config.key_file is None else read_key_file(config.key_file).keys
+    if {key.secret for key in own} & {key.secret for key in ring.keys}:
+        raise ConfigError(
+            field,
+            f"{field} {path} has a key of the mesh, with which other regions could join it:"
+            " make another file with 'gossamer keygen'",
+        )
+    return ring
+
+
+class BridgePort:
+    """The second core of a bridge, with all that runs it; `open` makes one."""
+
+    driver: Driver
+    """Exists after `connect`."""
+
+    def __init__(
+        self,
+        config: PeerConfig,
+        gossip: Gossip,
+        *,
+        endpoint: Endpoint,
+        seal: KeyedSeal,
+        seeds: SeedAddresses,
+        address_watch: AddressWatch,
+        log: _BridgeLog,
+    ) -> None:
+        self.gossip = gossip
+        self.followers: list[Follower] = [Observer(self._handle), address_watch]
+        """The followers of the second core."""
+        self._config = config
+        self._endpoint = endpoint
+        self._seal = seal
+        self._seeds = seeds
+        self._address_watch = address_watch
+        self._log = log
+        self._departed = trio.Event()
+        self._is_flushing = False
+
+    @classmethod
+    async def open(
+        cls,
+        config: PeerConfig,
+        protocol: GossipConfig,
+        ring: KeyRing,
+        network: Network,
+        on_failure: AsyncExitStack,
+        *,
+        epoch: int,
+        wall: Callable[[], float],
+        rng: random.Random,
+    ) -> "BridgePort":
+        """Bind the port and look the seeds up; raises `ConfigError`."""
+        from gossamer import __version__
+
+        host, port = parse_address(config.bridge, "bridge")
+        try:
+            endpoint = await network.bind(host, port)
+        except OSError as error:
+            raise bind_error("bridge", host, port, error) from None
+        on_failure.push_async_callback(_close, endpoint)
+        log = _BridgeLog(logger, {"peer": config.name})
+        seeds = SeedAddresses(network, endpoint.address[0], log)
+        seeds.keep(await seeds.look_up(map(parse_seed, config.bridge_join)))
+        advertised = PeerConfig(name=config.name, advertise=config.bridge_advertise)
+        own_address = OwnAddress(advertised, network, endpoint.address)
+        with _naming_bridge_settings():
+            addresses = await own_address.find(seeds.addresses)
+            if addresses.sure:
+                refuse_loopback(addresses.address, seeds.addresses)
+        # Not the peer's own generator, which tests and simulations seed.
+        seal = KeyedSeal(BRIDGE_CLUSTER, ring, salt=partial(os.urandom, SALT_SIZE))
+        gossip = Gossip(
+            protocol, epoch=epoch, nonce=rng.getrandbits(64),
+            advertise=addresses.address, second=addresses.second,
+            rng=random.Random(rng.getrandbits(64)), now=trio.current_time(),
+            wall_ms=int(wall() * 1000), seal=seal, version=__version__,
+        )  # fmt: skip
+        gossip.join(seeds.resolved, trio.current_time())
+        watch = AddressWatch(gossip, None, network, seeds, own_address, addresses, log)
+        return cls(
+            config, gossip, endpoint=endpoint, seal=seal, seeds=seeds, address_watch=watch, log=log
+        )
+
+    def connect(
+        self,
+        inner: Driver,
+        *,
+        wall: Callable[[], float],
+        boot_time: Callable[[], float] | None,
+        quarantine: Quarantine,
+        brake: PauseSwitch | None,
+    ) -> None:
+        """Make the driver, and tie it to that of the first port."""
+        self.driver = Driver(
+            self.gossip, self._endpoint, self.followers,
+            wall=wall, boot_time=boot_time, quarantine=quarantine, brake=brake,
+        )  # fmt: skip
+        inner.after_turn = partial(self._flush, inner, self.driver)
+        self.driver.after_turn = partial(self._flush, self.driver, inner)
+
+    async def serve(
+        self,
+        supervisor: Supervisor,
+        *,
+        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+    ) -> None:
+        """Gossip with the other bridges until cancelled."""
+        look_up = partial(self._seeds.serve, lambda: self.gossip.is_alone, self._join)
+        watch = partial(self._address_watch.serve, self._join)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self.driver.serve)
+            nursery.start_soon(supervisor.keep, "seeds of the bridge", look_up)
+            nursery.start_soon(supervisor.keep, "address of the bridge", watch)
+            nursery.start_soon(supervisor.keep, "log of the bridge", self._report_seeds)
+            task_status.started()
+
+    async def leave(self) -> None:
+        """Tell the other bridges that this one leaves, and wait until they know it."""
+        self.gossip.leave(trio.current_time())
+        self.driver.drain()
+        await self._departed.wait()
+
+    async def aclose(self) -> None:
+        """Release the port."""
+        await _close(self._endpoint)
+
+    def reload(self) -> None:
+        """Read the key file again; if it is wrong, the log says so, and the keys stay."""
+        try:
+            ring = read_bridge_keys(self._config)
+        except ConfigError as error:
+            self._log.error("%s; the earlier keys stay in use", error)
+            return
+        if ring != self._seal.ring:
+            self._seal.ring = ring
+            accepted = ", ".join(str(key.id) for key in ring.keys)
+            # Each step of a rotation differs only in numbers, and is no repetition.
+            extra = {"about": (ring.use, accepted)}
+            self._log.info("seals with key %d, and accepts %s", ring.use, accepted, extra=extra)
+
+    def _flush(self, first: Driver, second: Driver) -> None:
+        """Carry out what the turn of `first` has done to the other core, and so on."""
+        if self._is_flushing:
+            return
+        self._is_flushing = True
+        try:
+            while True:
+                acts = second.has_output
+                second.drain()
+                if not acts:
+                    return
+                first, second = second, first
+        finally:
+            self._is_flushing = False
+
+    def _join(self) -> None:
+        self.gossip.join(self._seeds.resolved, trio.current_time())
+        self.driver.drain()
+
+    async def _report_seeds(self) -> None:
+        """Log the seeds that lead to no bridge, also if others do: a region may be behind them."""
+        wait = _FIRST_LOOK
+        while True:
+            await trio.sleep(wait)
+            self.gossip.try_unmet_seeds(trio.current_time())
+            self.driver.drain()
+            await trio.sleep(_ANSWER)
+            if found := self.gossip.unmet_seeds:
+                self._log.warning("%s", "; ".join(found), extra={"event": "SeedsUnmet"})
+            wait = min(2 * wait, _RAREST_LOOK)
+
+    def _handle(self, events: Sequence[Event], _: float) -> None:
+        for event in events:
+            # A cut to the other regions looks like isolation, and has lines of its own.
+            if not isinstance(event, IsolationChanged):
+                log_event(self.gossip.name, event, self._log)
+            if isinstance(event, LeaveCompleted):
+                self._departed.set()
+
+
+async def _close(endpoint: Endpoint) -> None:
+    with trio.CancelScope(shield=True):
+        await endpoint.aclose()

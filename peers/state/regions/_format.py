@@ -8,7 +8,7 @@
 
     in the mesh of bridges
     gh                   [1, region, peer, mesh ids, since, complete, settings, left out, count,
-                          reasons]
+                          reasons, alone]
     gp \\n REGION \\n N    as above: a pack of exports
 
 These items are frozen, as are those of a row and of its body; add new ones behind them.
@@ -127,10 +127,13 @@ class Header(NamedTuple):
     left_out: tuple[str, ...] = ()
     left_out_count: int = 0
     reasons: tuple[Reason, ...] = ()
+    """Why it doubts its view of the region, or why it is refused."""
+    alone: bool = False
+    """Whether its mesh has no other living member."""
 
     def encode(self) -> bytes:
         """Return its record."""
-        return encode([FORM, *self[:8], _pairs(self.reasons)])
+        return encode([FORM, *self[:8], _pairs(self.reasons), self.alone])
 
 
 # One answer from several copies
@@ -226,12 +229,13 @@ def read_region(value: bytes) -> RegionState:
 
 def read_header(value: bytes) -> Header:
     """Return the record of the family `HEADER`."""
-    region, peer, ids, since, complete, settings, left_out, count, reasons = _items(value, 9)
+    *items, alone = _items(value, 10)
+    region, peer, ids, since, complete, settings, left_out, count, reasons = items
     return Header(
         _region(region), _typed(peer, str),
         tuple(read_whole(each, _WHOLE_MOST) for each in read_list(ids)), _moment(since),
         _typed(complete, bool), _moment(settings), _texts(left_out), _moment(count),
-        _reasons(reasons),
+        _reasons(reasons), _typed(alone, bool),
     )  # fmt: skip
 
 

@@ -1,0 +1,289 @@
+"""A bridge's packs of one region: `Copies` reads those of other bridges, `Packer` writes its own.
+
+Both work in slices: each call takes an allowance of rows, and returns what is left of it.
+"""
+
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import suppress
+from itertools import islice
+from typing import NamedTuple, TypeVar
+
+from gossamer.gossip import VALUE_LIMIT, Capacity
+from gossamer.peers.state.records import RecordRefused, RecordUnknown
+
+from ._format import GONE, KEYS, NAMED_MOST, PACK, Pack, Row, pack_key, rank, read_pack
+
+Subject = tuple[str, str]
+"""The service and the id of a row."""
+
+# In bytes. A pack of this size travels as a rumor; a larger one costs round trips for a stream.
+_PACK_BYTES = 1000
+# In bytes, at most: what a pack and a row need besides their texts.
+_PACK_COST, _ROW_COST = 28, 18
+# How many packs of a service are tried for a new row, and how many rows that did not fit.
+_TRIED = 16
+# The names of what was left out must fit into a record.
+_NAME_LENGTH = 200
+_T = TypeVar("_T")
+
+
+def take(queue: dict[_T, None], most: int) -> list[_T]:
+    """Remove the first items of a queue, and return them."""
+    found = [*islice(queue, max(most, 0))]
+    for each in found:
+        del queue[each]
+    return found
+
+
+def unpack(value: bytes | None) -> Pack:
+    """Return a pack; it is empty if there is none, or if this version cannot read it."""
+    with suppress(RecordRefused, RecordUnknown):
+        if value is not None:
+            return read_pack(value)
+    return Pack(KEYS, ())
+
+
+class Source(NamedTuple):
+    """The records of a bridge."""
+
+    records: Mapping[str, bytes]
+    is_living: bool
+
+
+class Copies:
+    """The rows of a region in the packs of some bridges."""
+
+    def __init__(self, region: str) -> None:
+        self._prefix = f"{PACK}\n{region}\n"
+        self.sources: Mapping[str, Source] = {}
+        self._packs: dict[str, dict[str, Pack]] = {}
+        self._rows: dict[Subject, dict[tuple[str, str], Row]] = {}
+        self.unread: dict[tuple[str, str], None] = {}
+        self.changed: dict[Subject, None] = {}
+        """The rows whose best copy may have changed; the user removes them."""
+
+    def follow(self, sources: Mapping[str, Source]) -> None:
+        """Use these bridges from now on."""
+        before, self.sources = self.sources, sources
+        for name in {**before, **sources}:
+            old, new = before.get(name), sources.get(name)
+            if old is None or new is None or old.is_living != new.is_living:
+                for key in (*self._packs.get(name, ()), *(new.records if new else ())):
+                    self.touch(name, key)
+
+    def touch(self, name: str, key: str) -> None:
+        """Note that a record of a bridge has changed."""
+        is_known = key in self._packs.get(name, ())
+        source = self.sources.get(name)
+        if is_known or (source and key in source.records and key.startswith(self._prefix)):
+            self.unread[name, key] = None
+        else:
+            self.unread.pop((name, key), None)
+
+    def read(self, allowance: int) -> int:
+        """Read the records that have changed."""
+        for place in [*islice(self.unread, max(allowance, 0))]:
+            if allowance <= 0:
+                break
+            del self.unread[place]
+            name, key = place
+            packs, source = self._packs.setdefault(name, {}), self.sources.get(name)
+            old = packs.pop(key, None) or unpack(None)
+            new = unpack(source.records.get(key) if source else None)
+            for row in old.rows:
+                subject = old.service, row.id
+                self.changed[subject] = None
+                self._rows.get(subject, {}).pop(place, None)
+                if not self._rows.get(subject):
+                    self._rows.pop(subject, None)
+            for row in new.rows:
+                self.changed[new.service, row.id] = None
+                self._rows.setdefault((new.service, row.id), {})[place] = row
+            if new.rows:
+                packs[key] = new
+            elif not packs:
+                del self._packs[name]
+            allowance -= 1 + len(new.rows or old.rows) // 2
+        return allowance
+
+    def of(self, subject: Subject) -> list[Row]:
+        """Return all copies of a row."""
+        return [*self._rows.get(subject, {}).values()]
+
+    def best(self, subject: Subject) -> Row | None:
+        """Return the copy that wins; all records must have been read."""
+        found = self._rows.get(subject, {})
+        ranks = ((rank(row, self.sources[name].is_living), row) for (name, _), row in found.items())
+        return max(ranks)[1] if found else None
+
+
+class _OpenPack:
+    __slots__ = ("key", "rows", "service", "size")
+
+    def __init__(self, key: str, service: str) -> None:
+        self.key, self.service = key, service
+        self.rows: dict[str, Row] = {}
+        self.size = _PACK_COST + len(key) + len(service.encode())
+
+
+def _size(row: Row) -> int:
+    return _ROW_COST + len(row.id.encode()) + len(row.body)
+
+
+class Packer:
+    """Packs the rows of a region within `room`; those that do not fit wait."""
+
+    def __init__(self, region: str) -> None:
+        self._region = region
+        self.room = Capacity(0, 0)
+        self._size = 0
+        self._number = 0
+        self._packs: dict[str, _OpenPack] = {}
+        self._homes: dict[Subject, _OpenPack] = {}
+        # By service: the packs that may have room for a further row.
+        self._roomy: dict[str, dict[str, _OpenPack]] = {}
+        self._waiting: dict[Subject, Row] = {}
+        self._left_out = Counter[str]()
+        self._unwritten: dict[str, None] = {}
+
+    @property
+    def used(self) -> Capacity:
+        """The room that its packs take, at most."""
+        return Capacity(len(self._packs), self._size)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether rows wait for room."""
+        return bool(self._waiting)
+
+    @property
+    def left_out(self) -> tuple[tuple[str, ...], int]:
+        """The first names of the services and keys that do not fit, and the number of all."""
+        return tuple(islice(self._left_out, NAMED_MOST)), len(self._left_out)
+
+    def subjects(self) -> list[Subject]:
+        """Return all that it has rows of."""
+        return [*self._homes, *self._waiting]
+
+    def adopt(self, key: str, pack: Pack) -> None:
+        """Take over a pack that is published already; call this before any `put`."""
+        home = self._open(key, pack.service)
+        for row in pack.rows:
+            if (pack.service, row.id) not in self._homes:
+                self._add(home, row)
+        if not home.rows:
+            self._close(home)
+        elif len(home.rows) == len(pack.rows):
+            del self._unwritten[key]
+
+    def put(self, subject: Subject, row: Row | None) -> None:
+        """Write a row, or remove it."""
+        home = self._homes.get(subject)
+        if home is not None:
+            if home.rows[subject[1]] == row:
+                return
+            self._remove(home, subject[1])
+        elif self._waiting.pop(subject, None) is not None:
+            self._name(subject, -1)
+        if row is not None and not self._place(subject[0], row, home) and row.state != GONE:
+            self._waiting[subject] = row
+            self._name(subject, 1)
+        if home is not None and not home.rows:
+            self._close(home)
+
+    def fit(self, allowance: int) -> int:
+        """Give up the latest packs while the room is too small, or use room that is free again."""
+        while allowance > 0 and self._packs and not self._has_room(0, 0):
+            home = self._packs[next(reversed(self._packs))]
+            allowance -= len(home.rows)
+            for row in [*home.rows.values()]:
+                self._remove(home, row.id)
+                if row.state != GONE:
+                    self._waiting[home.service, row.id] = row
+                    self._name((home.service, row.id), 1)
+            self._close(home)
+        failures = 0
+        for subject, row in [*islice(self._waiting.items(), max(allowance, 0))]:
+            del self._waiting[subject]
+            if self._place(subject[0], row, None):
+                self._name(subject, -1)
+                allowance -= 1
+            else:
+                self._waiting[subject] = row  # behind the others, which may be smaller
+                if (failures := failures + 1) == _TRIED:
+                    break
+        return allowance
+
+    def take_changes(self) -> dict[str, bytes | None]:
+        """Return the records to publish; a row that moves is in its new pack first."""
+        changes: dict[str, bytes | None] = {}
+        for key in reversed(self._unwritten):
+            home = self._packs.get(key)
+            changes[key] = home and Pack(home.service, (*home.rows.values(),)).encode()
+        self._unwritten = {}
+        return changes
+
+    def _name(self, subject: Subject, step: int) -> None:
+        name = (subject[0] or f"key:{subject[1]}")[:_NAME_LENGTH]
+        self._left_out[name] += step
+        if not self._left_out[name]:
+            del self._left_out[name]
+
+    def _has_room(self, records: int, size: int) -> bool:
+        room = self.room
+        return len(self._packs) + records <= room.records and self._size + size <= room.size
+
+    def _place(self, service: str, row: Row, home: _OpenPack | None) -> bool:
+        size, roomy = _size(row), self._roomy.get(service, {})
+        if not self._has_room(0, size):
+            return False
+        # A row that has grown stays in its pack while that can still travel as a rumor.
+        if home is None or home.size + size > (_PACK_BYTES + 80 if home.rows else VALUE_LIMIT):
+            home = None
+            for each in [*islice(roomy.values(), _TRIED)]:
+                if each.size + size <= _PACK_BYTES:
+                    home = each
+                    break
+                if each.size > _PACK_BYTES / 2:
+                    del roomy[each.key]
+        if home is None:
+            while (key := pack_key(self._region, self._number)) in self._packs:
+                self._number += 1
+            size += _OpenPack(key, service).size
+            if size > VALUE_LIMIT or not self._has_room(1, size):
+                return False
+            self._number += 1
+            home = self._open(key, service)
+        self._add(home, row)
+        return True
+
+    def _open(self, key: str, service: str) -> _OpenPack:
+        home = self._packs[key] = _OpenPack(key, service)
+        self._roomy.setdefault(service, {})[key] = home
+        self._size += home.size
+        return home
+
+    def _close(self, home: _OpenPack) -> None:
+        del self._packs[home.key]
+        self._size -= home.size
+        self._unwritten[home.key] = None
+        roomy = self._roomy.get(home.service, {})
+        roomy.pop(home.key, None)
+        if not roomy:
+            self._roomy.pop(home.service, None)
+
+    def _add(self, home: _OpenPack, row: Row) -> None:
+        home.rows[row.id] = row
+        self._homes[home.service, row.id] = home
+        self._grow(home, _size(row))
+
+    def _remove(self, home: _OpenPack, id: str) -> None:
+        del self._homes[home.service, id]
+        self._grow(home, -_size(home.rows.pop(id)))
+        self._roomy.setdefault(home.service, {})[home.key] = home
+
+    def _grow(self, home: _OpenPack, size: int) -> None:
+        home.size += size
+        self._size += size
+        self._unwritten[home.key] = None

@@ -1,0 +1,467 @@
+"""A bridge: ties a peer's core, the *inner* one, to an *outer* core in the mesh of all bridges.
+
+Events only note what has changed. A tick does the work, in slices, and acts on both cores.
+
+A name belongs to the one that claimed it first: a region's name among the meshes, and among the
+names that the bridges of one mesh were given. A bridge that comes later is refused: it exports and
+imports nothing, and says why. It takes the name when the first has been gone for `_FREE_AFTER`.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from math import inf
+from typing import Any, TypeVar
+from zlib import crc32
+
+from gossamer.gossip import (
+    NAME_LIMIT,
+    Capacity,
+    Event,
+    Follower,
+    Gossip,
+    GossipConfig,
+    PartChanged,
+    PartDropped,
+    PreviousLife,
+    Reason,
+    Status,
+    format_address,
+)
+from gossamer.peers.state.kv import KeyValueStore
+from gossamer.peers.state.records import RecordRefused, RecordUnknown
+from gossamer.peers.state.registry import Registry
+
+from ._exports import BridgeSettings, Exports
+from ._format import (
+    BRIDGE,
+    GIVEN_UP,
+    HEADER,
+    PACK,
+    REGION,
+    BridgeState,
+    Header,
+    RegionState,
+    read_bridge,
+    read_given_up,
+    read_header,
+    read_region,
+    region_in,
+)
+from ._imports import REGIONS_MOST, Exporter, ImportedRegion, share_room
+from ._packs import Source
+
+__all__ = ["CLUSTER", "Bridge", "BridgeSettings", "bridge_config"]
+
+CLUSTER = "gossamer:bridges"
+"""The cluster label of the mesh of bridges."""
+
+# Rows in one turn, which then takes about 15 ms.
+_ALLOWANCE = 200
+# In seconds.
+_REVIEW_EVERY = 1.0
+_NEXT_SLICE = 0.001
+_FREE_AFTER = 20.0
+_PROBLEMS_MOST = 8
+# The codes of reasons. With the first, a peer shows no mesh; with the second, not all of it yet.
+_UNJOINED = frozenset({"not-joined", "alone", "from-disk"})
+_BEHIND = frozenset({"catching-up", "missing-part"})
+_DOUBTS = frozenset({"isolated", "loss"})
+_CONFLICT = "region-conflict"
+_T = TypeVar("_T")
+
+
+def bridge_config(inner: GossipConfig, region: str) -> GossipConfig:
+    """Return the settings of the outer core, for a peer with these settings."""
+    name = f"{region}/{inner.name}"  # peers of two regions may have one name
+    if len(data := name.encode()) > NAME_LIMIT:
+        name = f"{data[: NAME_LIMIT - 9].decode(errors='ignore')}~{crc32(data):08x}"
+    # A region that is cut off must notice that soon, though most of its probes fail.
+    return GossipConfig(
+        name=name, cluster=CLUSTER, zone=region, isolation_limit=0.0, awareness_limit=2,
+        stream_timeout=30.0, packet_limit=inner.packet_limit,
+    )  # fmt: skip
+
+
+@lru_cache(maxsize=1024)
+def _cached(read: Callable[[bytes], Any], value: bytes) -> Any:
+    with suppress(RecordRefused, RecordUnknown):
+        return read(value)
+    return None
+
+
+def _read(read: Callable[[bytes], _T], value: bytes | None) -> _T | None:
+    """Return a record, or None if there is none that this version can read."""
+    return None if value is None else _cached(read, value)
+
+
+def _regions_in(
+    keys: Sequence[str] | Mapping[str, bytes], family: str
+) -> Iterator[tuple[str, str]]:
+    for key in keys:
+        if key.startswith(f"{family}\n"):
+            with suppress(RecordRefused):
+                yield region_in(key), key
+
+
+class _Claim:
+    """This bridge's claim to a name."""
+
+    def __init__(self) -> None:
+        self.since = 0
+        self.refusal: Reason | None = None
+        self._free_at = -inf
+
+    def review(
+        self, allies: Sequence[int], rival: tuple[int, bool, Reason] | None, moment: int, now: float
+    ) -> None:
+        """Claim the name, or yield.
+
+        `rival` has the first other claim, whether it wins a tie, and the reason to give then.
+        """
+        self.since = min((each for each in (self.since, *allies) if each), default=0)
+        if rival is not None and (not self.since or (rival[0], not rival[1]) < (self.since, True)):
+            self.since, self.refusal, self._free_at = 0, rival[2], now + _FREE_AFTER
+        elif self.since or now >= self._free_at:
+            self.since, self.refusal = self.since or moment, None
+
+
+class _Side:
+    """The follower of one of the two cores."""
+
+    def __init__(self, bridge: "Bridge", handle: Callable[[Sequence[Event], float], None]) -> None:
+        self._bridge, self._handle = bridge, handle
+
+    @property
+    def deadline(self) -> float:
+        return self._bridge.deadline
+
+    def tick(self, now: float) -> None:
+        self._bridge.tick(now)
+
+    def handle_all(self, events: Sequence[Event], now: float) -> None:
+        self._handle(events, now)
+
+
+class Bridge:
+    """Exports the region of `inner`, and imports all others.
+
+    Add `inner_follower` to the followers of `inner`, behind its stores, and `outer_follower` to
+    those of `outer`. The tick of either acts on both cores: `flush` must then drain both runners.
+    `stores` is the pair from `wire_stores`. `report` gets each new problem, for the log.
+    """
+
+    def __init__(
+        self,
+        inner: Gossip,
+        stores: tuple[Registry, Any],
+        outer: Gossip,
+        settings: BridgeSettings,
+        *,
+        flush: Callable[[], object] = lambda: None,
+        report: Callable[[Reason], object] = lambda _: None,
+    ) -> None:
+        self._inner, self._outer, self._settings = inner, outer, settings
+        self._registry = stores[0]
+        self._flush, self._report = flush, report
+        self.inner_follower: Follower = _Side(self, self._on_inner)
+        self.outer_follower: Follower = _Side(self, self._on_outer)
+        self.deadline = self._rested = 0.0
+        self.problems: tuple[Reason, ...] = ()
+        """Mistakes of the settings, here or at other bridges."""
+        store: KeyValueStore | None = stores[1].start() if settings.key_prefixes else None
+        self._exports = Exports(settings, inner, self._registry, store, self._wake)
+        self._exports.packer.room = Capacity(*(x // 2 for x in outer.parts[outer.name].limit))
+        self._is_complete = False
+        self._name, self._mesh = _Claim(), _Claim()
+        self._mesh_ids: tuple[int, ...] = ()
+        self._regions: dict[str, ImportedRegion] = {}
+        # By the other peers of this mesh that have them: the keys of records, without packs.
+        self._notices: dict[str, dict[str, None]] = {}
+        for owner, part in inner.parts.items():
+            self._note(owner, [*part.records])
+
+    # Events
+
+    def _wake(self) -> None:
+        self.deadline = min(self.deadline, self._rested)
+
+    def _on_inner(self, events: Sequence[Event], now: float) -> None:
+        for event in events:
+            if type(event) is PartChanged:
+                self._note(event.owner, [key for key, _ in event.changes])
+            elif type(event) is PreviousLife:
+                self._inherit(event, now)
+            else:
+                if type(event) is PartDropped:
+                    self._notices.pop(event.owner, None)
+                self._wake()
+
+    def _note(self, owner: str, keys: Sequence[str]) -> None:
+        is_own = owner == self._inner.name
+        for key in keys:
+            if key.startswith(GIVEN_UP) or (not is_own and key.startswith((BRIDGE, REGION))):
+                self._notices.setdefault(owner, {})[key] = None
+                self._wake()
+            elif not is_own and key.startswith(PACK):
+                self._touch(f"\n{owner}", key)
+
+    def _on_outer(self, events: Sequence[Event], _now: float) -> None:
+        for event in events:
+            if type(event) is not PartChanged:
+                self._wake()
+            elif event.owner != self._outer.name:
+                self._wake()
+                for key, _ in event.changes:
+                    self._exports.siblings.touch(event.owner, key)
+                    self._touch(event.owner, key)
+
+    def _touch(self, source: str, key: str) -> None:
+        region = self._regions.get(key[len(PACK) + 1 :].partition("\n")[0])
+        if region is not None and source in region.copies.sources:
+            region.copies.touch(source, key)
+            self._wake()
+
+    def _inherit(self, life: PreviousLife, now: float) -> None:
+        """Publish an earlier life's imports at once: other peers replace them by this part."""
+        records: dict[str, bytes] = {}
+        heard = self._inner.clock.time(now - (life.age if life.age < inf else 0))
+        for name, key in _regions_in(life.records, REGION):
+            state = _read(read_region, life.records[key])
+            if state is None or not state.complete or name in self._regions:
+                continue
+            if name != self._settings.region:
+                keys = [each for each in life.records if each.startswith(f"{PACK}\n{name}\n")]
+                state = state._replace(lost=state.lost or heard, bridges=())
+                self._add(name).inherit(state, keys)
+                records |= {each: life.records[each] for each in keys} | {key: state.encode()}
+        if records and BRIDGE not in self._inner.parts[self._inner.name].records:
+            before = _read(read_bridge, life.records.get(BRIDGE))
+            if before is not None and before.region == self._settings.region:
+                records[BRIDGE] = before._replace(problems=()).encode()
+        self._publish(self._inner, records, now)
+        self._wake()
+
+    def _add(self, name: str) -> ImportedRegion:
+        region = self._regions[name] = ImportedRegion(name, self._inner, self._outer)
+        return region
+
+    # Work
+
+    def tick(self, now: float) -> None:
+        """Do the next slice of work, if it is due."""
+        if now < self.deadline:
+            return
+        self.deadline, self._rested = now + _REVIEW_EVERY, now + _NEXT_SLICE
+        codes = {each.code for each in self._registry.reasons}
+        is_joined = self._registry.readiness.joined and not self._inner.aside
+        is_ready = is_joined and codes.isdisjoint(_UNJOINED)
+        exporters = self._exporters()
+        siblings = dict(self._siblings())
+        if is_ready:
+            self._review_claims(exporters, siblings, now)
+        refusal = self._name.refusal or self._mesh.refusal or self._name_taken()
+        is_done = self._export(exporters, refusal, codes if is_ready else None, now)
+        if is_joined:
+            self._publish_state(exporters, siblings, refusal, now)
+            is_done &= self._import(exporters, refusal, 1 + len(siblings), now)
+        if not is_done:
+            self._wake()
+        self._flush()
+
+    def _exporters(self) -> list[Exporter]:
+        found = []
+        for name, part in sorted(self._outer.parts.items()):
+            member = self._outer.members.get(name)
+            header = _read(read_header, part.records.get(HEADER))
+            if header is not None and member is not None and part.epoch >= member.born:
+                found.append(Exporter(header, member))
+        return found
+
+    def _siblings(self) -> Iterator[tuple[str, BridgeState]]:
+        for name, keys in [*self._notices.items()]:
+            records = self._inner.parts[name].records if name in self._inner.parts else {}
+            for key in [each for each in keys if each not in records]:
+                del keys[key]
+            if not keys:
+                del self._notices[name]
+            elif BRIDGE in keys and (state := _read(read_bridge, records[BRIDGE])):
+                yield name, state
+
+    def _lives(self, name: str) -> bool:
+        member = self._inner.members.get(name)
+        return member is not None and member.status.living
+
+    def _is_ally(self, header: Header) -> bool:
+        return not {*self._inner.mesh_ids}.isdisjoint(header.mesh_ids)
+
+    def _review_claims(
+        self, exporters: Sequence[Exporter], siblings: Mapping[str, BridgeState], now: float
+    ) -> None:
+        region = self._settings.region
+        named = sorted(
+            (each.since, each.region, name)
+            for name, each in siblings.items()
+            if each.since and self._lives(name)
+        )
+        rival = None
+        for since, other, name in reversed(named):
+            if other != region:
+                text = (
+                    f"bridge {self._inner.name} is refused: it names its region {region}, but"
+                    f" {name} of the same mesh was first with {other}; give both the same --region"
+                )
+                rival = since, other < region, Reason(_CONFLICT, text)
+        # Later than all known claims, whatever the clocks say.
+        moment = max([self._inner.clock.time(now), *(each[0] + 1 for each in named)])
+        self._name.review([x[0] for x in named if x[1] == region], rival, moment, now)
+
+        ids = self._inner.mesh_ids
+        if not self._name.since or {*ids}.isdisjoint(self._mesh_ids):
+            self._mesh = _Claim()
+        self._mesh_ids = ids
+        if not self._name.since or not self._outer.joined:
+            return
+        claims = [x for x in exporters if x.header.region == region and x.header.since]
+        claims.sort(key=lambda each: (each.header.since, each.header.mesh_ids), reverse=True)
+        rival = None
+        for header, member in claims:
+            # One that this process has heard is no earlier life of this region, even if it is cut
+            # off now. One that it has not heard may be dead without anybody knowing yet.
+            is_there = member.status is not Status.LEFT and not member.definite
+            if not self._is_ally(header) and is_there and member.heard > -inf:
+                text = (
+                    f"bridge {self._inner.name} is refused: another mesh, with the bridge"
+                    f" {header.peer} at {format_address(member.address)}, was first with the name"
+                    f" {region}; give each mesh its own --region"
+                )
+                rival = header.since, header.mesh_ids < ids, Reason(_CONFLICT, text)
+        allies = [x.header.since for x in claims if self._is_ally(x.header)]
+        moment = max([self._outer.clock.time(now), *(x.header.since + 1 for x in claims)])
+        self._mesh.review(allies, rival, moment, now)
+
+    def _name_taken(self) -> Reason | None:
+        if not self._outer.aside:
+            return None
+        where = "" if self._outer.rival is None else f" at {format_address(self._outer.rival)}"
+        return Reason(
+            _CONFLICT,
+            f"bridge {self._inner.name} is refused: a bridge{where} was first with this name in a"
+            f" region {self._settings.region}; give each mesh its own --region",
+        )
+
+    def _export(
+        self, exporters: Sequence[Exporter], refusal: Reason | None, codes: set[str] | None,
+        now: float,
+    ) -> bool:  # fmt: skip
+        """Export a slice; `codes` are those of the registry's reasons, or None if it is unready."""
+        exports, inner, region = self._exports, self._inner, self._settings.region
+        reasons: tuple[Reason, ...] = () if refusal is None else (refusal,)
+        is_done = True
+        if codes is None or refusal is not None or not self._mesh.since:
+            self._is_complete = False
+        else:
+            parts = self._outer.parts
+            allies = (x.member.name for x in exporters if x.header.region == region)
+            exports.siblings.follow({x: Source(parts[x].records, is_living=True) for x in allies})
+            if doubts := not codes.isdisjoint(_DOUBTS):
+                text = f"the bridges of region {region} may be cut off from some of its peers"
+                reasons = (Reason("loss", text),)
+            is_done = exports.work(_ALLOWANCE, now, is_cut_off=doubts and inner.is_alone) > 0
+            self._is_complete |= is_done and codes.isdisjoint(_BEHIND)
+        header = Header(
+            region, inner.name, inner.mesh_ids, self._mesh.since, self._is_complete,
+            self._settings.checksum, *exports.packer.left_out, reasons, inner.is_alone,
+        )  # fmt: skip
+        self._publish(self._outer, {**exports.packer.take_changes(), HEADER: header.encode()}, now)
+        return is_done
+
+    def _publish_state(
+        self, exporters: Sequence[Exporter], siblings: Mapping[str, BridgeState],
+        refusal: Reason | None, now: float,
+    ) -> None:  # fmt: skip
+        found = [] if refusal is None else [refusal]
+        region, name = self._settings.region, self._inner.name
+        for header, member in exporters:
+            if not member.status.living:
+                continue
+            found += (
+                Reason(_CONFLICT, f"in region {header.region}, {each.text}")
+                for each in header.reasons
+                if each.code == _CONFLICT and header.peer not in siblings
+            )
+            is_ally = header.region == region and self._is_ally(header)
+            if is_ally and header.settings != self._settings.checksum:
+                one, two = sorted((name, header.peer))
+                text = (
+                    f"the bridges {one} and {two} differ in --export, --export-keys or --routed,"
+                    " and other regions see what either exports; give both the same"
+                )
+                found.append(Reason("bridge-settings", text))
+        if refusal is None and self._outer.rival is not None:
+            where = format_address(self._outer.rival)
+            text = f"a bridge at {where} also has the name {name} in a region {region}"
+            found.append(Reason(_CONFLICT, f"{text}; give each mesh its own --region"))
+        before, self.problems = self.problems, (*found[:_PROBLEMS_MOST],)
+        for each in self.problems:
+            if each not in before:
+                self._report(each)
+        state = BridgeState(region, self._name.since, refusal is None, self.problems)
+        if state.since or refusal is not None or not siblings:
+            self._publish(self._inner, {BRIDGE: state.encode()}, now)
+
+    def _import(
+        self, exporters: Sequence[Exporter], refusal: Reason | None, bridges: int, now: float
+    ) -> bool:
+        inner = self._inner
+        if refusal is not None:
+            self._forget([*self._regions], now)
+            return True
+        offered: dict[str, list[Exporter]] = {}
+        for each in exporters:
+            if each.header.since:
+                offered.setdefault(each.header.region, []).append(each)
+        states: dict[str, dict[str, tuple[RegionState, bool]]] = {}
+        given_up: dict[str, int] = {}
+        for owner, keys in self._notices.items():
+            records = inner.parts[owner].records
+            for name, key in _regions_in([*keys], REGION):
+                if state := _read(read_region, records[key]):
+                    states.setdefault(name, {})[owner] = state, self._lives(owner)
+            for name, key in _regions_in([*keys], GIVEN_UP):
+                given_up[name] = max(given_up.get(name, 0), _read(read_given_up, records[key]) or 0)
+        wanted = {x.header.region for x in exporters if x.header.complete and x.is_reached(now)}
+        for name, found in states.items():
+            if any(each.complete and not each.given_up for each, _ in found.values()):
+                wanted.add(name)
+        for name in sorted(wanted - {self._settings.region, *self._regions}):
+            if len(self._regions) < REGIONS_MOST:
+                self._add(name)
+        # The parts of dead bridges may still have a region that was given up.
+        long_ago = now - inner.config.part_for
+        over = [x for x, y in self._regions.items() if y.given_up_at < long_ago and x not in wanted]
+        self._forget(over, now)
+        for name, region in self._regions.items():
+            region.review(offered.get(name, ()), states.get(name, {}), given_up.get(name, 0), now)
+        regions = [*self._regions.values()]
+        was_full = [each.packer.is_full for each in regions]
+        share_room(regions, inner, bridges)
+        changes: dict[str, bytes | None] = {}
+        allowance, is_done = _ALLOWANCE, True
+        for region in regions:
+            # A region with much to do does not make the small changes of the others wait.
+            allowance = region.work(max(allowance, _ALLOWANCE // len(regions) + 4), changes)
+            is_done &= allowance > 0
+        self._publish(inner, changes, now)
+        return is_done and was_full == [each.packer.is_full for each in regions]
+
+    def _forget(self, names: Sequence[str], now: float) -> None:
+        for name in names:
+            own = self._inner.parts[self._inner.name].records
+            keys = [each for each in own if each.startswith(f"{PACK}\n{name}\n")]
+            self._publish(self._inner, dict.fromkeys([*keys, self._regions.pop(name).key]), now)
+
+    @staticmethod
+    def _publish(core: Gossip, records: Mapping[str, bytes | None], now: float) -> None:
+        own = core.parts[core.name].records
+        core.publish_all({key: x for key, x in records.items() if own.get(key) != x}, now)

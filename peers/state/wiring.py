@@ -7,6 +7,9 @@ The store starts with the first key of the mesh, or when this peer first uses it
 Each peer takes over the keys of peers that leave or die, so it must know all keys, also if its own
 program reads none. Its code is imported with the peer: the first key would otherwise wait for
 that at each peer on its way.
+
+The directory of regions starts with the first record of a bridge, or when a lookup names a region.
+It gets its events through the store, so that a mesh without bridges pays for no further follower.
 """
 
 from __future__ import annotations
@@ -16,13 +19,14 @@ from contextlib import AbstractContextManager, nullcontext
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
-from gossamer.gossip import STRICT, Event, Gossip, Malformed, PreviousLife, Quarantine
+from gossamer.gossip import STRICT, Event, Gossip, Malformed, PreviousLife, Quarantine, Reason
 from gossamer.peers.model import KEYS_ON_DISK, RegistryConfig
 from gossamer.peers.state.kv import Core, KeyValueStore
 from gossamer.peers.state.records import (
     KEY_NOTICE,
     KEY_VALUES,
     KEYS_RECORD,
+    OF_REGIONS,
     Family,
     Ignored,
     family_of,
@@ -31,6 +35,7 @@ from gossamer.peers.state.registry import OwnChange, Registry
 
 if TYPE_CHECKING:
     from gossamer.peers.state.kv.compare_and_set import CompareAndSet
+    from gossamer.peers.state.regions.directory import Directory, Report
 
 # The store warns before this peer's quota is full. Without keys, instances and remote ops may use
 # at least three quarters of the part's records and two thirds of its size, and it warns at 80 %.
@@ -42,6 +47,11 @@ class Stores(NamedTuple):
 
     registry: Registry
     kv: LazyStore
+
+    @property
+    def regions(self) -> LazyDirectory:
+        """What the peer knows of other regions."""
+        return self.kv.regions
 
 
 def wire_stores(
@@ -61,6 +71,8 @@ def wire_stores(
     kv_started: Callable[[KeyValueStore], object] = lambda _: None,
     kv_lock: AbstractContextManager[object] | None = None,
     may_be_found: float = 0.0,
+    region: str | None = None,
+    region_changed: Report = lambda *_: None,
 ) -> Stores:
     """Return the registry and the store of a core; add them to its followers.
 
@@ -68,6 +80,7 @@ def wire_stores(
     `families` has the readers of further records.
     Give `kv_lock` if several threads use the store.
     For `may_be_found` seconds, a peer without members decides no compare-and-set.
+    `region` is the name that the peer has until bridges say another.
     """
     core, config = mesh or gossip, config or RegistryConfig()
 
@@ -103,9 +116,25 @@ def wire_stores(
             quarantine.set_aside(error, "compare-and-set")
             raise Malformed("a question that this peer cannot handle") from error
 
+    def make_directory() -> Directory:
+        from gossamer.peers.state.regions.directory import Directory
+
+        return Directory(
+            gossip,
+            core,
+            registry,
+            name=region,
+            index=first_index,
+            quarantine=quarantine,
+            report=region_changed,
+            changed=regions.notify,
+        )
+
     gossip.answer_with(answer)
+    first_index = int(wall() * 1000)
+    regions = LazyDirectory(make_directory, region, first_index)
     kv = LazyStore(
-        gossip, make_store, make_cas, kv_lock or nullcontext(), instances=config.instances
+        gossip, make_store, make_cas, kv_lock or nullcontext(), regions, instances=config.instances
     )
     registry = Registry(
         core,
@@ -117,6 +146,7 @@ def wire_stores(
             # A peer without encryption ignores the other peers' records of encryption keys.
             KEYS_RECORD: Ignored(),
             **dict.fromkeys((*KEY_VALUES, KEY_NOTICE), kv),
+            **dict.fromkeys(OF_REGIONS, regions),
             **(families or {}),
         },
         notify=notify,
@@ -135,6 +165,7 @@ class LazyStore:
         make: Callable[[], KeyValueStore],
         make_cas: Callable[[], CompareAndSet],
         starting: AbstractContextManager[object],
+        regions: LazyDirectory,
         *,
         instances: int,
     ) -> None:
@@ -146,6 +177,7 @@ class LazyStore:
         self._make_cas = make_cas
         self._cas: CompareAndSet | None = None
         self._starting = starting
+        self.regions = regions
 
     def start(self) -> KeyValueStore:
         """Return the store; any thread may be the first to need it."""
@@ -174,6 +206,8 @@ class LazyStore:
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
         deadline = inf if self._store is None else self._store.deadline
+        if self.regions.directory is not None:
+            deadline = min(deadline, self.regions.directory.deadline)
         return deadline if self._cas is None else min(deadline, self._cas.deadline)
 
     def tick(self, now: float) -> None:
@@ -182,6 +216,8 @@ class LazyStore:
             self._store.tick(now)
         if self._cas is not None:
             self._cas.tick(now)
+        if self.regions.directory is not None:
+            self.regions.directory.tick(now)
 
     def handle_all(self, events: Sequence[Event], now: float) -> None:
         """As `KeyValueStore.handle_all`."""
@@ -191,6 +227,8 @@ class LazyStore:
             self._store.handle_all(events, now)
         if self._cas is not None:
             self._cas.tick(now)
+        if self.regions.directory is not None:
+            self.regions.directory.handle_all(events, now)
 
     def restore_from_disk(self, now: float) -> None:
         """As `KeyValueStore.restore_from_disk`."""
@@ -202,6 +240,74 @@ class LazyStore:
         records = len(part.records)
         share = max(records / part.limit.records, part.size / part.limit.size)
         return share > _HARDLY or records > self._instances / 2
+
+
+class LazyDirectory:
+    """Receives the records of regions, and starts the directory when it is needed."""
+
+    def __init__(self, make: Callable[[], Directory], name: str | None, index: int) -> None:
+        self._make = make
+        self._name = name
+        self._made: list[Directory] = []
+        self._frozen: Reason | None = None
+        self.directory: Directory | None = None
+        """None until it has started."""
+        self.index = index
+        """Grows when the list of regions has other names, states or reasons."""
+        self.subscriptions: dict[RegionsSubscription, None] = {}
+
+    @property
+    def name(self) -> str | None:
+        """The name of the own region."""
+        return self._name if self.directory is None else self.directory.name
+
+    def start(self) -> Directory:
+        """Return the directory; threads that start it together all take the first one."""
+        if self.directory is None:
+            made = self._make()
+            if self._frozen is not None:
+                made.freeze(self._frozen)
+            self._made.append(made)
+            self.directory = self._made[0]
+        return self.directory
+
+    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+        """As `Directory.apply`."""
+        self.start().apply(owner, key, value, now)
+
+    def freeze(self, reason: Reason) -> None:
+        """As `Directory.freeze`; a second call has no effect."""
+        if self._frozen is None:
+            self._frozen = reason
+            if self.directory is not None:
+                self.directory.freeze(reason)
+
+    def subscribe(self, changed: Callable[[str], None]) -> RegionsSubscription:
+        """Call `changed` whenever `index` grows; this does not start the directory."""
+        return RegionsSubscription(self, changed)
+
+    def notify(self) -> None:
+        """Tell the subscribers that the list of regions has changed."""
+        self.index += 1
+        for each in list(self.subscriptions):
+            each.changed("")
+
+
+class RegionsSubscription:
+    """A subscription to the list of regions."""
+
+    def __init__(self, regions: LazyDirectory, changed: Callable[[str], None]) -> None:
+        self._regions, self.changed = regions, changed
+        regions.subscriptions[self] = None
+
+    @property
+    def index(self) -> int:
+        """The present index of the list."""
+        return self._regions.index
+
+    def close(self) -> None:
+        """Stop the notifications; a second call has no effect."""
+        self._regions.subscriptions.pop(self, None)
 
 
 def _returns_keys(event: Event) -> bool:

@@ -32,6 +32,7 @@ from ._families import (
     LARGE as LARGE,
     MAINTENANCE as MAINTENANCE,
     NOOPS as NOOPS,
+    OF_REGIONS as OF_REGIONS,
     REMOTE_OPS as REMOTE_OPS,
     REPORTS as REPORTS,
     VALUES as VALUES,

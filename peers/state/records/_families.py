@@ -31,6 +31,8 @@ KEY_VALUES = VALUES, CHUNKS, PACKED = "v", "w", "d"
 """The families of the key-value store."""
 KEY_NOTICE = "u"
 """The only record of its family: its owner's disk has keys that the mesh may lack."""
+OF_REGIONS = "gb", "gr", "gp", "gg"
+"""The families that bridges bring into a mesh; `../regions/_format.py` describes them."""
 
 
 # Instances outside the default namespace have families of their own, and the full name of their

@@ -198,6 +198,14 @@ class Registry:
         """The reasons why some lookups are degraded; empty if none is."""
         return self._services.reasons
 
+    def index_of(self, service: str | None) -> int:
+        """Return the index of a service, or of the registry."""
+        return self._services.index if service is None else self._services.index_of(service)
+
+    def is_reading(self, owner: str) -> bool:
+        """Whether some changed records of an owner are still to be read."""
+        return owner in self._view.backlog
+
     def freeze(self, reason: Reason) -> None:
         """Keep all answers as they are, unverified and with one more reason to doubt them.
 

@@ -1,0 +1,525 @@
+"""What a peer knows of all regions, from the records of its own region's bridges.
+
+- A region is *up* while a living bridge has a complete copy, and news of it. Answers follow the
+  copies of all such bridges, and change only if the rows do.
+- Without a living bridge that has a complete copy, the region is *lost* for this peer. Its last
+  answers stay, unverified, also when the bridges' parts are dropped. Only a peer that never had
+  better copies reads those of dead bridges, or of its disk.
+- A lost region ends when an operator gives it up, and returns when it is up again.
+- The name of the own region is that of its bridges, and stays while they are down.
+
+Nothing here changes the registry, or its reasons. `_answers.py` has what readers see.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import field
+from functools import cache
+from math import inf
+
+from gossamer.gossip import Event, Gossip, MeshLeft, PartChanged, Quarantine, Reason, slotted
+from gossamer.peers.model import (
+    ALL_NAMESPACES,
+    ALL_REGIONS,
+    Conflict,
+    EventLevel,
+    NotFound,
+    one_name,
+    show_moment,
+    split_name,
+)
+from gossamer.peers.model.regions import RegionInfo
+from gossamer.peers.state.records import MemberFromDisk, Replication, family_of, raising_unavailable
+from gossamer.peers.state.registry import Registry
+
+from ._answers import AllRegions, Answers, OtherRegion, OwnRegion, rows_in
+from ._format import (
+    BRIDGE,
+    GIVEN_UP,
+    KEYS,
+    REGION,
+    BridgeState,
+    Pack,
+    RegionState,
+    counted,
+    encode_given_up,
+    own_region,
+    read_bridge,
+    read_given_up,
+    read_pack,
+    read_region,
+    region_in,
+    region_key,
+)
+
+# The bytes of packs that are compared in one turn, which takes about 5 ms.
+_SLICE = 256 * 1024
+# Beyond this number of regions, one that no bridge has any more is forgotten.
+REGIONS_MOST = 256
+# The order of regions follows a round trip only if it changes by this share, and by these
+# milliseconds. Else the jitter of the links, or the death of a bridge, would change answers.
+_DRIFT, _DRIFT_MS = 0.2, 5
+# The peer's own reasons that also concern what it knows of other regions.
+_STARTING = frozenset({"not-joined", "from-disk"})
+
+Report = Callable[[str, str, EventLevel, str], object]
+"""Called with the name of a region, its change in one word, a level and a sentence."""
+
+
+@slotted
+class _Copy:
+    """What one bridge has of a region."""
+
+    state: RegionState | None = None
+    service_of: dict[str, str] = field(default_factory=dict)
+    """By the key of each pack."""
+    packs: dict[str, dict[str, bytes]] = field(default_factory=dict)
+    """By service and key."""
+
+
+@slotted
+class _Known:
+    """All that this peer knows of another region."""
+
+    copies: dict[str, _Copy] = field(default_factory=dict)
+    shown: OtherRegion | None = None
+    """None before its first copy, and after it was given up."""
+    state: RegionState = field(default_factory=RegionState)
+    sources: list[str] = field(default_factory=list)
+    """The bridges whose copies the answers follow; none while the last answers stay."""
+    was_complete: bool = False
+    """Whether the answers come from complete copies of bridges that lived."""
+    stale: dict[str, None] = field(default_factory=dict)
+    """The services whose packs have changed."""
+    lost: int = 0
+    given_up: int = 0
+    distance: float = inf
+
+
+class Directory:
+    """Reads the families of regions, and follows the core behind the registry.
+
+    Any thread may read `name`, `others`, `regions` and `answers`.
+    """
+
+    def __init__(
+        self,
+        gossip: Gossip,
+        mesh: Replication,
+        registry: Registry,
+        *,
+        name: str | None,
+        index: int,
+        quarantine: Quarantine,
+        report: Report,
+        changed: Callable[[], object],
+    ) -> None:
+        """`name` is the setting, and `index` the first one of the registry.
+
+        `changed` is called when `regions` has other names or states.
+        """
+        self._gossip, self._mesh, self._registry = gossip, mesh, registry
+        self._setting = self.name = name
+        self._quarantine, self._report, self._changed = quarantine, report, changed
+        # Below those of the registry, so that the index grows when a name becomes the own one.
+        self._first = self._index = index = index // 2
+        self._bridges: dict[str, BridgeState] = {}
+        self._known: dict[str, _Known] = {}
+        self._is_named = False
+        self._own_bridges: tuple[str, ...] = ()
+        self._problems: tuple[Reason, ...] = ()
+        self._doubts = self._own_doubts()
+        self._is_frozen = False
+        self._is_due = False
+        # The bridges whose records have changed since the last turn.
+        self._writers: set[str] = set()
+        self._subscriptions: dict[str | None, dict[RegionSubscription, None]] = {}
+        self._all = AllRegions(OwnRegion(registry, name), (), index, index)
+        # The index of answers about unknown regions.
+        self._unknown_index = index
+        self._outline: object = None
+
+    # Reading, from any thread
+
+    @property
+    def others(self) -> Sequence[OtherRegion]:
+        """The other regions, the nearest first; lost ones are last, and not `verified`."""
+        return self._all.others
+
+    def answers(self, region: str) -> Answers:
+        """Return the answers for a name, or for `ALL_REGIONS`, as they are now."""
+        every = self._all
+        if region == ALL_REGIONS:
+            return every
+        return every.own if region == every.own.name else self.other(region)
+
+    def other(self, name: str) -> OtherRegion:
+        """Return another region; an unknown one is empty."""
+        others = self.others
+        for each in others:
+            if each.name == name:
+                return each
+        names = ", ".join(filter(None, [self.name, *(each.name for each in others)]))
+        hint = f"it knows {names}" if others else "no bridge has told it of another one"
+        unknown = Reason("region-unknown", f"this peer knows no region {name}: {hint}")
+        return OtherRegion(name, (*self._doubts, unknown), self._unknown_index)
+
+    def regions(self, now: float) -> list[RegionInfo]:
+        """Return the own region, and then `others`."""
+        every, time = self._all, self._mesh.clock.time(now)
+        if every.own.name is None:
+            return []
+        counts, bridges = _count(every.own), self._own_bridges
+        found = [RegionInfo(every.own.name, "up", 0.0, 0.0, *counts, bridges, True, self._problems)]
+        for each in every.others:
+            known = self._known.get(each.name) or _Known()
+            state, lost = known.state, known.lost
+            found.append(
+                RegionInfo(
+                    each.name,
+                    "lost" if lost else "up",
+                    None if state.rtt is None or lost else state.rtt / 1000,
+                    max(0, time - lost) / 1000 if lost else 0.0,
+                    *_count(each),
+                    bridges=() if lost else state.bridges,
+                    reasons=each.reasons,
+                    left_out=state.left_out,
+                )
+            )
+        return found
+
+    def freeze(self, reason: Reason) -> None:
+        """Keep all answers as they are, unverified and with one more reason."""
+        self._is_frozen = True
+        self._doubts += (reason,)
+        others = [x.doubted((*x.reasons, reason), x.index, verified=False) for x in self.others]
+        self._all = AllRegions(self._all.own, others, self._first, self._unknown_index)
+
+    # Actions
+
+    def subscribe(
+        self, region: str, service: str | None, changed: Callable[[str], None]
+    ) -> RegionSubscription:
+        """As `Registry.subscribe`, for a name or for `ALL_REGIONS`."""
+        return RegionSubscription(self, region, service and one_name(service), changed)
+
+    def give_up(self, name: str, now: float) -> int:
+        """End a lost region at all peers; return the number of its instances.
+
+        Raises `NotFound`, `Conflict` or `Unavailable`, with nothing changed.
+        """
+        known = self._known.get(name)
+        if name != self.name and (known is None or known.shown is None):
+            raise NotFound(self.other(name).reasons[-1].text, field="region")
+        if known is None or known.shown is None or not known.lost or name == self.name:
+            raise Conflict(
+                f"the region {name} is not lost: you can give it up only while it is",
+                field="region",
+            )
+        moment = max(known.lost, self._mesh.clock.time(now))
+        with raising_unavailable():
+            self._mesh.publish(region_key(GIVEN_UP, name), encode_given_up(moment), now)
+        return _count(known.shown)[1]
+
+    # As a family, and as a follower
+
+    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+        """Note a record; answers show it with the next turn."""
+        self._is_due = True
+        self._writers.add(owner)
+        family = family_of(key)
+        if family == BRIDGE:
+            self._bridges.pop(owner, None)
+            if value is not None:
+                self._bridges[owner] = read_bridge(value)
+            return
+        known = self._known.setdefault(region_in(key), _Known())
+        if family == GIVEN_UP:
+            if value is not None:  # it stays in force when its writer is gone
+                known.given_up = max(known.given_up, read_given_up(value))
+            return
+        copy = known.copies.setdefault(owner, _Copy())
+        if family == REGION:
+            copy.state = None
+            if value is not None:
+                copy.state = read_region(value)
+            return
+        if (service := copy.service_of.pop(key, None)) is not None:
+            known.stale[service] = None
+            del copy.packs[service][key]
+            if not copy.packs[service]:
+                del copy.packs[service]
+        if value is not None:
+            service = copy.service_of[key] = read_pack(value).service
+            copy.packs.setdefault(service, {})[key] = value
+            known.stale[service] = None
+
+    @property
+    def deadline(self) -> float:
+        """Zero if answers must follow a change."""
+        is_due = self._is_due or (self._doubts and self._doubts != self._own_doubts())
+        # The registry reads a large part in slices, and half of a copy would lack rows.
+        if not is_due or self._is_frozen or any(map(self._registry.is_reading, self._writers)):
+            return inf
+        return 0.0
+
+    def handle_all(self, events: Sequence[Event], now: float) -> None:
+        """Follow the members and the records of this turn."""
+        for event in events:
+            if type(event) is not PartChanged:
+                self._is_due = True
+                if type(event) is MeshLeft:
+                    self._is_named = False
+                    self._bridges.clear()
+                    self._known.clear()
+        self.tick(now)
+
+    def tick(self, now: float) -> None:
+        """Bring the answers up to date, if something has changed."""
+        if self.deadline == inf:
+            return
+        self._is_due = False
+        self._writers.clear()
+        doubts, self._doubts = self._doubts, self._own_doubts()
+        ended = cache(lambda bridge: self._ended(bridge, now))
+        self._read_name(ended)
+        for name, known in list(self._known.items()):
+            self._judge(name, known, ended, now)
+        changes = [(each.shown, self._follow(each)) for each in self._known.values() if each.shown]
+        self._list_regions(is_changed=doubts != self._doubts)
+        for region, services in changes:
+            self._notify(region.name, services)
+
+    def _own_doubts(self) -> tuple[Reason, ...]:
+        return tuple(each for each in self._registry.reasons if each.code in _STARTING)
+
+    def _ended(self, bridge: str, now: float) -> int:
+        """Return the moment since which a bridge sends this peer no news; 0 while it does."""
+        if bridge == self._mesh.name:
+            return 0
+        member, part = self._mesh.members.get(bridge), self._mesh.parts.get(bridge)
+        since = now
+        if member is None or part is None:
+            since = -inf
+        elif not member.status.living or isinstance(member, MemberFromDisk):
+            since = member.since
+        elif part.epoch >= member.epoch and not self._gossip.isolated:  # it would accuse nobody
+            return 0
+        return int(max(1, self._mesh.clock.time(now) - (now - since) * 1000))
+
+    def _read_name(self, ended: Callable[[str], int]) -> None:
+        living = {name: each for name, each in sorted(self._bridges.items()) if not ended(name)}
+        before, name = self.name, own_region(living.values())
+        if name is None and not self._is_named:
+            name = own_region(self._bridges.values())
+        if name is not None or not self._is_named:
+            self._is_named, self.name = name is not None, name or self._setting
+        if self.name is not None and self.name != before:
+            self._report(self.name, "named", "info", f"this peer is in the region {self.name}")
+        problems = [problem for each in living.values() for problem in each.problems]
+        if self._setting not in (None, self.name):
+            text = (
+                f"this peer has the setting region {self._setting}, but the bridges of its mesh"
+                f" say {self.name}, and that name counts: correct the setting, or leave it out"
+            )
+            problems.append(differs := Reason("region-differs", text))
+            if differs not in self._problems:
+                self._report(str(self.name), "differs", "warning", text)
+        self._own_bridges, self._problems = tuple(living), tuple(dict.fromkeys(problems))
+
+    def _judge(self, name: str, known: _Known, ended: Callable[[str], int], now: float) -> None:
+        """Decide whether a region is up, lost or given up, and whose copies count."""
+        known.copies = {x: each for x, each in known.copies.items() if each.state or each.packs}
+        states = {x: (each.state, not ended(x)) for x, each in known.copies.items() if each.state}
+        best = counted(states)
+        # A bridge that died before another has an older copy.
+        last = max(map(ended, best), default=0)
+        best = [each for each in best if ended(each) == last]
+        state = min((states[x][0] for x in best), key=lambda x: x.left_out_count, default=None)
+        is_complete = state is not None and state.complete and not last
+        is_kept = state is None or (known.was_complete and not is_complete)
+        was_lost = known.lost
+        if state is not None and not (state.lost or last or is_kept):
+            known.lost = 0
+        elif not known.lost:
+            time = self._mesh.clock.time(now)
+            known.lost = (state and state.lost) or (last if last > 1 and not is_kept else time)
+        is_given_up = any(each.given_up and lives for each, lives in states.values())
+        is_given_up = is_given_up or (state is not None and state.given_up)
+        if known.lost and (is_given_up or known.lost <= known.given_up):
+            if known.shown is not None:
+                self._report(name, "given-up", "warning", f"the lost region {name} was given up")
+            self._hide(name, known)
+            return
+        if (known.shown is None and not (state and (state.complete or state.lost))) or (
+            not known.copies and len(self._known) > REGIONS_MOST
+        ):
+            known.lost = 0
+            self._hide(name, known)
+            return
+        if not known.lost and known.given_up:
+            self._mesh.withdraw(region_key(GIVEN_UP, name), now)
+        sources = [] if is_kept else sorted(best)
+        if sources and sources != known.sources:
+            known.stale.update(dict.fromkeys(known.shown.services if known.shown else ()))
+            for each in sources:
+                known.stale.update(dict.fromkeys(known.copies[each].packs))
+        known.sources, known.was_complete = sources, known.was_complete or is_complete
+        if state is not None and not is_kept:
+            known.state = state
+        self._show(name, known, was_lost)
+
+    def _hide(self, name: str, known: _Known) -> None:
+        known.shown, known.sources, known.was_complete = None, [], False
+        known.stale.clear()
+        if not known.copies and (not known.given_up or len(self._known) > REGIONS_MOST):
+            del self._known[name]
+
+    def _show(self, name: str, known: _Known, was_lost: int) -> None:
+        """Give the answers of a region their reasons, and report what has changed."""
+        state, before = known.state, known.shown
+        reasons = (*self._doubts, *state.reasons)
+        if state.left_out_count:
+            text = f"some services or keys of the region {name} did not fit: see gossamer regions"
+            reasons += (Reason("region-partial", text),)
+        if known.lost:
+            text = (
+                f"the region {name} is lost since {show_moment(known.lost // 1000)}: its instances"
+                f" may be gone; if it is gone for good, run gossamer accept-loss --region {name}"
+            )
+            reasons += (Reason("region-lost", text),)
+            if not was_lost or before is None:
+                self._report(name, "lost", "warning", text)
+        elif was_lost:
+            self._report(name, "returned", "info", f"the region {name} is back")
+        elif before is None:
+            self._report(name, "appeared", "info", f"the region {name} has appeared")
+        if before is None or before.reasons != reasons:
+            self._index += 1
+            region = before or OtherRegion(name, (), self._index)
+            known.shown = region.doubted(reasons, self._index, verified=not known.lost)
+        rtt, distance = state.rtt, known.distance
+        if rtt is not None and abs(rtt - distance) > max(_DRIFT_MS, _DRIFT * rtt):
+            known.distance = rtt
+
+    def _follow(self, known: _Known) -> list[str]:
+        """Show the present packs of stale services; return those whose rows have changed."""
+        region, changed, later, room = known.shown, [], [], _SLICE
+        assert region is not None
+        # A region that is new, or has new reasons, changes all its answers at once anyway.
+        is_sliced = region in self.others
+        copies = [known.copies[each].packs for each in known.sources]
+        for service in known.stale if copies else ():
+            packs = frozenset(x for each in copies for x in each.get(service, {}).values())
+            before = region.services.get(service)
+            old = frozenset[bytes]() if before is None else before.packs
+            if packs == old:
+                continue
+            if is_sliced:
+                if room <= 0:
+                    later.append(service)
+                    continue
+                room -= sum(map(len, packs | old))
+                read = cache(read_pack)
+                if _contents(packs, read) == _contents(old, read):
+                    if before is not None and packs:
+                        before.packs = packs
+                    elif before is not None:
+                        region.show(service, packs, before.index)
+                    continue
+            self._index += 1
+            region.show(service, packs, self._index)
+            changed.append(service)
+        known.stale = dict.fromkeys(later)
+        self._is_due = self._is_due or bool(later)
+        return [each for each in changed if each != KEYS]
+
+    def _list_regions(self, *, is_changed: bool) -> None:
+        """Let readers see the regions, if their names, reasons or order have changed."""
+        ranked = sorted(
+            (bool(each.lost), each.distance, name, each.shown)
+            for name, each in self._known.items()
+            if each.shown is not None and name != self.name
+        )
+        before, others = self._all, [each[-1] for each in ranked]
+        if is_changed or before.own.name != self.name or others != list(before.others):
+            self._unknown_index = self._index = self._index + 1
+            own = before.own
+            if own.name != self.name:
+                own = OwnRegion(self._registry, self.name)
+            self._all = AllRegions(own, others, self._first, self._index)
+            self._notify_all(before)
+        outline = self._all, self._own_bridges, self._problems
+        if outline != self._outline:
+            self._outline = outline
+            self._changed()
+
+    def _notify(self, region: str, services: Iterable[str]) -> None:
+        for service in services if self._subscriptions else ():
+            for key in service, _namespace_key(service), f"{ALL_NAMESPACES}/":
+                for each in list(self._subscriptions.get(key, ())):
+                    if each.region in (region, ALL_REGIONS):
+                        self._quarantine.attempt("watch", each.changed, service)
+
+    def _notify_all(self, before: AllRegions) -> None:
+        """Call the subscribers of all regions that are not as `before`."""
+        earlier: dict[str | None, Answers] = {each.name: each for each in before.others}
+        earlier |= {before.own.name: before.own, ALL_REGIONS: before}
+        for key, subscriptions in list(self._subscriptions.items()):
+            for each in list(subscriptions):
+                old, new = earlier.get(each.region), self.answers(each.region)
+                services = [key] if key and not key.endswith("/") else [
+                    name
+                    for name in sorted({*(old.names() if old else ()), *new.names()})
+                    if key in (_namespace_key(name), f"{ALL_NAMESPACES}/")
+                ]  # fmt: skip
+                for service in () if old is new else services:
+                    self._quarantine.attempt("watch", each.changed, service)
+
+
+class RegionSubscription:
+    """As the registry's `Subscription`; its region may become the own one, or another one."""
+
+    def __init__(
+        self, directory: Directory, region: str, service: str | None, changed: Callable[[str], None]
+    ) -> None:
+        self._directory, self._service = directory, service
+        self.region, self.changed = region, changed
+        self._own = directory._registry.subscribe(service, self._own_changed)
+        directory._subscriptions.setdefault(service, {})[self] = None
+
+    def _own_changed(self, service: str) -> None:
+        if self.region in (self._directory.name, ALL_REGIONS):
+            self.changed(service)
+
+    @property
+    def index(self) -> int:
+        """The present index of the service, or of all services of the region."""
+        service = None if self._service is None or self._service.endswith("/") else self._service
+        return self._directory.answers(self.region).index_of(service)
+
+    def close(self) -> None:
+        """Stop the notifications; a second call has no effect."""
+        self._own.close()
+        groups = self._directory._subscriptions
+        if self in groups.get(self._service, ()):
+            del groups[self._service][self]
+            if not groups[self._service]:
+                del groups[self._service]
+
+
+def _namespace_key(service: str) -> str | None:
+    namespace = split_name(service)[0]
+    return f"{namespace}/" if namespace else None
+
+
+def _contents(packs: Iterable[bytes], read: Callable[[bytes], Pack]) -> Mapping[str, object]:
+    """Return what answers show of packs: not the versions."""
+    return {name: (row.state, row.body) for name, row in rows_in(packs, read).items()}
+
+
+def _count(region: Answers) -> tuple[int, int]:
+    """Return the numbers of services and of instances."""
+    found = [each.instances for each in region.each_service(ALL_NAMESPACES)]
+    return len(found), sum(found)

@@ -3,14 +3,18 @@
 A client follows *topics*: `service:orders`, `namespace:staging`, `key:app/mode` and `prefix:app/`.
 The stream has one JSON object a line. A topic comes whole at first, and then only its changes:
 
-    {"session": ID, "peer": NAME, "life": ID, "resumed": BOOL}      first
+    {"session": ID, "peer": NAME, "life": ID, "resumed": BOOL, "regions": true}      first
     {"topic": TOPIC, "whole": BOOL, "partial": BOOL}      the next lines belong to it
     {"service": NAME, "reasons", "meant", "traffic", "whole", "removed": [ID]}
     {"instance": INSTANCE}                     new or changed, of the service before
     {"key": KEY_VALUE}
     {"refused": STATUS, "error", "field"}      the caller may not read the topic
     {"shared": TOPIC}                          another client has the instance that it dropped
-    {"synced": [REASON]}                       apply all since the last one; also a sign of life
+    {"synced": [REASON], "region": NAME}       apply all since the last one; also a sign of life
+
+**Regions.** A second line in a topic `service:` or `namespace:` is a value of `?region=`. With `*`,
+a removed instance is named by the lines REGION and ID, and `regions` of a service is their order.
+The topic `regions:` has the list of `/v1/regions` in its first line, anew with each sign of life.
 
 **One connection.** Any byte from the client, such as an empty line, ends the stream in order. The
 client sends other requests, and then names its session to go on where it was, with the topics to
@@ -29,18 +33,22 @@ without seeds is ready at once, although a mesh may find it a moment later.
 
 import os
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack
 from functools import partial
 from math import inf
+from operator import attrgetter
 from typing import Annotated, Any, Protocol, TypedDict
 
 import trio
 
 from gossamer.peers.model import (
     ALL_NAMESPACES,
+    ALL_REGIONS,
     ID_LENGTH,
     KEYS_ON_DISK,
     KV_KEY_BYTES,
     RULE_KEYS,
+    BadInput,
     GossamerError,
     Instance,
     KeyValue,
@@ -49,6 +57,7 @@ from gossamer.peers.model import (
     Reason,
     Traffic,
     one_name,
+    read_region,
     ruled_service,
     show_reasons,
     split_name,
@@ -79,7 +88,7 @@ ALL_TOPICS_MOST = 200_000
 # In one request, so that it does not stop the loop for long.
 _ADDED_MOST = 256
 _PAUSED_MOST = 1024
-_KINDS = ("service", "namespace", "key", "prefix", "instance")
+_KINDS = ("service", "namespace", "key", "prefix", "instance", "regions")
 # In seconds: between two signs of life; for which a session waits for its client; and between two
 # batches while changes go on.
 _TICK = 2.0
@@ -105,6 +114,7 @@ class Subscription(Protocol):
 
 Subscribe = Callable[[str, Callable[[str], None]], Subscription]
 """Has a function called with each name that changes; values are read with the caller's scopes."""
+SubscribeInRegion = Callable[[str, Callable[[str], None], str | None], Subscription]
 
 
 class FollowJson(TypedDict, total=False):
@@ -127,7 +137,7 @@ class FollowMount:
         self,
         peer: str,
         kv: KeyValueAccess,
-        services: Subscribe,
+        services: SubscribeInRegion,
         keys: Subscribe,
         is_new: Callable[[], bool],
     ) -> None:
@@ -139,7 +149,7 @@ class FollowMount:
         self.subscribe_services = services
         self.subscribe_keys = keys
         self.topics = 0
-        self._hello = {"peer": peer, "life": os.urandom(8).hex()}
+        self._hello = {"peer": peer, "life": os.urandom(8).hex(), "regions": True}
         self._paused: dict[str, _Session] = {}
 
     def routes(self, catalog: Catalog) -> list[Route]:
@@ -213,7 +223,7 @@ def _read_topics(request: Request, field: str) -> list[str]:
         raise HttpError(400, f"{field} must be a list of at most {_ADDED_MOST} topics.", field)
     for each in topics:
         kind, colon, name = each.partition(":") if isinstance(each, str) else ("", "", "")
-        names = name.split("\n") if kind == "instance" else [name]
+        names = [name] if kind in {"key", "prefix"} else name.split("\n")
         most = KV_KEY_BYTES if kind in {"key", "prefix"} else ID_LENGTH
         if kind not in _KINDS or not colon or max(map(len, names)) > most:
             raise HttpError(400, "A topic is service:, namespace:, key: or prefix:NAME.", field)
@@ -221,6 +231,11 @@ def _read_topics(request: Request, field: str) -> list[str]:
             raise HttpError(400, f"A topic {kind}: needs the name of a service.", field)
         if kind == "instance" and len(names) != 3:
             raise HttpError(400, "A topic instance: has the lines service, id and place.", field)
+        if kind in {"service", "namespace"}:
+            try:
+                read_region(name.partition("\n")[2])
+            except BadInput as error:
+                raise HttpError(400, str(error), field) from None
     return topics
 
 
@@ -264,6 +279,7 @@ class _Topic:
         "keys",
         "kind",
         "name",
+        "region",
         "services",
         "subscription",
     )
@@ -272,6 +288,10 @@ class _Topic:
 
     def __init__(self, kind: str, name: str) -> None:
         self.kind, self.name = kind, name
+        self.region: str | None = None
+        if kind in {"service", "namespace"}:
+            self.name, _, region = name.partition("\n")
+            self.region = read_region(region)
         self.is_due = True  # whether it is to be sent whole
         self.changed: dict[str, None] = {}
         self.instance: Instance | None = None
@@ -310,11 +330,15 @@ class _Session:
         changed = partial(self._changed, text)
         if kind in {"key", "prefix"}:
             topic.subscription = self._mount.subscribe_keys(topic.name, changed)
+        elif kind == "regions":
+            topic.subscription = ExitStack()  # nothing to end
         elif kind == "instance":
-            topic.subscription = self._mount.subscribe_services(topic.name.split("\n")[0], changed)
+            topic.subscription = self._mount.subscribe_services(
+                topic.name.split("\n")[0], changed, None
+            )
         else:
-            watched = topic.name if kind == "service" or not name else f"{topic.name}/"
-            topic.subscription = self._mount.subscribe_services(watched, changed)
+            watched = topic.name if kind == "service" or not topic.name else f"{topic.name}/"
+            topic.subscription = self._mount.subscribe_services(watched, changed, topic.region)
 
     def drop(self, text: str) -> None:
         if (topic := self._topics.pop(text, None)) is not None:
@@ -382,7 +406,7 @@ class _Session:
     def _check_unknown(self) -> None:
         """Look at unknown services again: no change is reported when a similar name appears."""
         for text, topic in self._topics.items():
-            if any(not found for found, _ in topic.services.values()):
+            if topic.kind == "regions" or any(not found for found, _ in topic.services.values()):
                 topic.changed.update(dict.fromkeys(topic.services))
                 self._dirty[text] = None
 
@@ -416,7 +440,7 @@ class _Session:
                 yield _refusal(error if isinstance(error, HttpError) else as_http(error))
         if not _may_see_peer():
             reasons = tuple(Reason(each.code, "see the peer's info") for each in reasons)
-        yield {"synced": show_reasons(_lasting(reasons))["reasons"]}
+        yield {"synced": show_reasons(_lasting(reasons))["reasons"], "region": self._catalog.region}
 
     def _read(self, text: str) -> tuple[_Line, Iterable[_Line]]:
         topic = self._topics[text]
@@ -425,6 +449,8 @@ class _Session:
         if topic.kind in {"service", "namespace"}:
             head = {"whole": is_whole, "partial": self._is_new}
             return head, self._services(topic, None if is_whole else changed)
+        if topic.kind == "regions":
+            return self._regions()
         if topic.kind == "instance":
             return self._own(text, topic, is_due=is_whole)
         if is_whole:
@@ -437,6 +463,13 @@ class _Session:
             return {"whole": False}, [_refusal(error)]
         values = [found for key in changed if (found := self._key(topic, key)) is not None]
         return {"whole": False}, ({"key": each.to_json()} for each in values)
+
+    def _regions(self) -> tuple[_Line, Iterable[_Line]]:
+        try:
+            current_caller().require("read", f"{ALL_NAMESPACES}/")
+        except HttpError as error:
+            return {"whole": False}, [_refusal(error)]
+        return {"whole": True, "regions": [each.to_json() for each in self._catalog.regions()]}, ()
 
     def _own(self, text: str, topic: _Topic, *, is_due: bool) -> tuple[_Line, Iterable[_Line]]:
         """Return the lines of an instance that the client renews; no head if it is unchanged."""
@@ -486,13 +519,16 @@ class _Session:
         if topic.kind == "service":
             changed = [topic.name]
         elif changed is None:
-            changed = [each.name for each in self._catalog.services(namespace or None)]
+            changed = [
+                each.name for each in self._catalog.services(namespace or None, region=topic.region)
+            ]
         for name in changed:
             if current_caller().scopes.allow("read", name[: name.rfind("/") + 1]):
                 yield from self._service(topic, name)
 
     def _service(self, topic: _Topic, name: str) -> Iterator[_Line]:
-        found, rules = self._catalog.lookup(name, all=True), self._catalog.traffic(name)
+        found = self._catalog.lookup(name, all=True, region=topic.region)
+        rules = self._catalog.traffic(name)
         before, rules_before = topic.services.get(name, (None, None))
         topic.services[name] = found, rules
         if not found and topic.kind == "namespace":
@@ -500,8 +536,10 @@ class _Session:
         is_same = before is not None and rules is rules_before
         if is_same and (before is found or (not found and _is_like(found, before))):
             return
-        known = {each.id: each for each in before or ()}
-        changed = [each for each in found if known.pop(each.id, None) is not each]
+        is_mixed = topic.region == ALL_REGIONS
+        key = (lambda each: f"{each.region}\n{each.id}") if is_mixed else attrgetter("id")
+        known = {key(each): each for each in before or ()}
+        changed = [each for each in found if known.pop(key(each), None) is not each]
         yield {
             "service": name,
             "reasons": show_reasons(_lasting(found.reasons))["reasons"],
@@ -509,6 +547,7 @@ class _Session:
             "traffic": None if rules is None else str(rules),
             "whole": before is None,
             "removed": list(known),
+            **({"regions": list(dict.fromkeys(each.region for each in found))} if is_mixed else {}),
         }
         for instance in changed:
             try:

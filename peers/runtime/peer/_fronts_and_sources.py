@@ -52,7 +52,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
         FollowMount(
             peer.name,
             access.guard_keys(peer.kv),
-            lambda service, changed: peer._registry.subscribe(service or None, changed),
+            lambda service, changed, region: peer._subscribe(service or None, region, changed),
             lambda prefix, changed: peer.kv._store.subscribe(prefix, changed),  # noqa: PLW0108 - lazy
             lambda: not peer.config.join and peer._life.uptime < peer.config.bootstrap_wait,
         ),

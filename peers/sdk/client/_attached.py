@@ -42,7 +42,7 @@ from gossamer.peers.system.inputs import Credentials, EventStreamParser, Json, c
 from . import _requests as questions
 from ._attached_kv import AttachedKeyValues, AwaitedKeyValues
 from ._attached_services import AttachedServices
-from ._attachment_state import Attachment, request_method, seconds
+from ._attachment_state import AttachedWatch, Attachment, request_method, seconds
 from ._blocking_http import ConnectionSettings, why
 from ._failover import AccessDenied, PeerFailover, Unreachable, refusal
 from ._leases import running_loop
@@ -52,6 +52,8 @@ from ._requests import ApiRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
+
+    from gossamer.peers.model.regions import RegionInfo
 
     StrPath = str | os.PathLike[str]
 
@@ -108,6 +110,11 @@ class AttachedMethods(AttachedServices):
         return None if self._attachment.is_closed else self._attachment.link.peer
 
     @property
+    def region(self) -> str | None:
+        """The region of its peer; None if that has no name."""
+        return self._replica.region
+
+    @property
     def is_running(self) -> bool:
         """Whether it was not closed; it may be without a peer."""
         return not self._attachment.is_closed
@@ -134,15 +141,15 @@ class AttachedMethods(AttachedServices):
 
     # Requests
 
-    def services(self, namespace: str | None = None) -> ServiceTuple:
+    def services(self, namespace: str | None = None, *, region: str | None = None) -> ServiceTuple:
         """Ask the peer for the services of a namespace; without a peer, return the last list."""
-        return self._list(questions.services(namespace), namespace or "")
+        return self._list(questions.services(namespace, region=region), (namespace or "", region))
 
     def members(self) -> MemberTuple:
         """Ask the peer for all members; without a peer, return the last list."""
         return self._list(questions.members(), None)
 
-    def _list(self, question: ApiRequest[Result], key: str | None) -> Result:
+    def _list(self, question: ApiRequest[Result], key: object) -> Result:
         try:
             found: Any = self._attachment.ask(question)
         except Unavailable as error:
@@ -155,6 +162,7 @@ class AttachedMethods(AttachedServices):
             self._lists[key] = found
         return found  # type: ignore[no-any-return]
 
+    regions = request_method(questions.regions)
     info = request_method(questions.info)
     events = request_method(questions.events)
     accept_loss = request_method(questions.accept_loss)
@@ -163,6 +171,20 @@ class AttachedMethods(AttachedServices):
     end_maintenance = request_method(questions.end_maintenance)
     join = request_method(questions.join)
     part = request_method(questions.part)
+
+    def reasons_of(self, region: str | None) -> tuple[Reason, ...]:
+        """Ask the peer why some answers about a region, or about all, may be out of date."""
+        return self.services(region=region).reasons
+
+    def watch_regions(self) -> "AttachedWatch[list[RegionInfo]]":
+        """Return an iterator of `regions`: now, and within 2 s after a status or reason changes."""
+        from gossamer.peers.model.regions import RegionInfo
+
+        return AttachedWatch(
+            self._attachment,
+            "regions:",
+            lambda topic, _: [*map(RegionInfo.from_json, topic.regions)],
+        )
 
     def statistics(self) -> dict[str, int]:
         """Ask the peer for its counters."""
@@ -292,18 +314,21 @@ class AttachedPeer(AttachedMethods):
         timeout: float | None = None,
         *,
         namespace: str | None = None,
+        region: str | None = None,
     ) -> Lookup:
         """Return the lookup of a service as soon as it has that many instances `UP`."""
         service = full_name(check_subject(service, "id")[0], namespace)
-        is_in_time = self._attachment.wait(self._enough(service, count), seconds(timeout))
+        is_in_time = self._attachment.wait(self._enough(service, count, region), seconds(timeout))
         self._attachment.check_wait(is_in_time, timeout, _too_few(service, count))
-        return self.lookup(service)
+        return self.lookup(service, region=region)
 
-    def changed(self, service: str, index: int, timeout: float | None = None) -> int:
+    def changed(
+        self, service: str, index: int, timeout: float | None = None, *, region: str | None = None
+    ) -> int:
         """Return the index of a service as soon as it is not `index`."""
-        is_in_time = self._attachment.wait(self._differs(service, index), seconds(timeout))
+        is_in_time = self._attachment.wait(self._differs(service, index, region), seconds(timeout))
         self._attachment.check_wait(is_in_time, timeout, f"service {service!r} has not changed")
-        return self.index(service)
+        return self.index(service, region=region)
 
     def drain(self, *, grace: float = 10.0, timeout: float | None = None) -> None:
         """End the instances of this program without failing a call, as `Peer.drain` does."""
@@ -387,25 +412,28 @@ class AsyncAttachedPeer(AttachedMethods):
         timeout: float | None = None,  # noqa: ASYNC109
         *,
         namespace: str | None = None,
+        region: str | None = None,
     ) -> Lookup:
         """Return the lookup of a service as soon as it has that many instances `UP`."""
         service = full_name(check_subject(service, "id")[0], namespace)
-        is_enough = self._enough(service, count)
+        is_enough = self._enough(service, count, region)
         is_in_time = await self._attachment.wait_async(is_enough, seconds(timeout))
         self._attachment.check_wait(is_in_time, timeout, _too_few(service, count))
-        return self.lookup(service)
+        return self.lookup(service, region=region)
 
     async def changed(
         self,
         service: str,
         index: int,
         timeout: float | None = None,  # noqa: ASYNC109
+        *,
+        region: str | None = None,
     ) -> int:
         """Return the index of a service as soon as it is not `index`."""
-        differs = self._differs(service, index)
+        differs = self._differs(service, index, region)
         is_in_time = await self._attachment.wait_async(differs, seconds(timeout))
         self._attachment.check_wait(is_in_time, timeout, f"service {service!r} has not changed")
-        return self.index(service)
+        return self.index(service, region=region)
 
     async def drain(
         self,

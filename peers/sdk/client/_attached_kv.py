@@ -50,13 +50,16 @@ class _KeyValueMethods:
 
         return differs
 
-    def get(self, key: str) -> KeyValue | None:
+    def get(self, key: str, *, region: str | None = None) -> KeyValue | None:
         """Return the value of a key; None if it has none.
 
+        With `region` it asks the peer, as `items` and `keys` then do.
         Raises `Unavailable` if no peer has ever said whether it has one.
         """
         if not is_name(key):
             return None
+        if region:
+            return self._attachment.ask(key_questions.get(key, region=region))
         key = one_name(key)
         topic = self._attachment.topic(f"key:{key}")
         if not topic.is_known:
@@ -70,20 +73,22 @@ class _KeyValueMethods:
         found = self.get(key)
         return "" if found is None else found.stamp
 
-    def items(self, prefix: str = "") -> KeyTuple[KeyValue]:
+    def items(self, prefix: str = "", *, region: str | None = None) -> KeyTuple[KeyValue]:
         """Return the values of all keys that begin with a prefix, in the order of the keys."""
+        if region:
+            return self._attachment.ask(key_questions.items(prefix, region=region))
         topic = self._attachment.topic(_prefix(prefix))
         with self._replica.lock:
             values = [self._state(topic, key) for key in sorted(topic.keys)]
             return KeyTuple(values, self._replica.reasons_of(topic))
 
-    def each(self, prefix: str = "") -> Iterator[KeyValue]:
+    def each(self, prefix: str = "", *, region: str | None = None) -> Iterator[KeyValue]:
         """Yield the values that `items` returns."""
-        return iter(self.items(prefix))
+        return iter(self.items(prefix, region=region))
 
-    def keys(self, prefix: str = "") -> KeyTuple[str]:
+    def keys(self, prefix: str = "", *, region: str | None = None) -> KeyTuple[str]:
         """Return the keys that begin with a prefix, in order."""
-        found = self.items(prefix)
+        found = self.items(prefix, region=region)
         return KeyTuple([each.key for each in found], found.reasons)
 
     def watch(self, prefix: str = "") -> AttachedWatch[KeyValue]:

@@ -35,6 +35,7 @@ from gossamer.peers.model import (
     check_whole,
     full_name,
     one_name,
+    read_region,
 )
 from gossamer.peers.system.inputs import Json, routes
 
@@ -43,6 +44,7 @@ from ._attachment_state import AttachedWatch, Attachment, is_name, request_metho
 from ._failover import NoAnswer
 from ._leases import TTL, Lease, read_plan, registration
 from ._peer_connection import log
+from ._replica import Topic
 from ._requests import ApiRequest, Result
 
 if TYPE_CHECKING:
@@ -86,12 +88,13 @@ class AttachedServices:
             if found is not None:
                 return found
         service = full_name(service, filters.pop("namespace", None))
+        region = read_region(filters.pop("region", None))
         wanted = Filter.read(**filters) if filters else None
-        found = (self._every if all else self._up).get(service)
+        found = None if region else (self._every if all else self._up).get(service)
         if found is None:
             if not is_name(service, ID_LENGTH) or service[-1:] in {"", "/"}:
                 return Lookup(service)
-            topic = self._attachment.topic(f"service:{one_name(service)}")
+            topic = self._topic(one_name(service), region, wait=True)
             found = self._replica.lookup(topic, topic.name, all=all)
         if wanted is None:
             return found
@@ -103,6 +106,17 @@ class AttachedServices:
             filter=wanted,
             meant=found.meant,
         )
+
+    def _topic(self, service: str, region: str | None, *, wait: bool) -> Topic:
+        """Return the topic that answers about a service in a region."""
+        follow = partial(self._attachment.topic, wait=wait)
+        if region not in {None, FAILOVER}:
+            return follow(f"service:{service}\n{region}")
+        plain, rules = follow(f"service:{service}"), self._rules.get(service)
+        if region is None or rules is None or rules.failover is None:
+            return plain
+        topic = follow(f"service:{service}\n{FAILOVER}")
+        return topic if topic.is_known else plain
 
     def choose(
         self,
@@ -132,9 +146,11 @@ class AttachedServices:
                 raise
             raise NoInstanceError(f"{error}; {doubt.text}", field=error.field) from None
 
-    def knows(self, service: str, *, namespace: str | None = None) -> bool:
+    def knows(
+        self, service: str, *, namespace: str | None = None, region: str | None = None
+    ) -> bool:
         """Return whether a service has an instance, of any status; it is followed from then on."""
-        return bool(self.lookup(service, all=True, namespace=namespace))
+        return bool(self.lookup(service, all=True, namespace=namespace, region=region))
 
     # For balancers, which try hundreds of similar names for an unknown one.
     def _knows_already(self, service: str) -> bool:
@@ -146,12 +162,12 @@ class AttachedServices:
             service = self.lookup(service).service
         return self._rules.get(service)
 
-    def index(self, service: str) -> int:
+    def index(self, service: str, *, region: str | None = None) -> int:
         """Return the index of a service in this program, which grows with every change."""
-        return self.lookup(service).index
+        return self.lookup(service, region=region).index
 
     def watch(
-        self, service: str | None = None, *, namespace: str | None = None
+        self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
     ) -> AttachedWatch[Lookup]:
         """Return an iterator of lookups of a service, or of each service of a namespace.
 
@@ -162,25 +178,27 @@ class AttachedServices:
             text = "service:" + check_subject(name, "id")[0]
         else:
             text = "namespace:" + (name[:-1] if name in {"", "*/"} else check_namespace(name[:-1]))
+        if region := read_region(region):
+            text += f"\n{region}"
         return AttachedWatch(self._attachment, text, partial(self._replica.lookup, all=False))
 
     # Conditions, which threads block for and event loops await
 
-    def _enough(self, service: str, count: int) -> Callable[[], bool]:
+    def _enough(self, service: str, count: int, region: str | None) -> Callable[[], bool]:
         check_whole("count", count, 0, 2**63)
-        name = check_subject(service, "id")[0]
+        name, region = check_subject(service, "id")[0], read_region(region)
 
         def is_enough() -> bool:
-            topic = self._attachment.topic(f"service:{name}", wait=False)
+            topic = self._topic(name, region, wait=False)
             return topic.is_known and len(self._replica.lookup(topic, name, all=False)) >= count
 
         return is_enough
 
-    def _differs(self, service: str, index: int) -> Callable[[], bool]:
-        name = check_subject(service, "id")[0]
+    def _differs(self, service: str, index: int, region: str | None) -> Callable[[], bool]:
+        name, region = check_subject(service, "id")[0], read_region(region)
 
         def differs() -> bool:
-            topic = self._attachment.topic(f"service:{name}", wait=False)
+            topic = self._topic(name, region, wait=False)
             return self._replica.lookup(topic, name, all=True).index != index
 
         return differs

@@ -332,7 +332,9 @@ class AttachedWatch(Generic[Found]):
             self._topic = topic = attachment.replica.follow(text)
             topic.watches.add(self)
             self.put(sorted(topic.services or topic.keys))
-            if topic.kind == "service" and attachment.is_decided(topic):
+            if (topic.kind == "service" and attachment.is_decided(topic)) or (
+                topic.kind == "regions" and topic.is_known
+            ):
                 self.put([topic.name])
 
     def put(self, names: Iterable[str]) -> None:

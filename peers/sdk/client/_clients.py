@@ -20,6 +20,7 @@ from gossamer.peers.model import (
     KeyValue,
     Lookup,
     join_texts,
+    read_region,
     spelled_out,
 )
 from gossamer.peers.model.api import Changing, KeyValueAccess, Operator, Reading
@@ -133,6 +134,7 @@ class _Methods:
     lookup = RequestMethod(questions.lookup)
     find = RequestMethod(questions.find)
     services = RequestMethod(questions.services)
+    regions = RequestMethod(questions.regions)
     members = RequestMethod(questions.members)
     events = RequestMethod(questions.events)
     info = RequestMethod(questions.info)
@@ -197,11 +199,11 @@ class _Methods:
             raise BadInput("ca", str(error)) from None
 
 
-def _lookups(service: str | None) -> WatchSource[Lookup]:
+def _lookups(service: str | None, region: str | None) -> WatchSource[Lookup]:
     def read(shown: Json, index: str) -> Lookup:
         return Lookup.from_json(shown, index=int(index or "0"))  # type: ignore[arg-type]
 
-    return WatchSource(routes.watch(service), read)
+    return WatchSource(routes.watch(service, region=read_region(region)), read)
 
 
 def _events(since: str | None, last: int | None, filters: EventFields) -> WatchSource[HistoryEvent]:
@@ -255,9 +257,9 @@ class Client(_Methods):
         except httpx.RequestError as error:
             return failure_of(error)
 
-    def watch(self, service: str | None = None) -> ClientWatch:
+    def watch(self, service: str | None = None, *, region: str | None = None) -> ClientWatch:
         """Return an endless iterator of lookups of a service, or of each service that changes."""
-        return ClientWatch(self._http, self._peers, _lookups(service), self._timeout)
+        return ClientWatch(self._http, self._peers, _lookups(service, region), self._timeout)
 
     @spelled_out(EventFilter.read)
     def watch_events(
@@ -326,9 +328,9 @@ class AsyncClient(_Methods):
         except httpx.RequestError as error:
             return failure_of(error)
 
-    def watch(self, service: str | None = None) -> AsyncClientWatch:
+    def watch(self, service: str | None = None, *, region: str | None = None) -> AsyncClientWatch:
         """Return an endless iterator of lookups of a service, or of each service that changes."""
-        watch = AsyncClientWatch(self._http, self._peers, _lookups(service), self._timeout)
+        watch = AsyncClientWatch(self._http, self._peers, _lookups(service, region), self._timeout)
         self._watches.add(watch)
         return watch
 

@@ -4,6 +4,7 @@ The peer that answered last comes first, so that instances with a lease stay at 
 client tries the next peer of the list if nothing was sent, after a 503 (that peer is full or
 leaves, and has changed nothing), and, for requests that may be repeated, if the answer was lost.
 A read also goes on if the peer is not ready; its answer counts only if no other peer is ready.
+A question about regions also goes on if the peer is too old for it.
 A change that was made but could not be secured is a 503 too: this one raises.
 """
 
@@ -25,7 +26,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.system.inputs import Server, read_server, split_addresses
 
-from ._requests import ApiRequest, Reply, Result
+from ._requests import ApiRequest, Reply, Result, without_regions
 
 if TYPE_CHECKING:
     import httpx
@@ -59,6 +60,8 @@ def refusal(status: int, said: Mapping[str, Any]) -> GossamerError:
     sentence, field = str(said["error"]), said.get("field")
     if status == 409 and "owner" in said:
         return IdTaken(sentence, owner=said["owner"], address=said["address"])
+    if field == "region" and sentence.startswith("There is no parameter"):
+        return without_regions()
     if status == 400:
         return BadInput(field or "", sentence)
     return _KINDS.get(status, GossamerError)(sentence, field=field)
@@ -137,7 +140,7 @@ class PeerFailover:
                 failures.append(f"{server.written} (not a Gossamer peer, or of another version)")
                 continue
             except GossamerError as error:
-                if outcome.status != 503 or error.field in MADE:
+                if (outcome.status != 503 or error.field in MADE) and error.field != "release":
                     raise
                 refused = error
                 continue

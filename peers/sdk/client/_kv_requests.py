@@ -16,13 +16,14 @@ from gossamer.peers.model import (
     check_instance,
     check_value,
     is_starting,
+    read_region,
 )
 from gossamer.peers.system.inputs import Json, routes
 
 from ._requests import ApiRequest, Reply, if_match
 
 
-def get(key: str) -> ApiRequest[KeyValue | None]:
+def get(key: str, *, region: str | None = None) -> ApiRequest[KeyValue | None]:
     """Raises `Unavailable` if no peer is ready, and the one that answers has no value."""
 
     def read(reply: Reply) -> KeyValue | None:
@@ -34,18 +35,21 @@ def get(key: str) -> ApiRequest[KeyValue | None]:
             )
         return found[0] if found else None
 
-    return ApiRequest(routes.kv_details(sendable(key)), read=read)
-
-
-def keys(prefix: str = "") -> ApiRequest[KeyTuple[str]]:
     return ApiRequest(
-        routes.kv_keys(sendable(prefix), recurse=True),
+        routes.kv_details(sendable(key)).with_query(region=read_region(region)), read=read
+    )
+
+
+def keys(prefix: str = "", *, region: str | None = None) -> ApiRequest[KeyTuple[str]]:
+    return ApiRequest(
+        routes.kv_keys(sendable(prefix), recurse=True).with_query(region=read_region(region)),
         read=lambda reply: KeyTuple(reply.document["keys"], _reasons(reply)),
     )
 
 
-def items(prefix: str = "") -> ApiRequest[KeyTuple[KeyValue]]:
-    return ApiRequest(routes.kv_items(sendable(prefix)), read=_values)
+def items(prefix: str = "", *, region: str | None = None) -> ApiRequest[KeyTuple[KeyValue]]:
+    line = routes.kv_items(sendable(prefix)).with_query(region=read_region(region))
+    return ApiRequest(line, read=_values)
 
 
 def history(key: str) -> ApiRequest[KeyTuple[KeyValue]]:
@@ -168,5 +172,5 @@ def _values(reply: Reply) -> KeyTuple[KeyValue]:
 def _reasons(reply: Reply) -> tuple[Reason, ...]:
     """Return the reasons for which the peer may lack later values."""
     codes = reply.headers.get("x-gossamer-reasons")
-    why = "the peer that answered may lack a later value; see 'reasons' in its info"
+    why = "the peer that answered may lack a later value; see 'reasons' and 'regions' in its info"
     return tuple(Reason(code, why) for code in codes.split(", ")) if codes else ()

@@ -22,7 +22,7 @@ from random import random
 from time import monotonic
 from typing import Any, Generic
 
-from gossamer.peers.model import GossamerError, Instance, KeyValue, Reason, Unavailable
+from gossamer.peers.model import FAILOVER, GossamerError, Instance, KeyValue, Reason, Unavailable
 from gossamer.peers.system.inputs import Json, Server, routes
 
 from ._blocking_http import Connection, ConnectionSettings, why
@@ -360,6 +360,7 @@ class PeerConnection:
     def _follow_request(self) -> ApiRequest[None]:
         if self._session is None:
             self._followed, self._has_new_topics = {}, True
+            self._replica.has_regions = False  # an older peer would refuse the whole request
         body: Json = {"session": self._session}
         self._is_behind = False
         if self._has_new_topics:
@@ -368,6 +369,8 @@ class PeerConnection:
                 topics, followed = self._replica.topics, self._followed
                 dropped = [each for each in followed if each not in topics]
                 added = [each for each in topics if followed.get(each) is not topics[each]]
+                if not self._replica.has_regions:
+                    added = [each for each in added if topics[each].region in {"", FAILOVER}]
                 body["drop"], body["add"] = _first(dropped), _first(added)
                 if len(body["drop"]) < len(dropped):
                     body["add"] = []  # the peer may have no room for them yet
@@ -377,6 +380,8 @@ class PeerConnection:
                     del followed[each]
                 followed.update({each: topics[each] for each in body["add"]})
         self._added = body.get("add", ())
+        if not self._replica.has_regions:
+            body["add"] = [each.removesuffix(f"\n{FAILOVER}") for each in self._added]
         return ApiRequest(routes.FOLLOW, body=body, read=lambda _: None)
 
     def _receive(self, connection: Connection, line: Json, batch: list[Any]) -> bool:
@@ -391,6 +396,7 @@ class PeerConnection:
             if len(self.shared) < TOPICS_MOST:
                 self.shared.add(line["shared"])
         elif "synced" in line:
+            self._replica.region = line.get("region")
             self._replica.apply(batch, line["synced"])
             batch.clear()
             if not self._is_behind:
@@ -405,6 +411,16 @@ class PeerConnection:
             self._followed = {each: self._followed[each] for each in self._added}
             self._has_new_topics = self._is_behind = True
         self._session = hello["session"]
+        if not hello.get("regions"):
+            self._replica.refuse_regions()
+        elif not self._replica.has_regions:
+            with self._replica.lock:
+                self._replica.has_regions = True
+                self._followed = {
+                    text: each for text, each in self._followed.items() if not each.region
+                }
+                if any(each.region for each in self._replica.topics.values()):
+                    self._has_new_topics = self._is_behind = True
         if self._is_attached and self.life == hello["life"]:
             return
         self._peers.prefer(connection.server)

@@ -8,6 +8,7 @@
 - A topic keeps its values while no peer sends it, with the reason `detached`.
 - So it does with those that a peer lacks only for now: all if the topic is `partial`, and the
   program's own instances, which it registers again.
+- A peer before 0.10.0 has no topics of regions; its plain ones fill those of `FAILOVER`.
 - Beyond `TOPICS_MOST`, the oldest topic without a watch is dropped.
 """
 
@@ -19,6 +20,8 @@ from typing import Any, Protocol
 from weakref import WeakSet
 
 from gossamer.peers.model import (
+    ALL_REGIONS,
+    FAILOVER,
     GossamerError,
     Instance,
     KeyValue,
@@ -32,6 +35,7 @@ from gossamer.peers.model import (
 from gossamer.peers.system.inputs import Json
 
 from ._failover import refusal
+from ._requests import without_regions
 
 TOPICS_MOST = 4096
 """As many as a peer accepts from one client."""
@@ -50,13 +54,26 @@ class Listener(Protocol):
 class Service:
     """A service as a peer has sent it."""
 
-    __slots__ = ("every", "instances", "keeps_rules", "kept", "meant", "reasons", "rules", "up")
+    __slots__ = (
+        "every",
+        "instances",
+        "keeps_rules",
+        "kept",
+        "meant",
+        "reasons",
+        "regions",
+        "rules",
+        "up",
+    )
 
     every: Lookup
     up: Lookup
 
     def __init__(self) -> None:
         self.instances: dict[str, Instance] = {}
+        """By id; in a topic of all regions, by region and id."""
+        self.regions: dict[str | None, int] = {}
+        """The place of each region in its answers."""
         self.reasons: tuple[Reason, ...] = ()
         self.meant: str | None = None
         self.rules: Traffic | None = None
@@ -64,18 +81,29 @@ class Service:
         """The ids that the present peer has not sent."""
         self.keeps_rules = False
 
+    def place(self, instance: Instance) -> tuple[bool, int, str]:
+        """Return a key that sorts instances as the peer does."""
+        return not instance.verified, self.regions.get(instance.region, 0), instance.id
+
 
 class Topic:
-    """A service, a namespace, a key, the keys under a prefix, or an own instance."""
+    """A service, a namespace, a key, the keys under a prefix, an own instance, or the regions."""
 
     def __init__(self, text: str) -> None:
         self.text = text
         self.kind, _, self.name = text.partition(":")
+        self.region = ALL_REGIONS if self.kind == "regions" else ""
+        if self.kind in {"service", "namespace"}:
+            self.name, _, self.region = self.name.partition("\n")
+        self.is_plain = self.kind == "service" and not self.region
+        """Whether it has the plain lookups of a service."""
         self.services: dict[str, Service] = {}
         self.keys: dict[str, KeyValue] = {}
         self.kept: set[str] = set()
         """The keys that the present peer has not sent."""
         self.instance: Instance | None = None
+        self.regions: list[Any] = []
+        """As the peer has sent them."""
         self.index = 0
         """The highest index that one of its services has had."""
         self.is_known = False
@@ -101,6 +129,10 @@ class Replica:
         """The reasons of the peer itself."""
         self.doubt: Reason | None = CONNECTING
         """Why no peer sends anything; None while one does."""
+        self.region: str | None = None
+        """The region of the peer."""
+        self.has_regions = False
+        """Whether the peer has said that it takes topics of regions."""
         self.own: set[tuple[str, str]] = set()
         """The services and ids that this program renews."""
         self.key_index = 0
@@ -128,7 +160,7 @@ class Replica:
                 field="topics",
             )
         del self.topics[oldest.text]
-        if oldest.kind == "service":
+        if oldest.is_plain:
             for shown in (self.up, self.every, self.rules):
                 shown.pop(oldest.name, None)
 
@@ -184,6 +216,18 @@ class Replica:
                 self._doubt(topic, reason)
         self.notify()
 
+    def refuse_regions(self) -> None:
+        """Note that the peer is too old for the topics of regions."""
+        with self.lock:
+            for topic in self.topics.values():
+                if topic.region not in {"", FAILOVER}:
+                    self._refuse(topic, without_regions())
+        self.notify()
+
+    def _refuse(self, topic: Topic, error: GossamerError) -> None:
+        topic.refusal = error
+        self._doubt(topic, Reason("detached", f"the peer refuses: {error}"))
+
     def disown(self, name: str, id: str) -> None:
         """Stop keeping an instance of this program that the peer lacks."""
         with self.lock:
@@ -227,14 +271,14 @@ class Replica:
         with self.lock:
             self.doubt, self.reasons = None, _reasons(synced)
             for head, part in parts:
-                if (topic := self.topics.get(head["topic"])) is not None:
-                    self._apply(topic, head, part)
+                for end in ("",) if self.has_regions else ("", f"\n{FAILOVER}"):
+                    if (topic := self.topics.get(head["topic"] + end)) is not None:
+                        self._apply(topic, head, part)
         self.notify()
 
     def _apply(self, topic: Topic, head: Json, lines: list[Any]) -> None:
         if lines and isinstance(last := lines[-1], dict) and "refused" in last:
-            topic.refusal = refusal(last["refused"], last)
-            self._doubt(topic, Reason("detached", f"the peer refuses: {topic.refusal}"))
+            self._refuse(topic, refusal(last["refused"], last))
             return
         if not head["whole"] and topic.doubt is not None:
             return  # it was dropped and followed again, and will come whole
@@ -243,6 +287,12 @@ class Replica:
         if topic.kind == "instance":
             topic.instance = lines[0] if lines else None
             self._publish(topic, [])
+        elif topic.kind == "regions":
+            before, topic.regions = topic.regions, head["regions"]
+            if not topic.index or _states(before) != _states(topic.regions):
+                topic.index = next(self._indexes)
+                for watch in topic.watches:
+                    watch.put([""])
         elif topic.kind in {"key", "prefix"}:
             if is_whole:
                 topic.kept = set(topic.keys if is_partial else ())
@@ -256,9 +306,9 @@ class Replica:
         for name, before in topic.services.items():
             service = topic.services[name] = Service()
             service.instances = {
-                each.id: each
-                for each in before.instances.values()
-                if is_partial or (name, each.id) in self.own
+                key: each
+                for key, each in before.instances.items()
+                if is_partial or (not topic.region and (name, key) in self.own)
             }
             service.kept = set(service.instances)
             if is_partial and before.rules is not None:
@@ -285,8 +335,9 @@ class Replica:
         service = Service()
         for line in lines:
             if isinstance(line, Instance):
-                service.instances[line.id] = line
-                service.kept.discard(line.id)
+                key = f"{line.region}\n{line.id}" if topic.region == ALL_REGIONS else line.id
+                service.instances[key] = line
+                service.kept.discard(key)
                 continue
             name, rules = line["service"], line["traffic"]
             changed[name] = None
@@ -294,6 +345,7 @@ class Replica:
             if line["whole"]:
                 service.instances = {each: service.instances[each] for each in service.kept}
             service.reasons, service.meant = _reasons(line["reasons"]), line["meant"]
+            service.regions = {each: at for at, each in enumerate(line.get("regions", ()))}
             if rules is not None or not service.keeps_rules:
                 service.rules = None if rules is None else Traffic.read(rules.encode())
                 service.keeps_rules = False
@@ -304,17 +356,17 @@ class Replica:
     def _publish(self, topic: Topic, names: list[str]) -> None:
         for name in names:
             service = topic.services[name]
-            every = sorted(service.instances.values(), key=_order)
+            every = sorted(service.instances.values(), key=service.place)
             doubt = topic.doubt or (_KEPT if service.kept or service.keeps_rules else None)
             reasons = service.reasons if doubt is None else (*service.reasons, doubt)
             topic.index = next(self._indexes)
             same: Json = {"reasons": reasons, "index": topic.index, "meant": service.meant}
             service.every = Lookup(name, every, **same)
             service.up = Lookup(name, [each for each in every if each.status == "UP"], **same)
-            if topic.kind == "service":
+            if topic.is_plain:
                 self.rules[name] = service.rules
                 self.up[name], self.every[name] = service.up, service.every
-            elif not every:
+            elif not every and topic.kind == "namespace":
                 del topic.services[name]
         if topic.kind == "service" and not topic.services:
             names = [topic.name]  # it has an empty answer, whose reasons have changed
@@ -327,8 +379,8 @@ def lasting(reasons: Iterable[Reason]) -> tuple[Reason, ...]:
     return tuple(each for each in reasons if each.code not in {"overloaded", "stalled", "disk"})
 
 
-def _order(instance: Instance) -> tuple[bool, str]:
-    return not instance.verified, instance.id
+def _states(regions: list[Json]) -> list[object]:
+    return [(each["name"], each["status"], each["reasons"]) for each in regions]
 
 
 def _reasons(shown: Any) -> tuple[Reason, ...]:

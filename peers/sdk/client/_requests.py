@@ -7,7 +7,7 @@ Method, path and query come from `routes`, which commands use too.
 
 from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass, field
-from typing import Any, Generic, NamedTuple, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, Unpack
 
 from gossamer.gossip import Address, Reason
 from gossamer.peers.model import (
@@ -30,14 +30,20 @@ from gossamer.peers.model import (
     RegistrationFields,
     ServiceSummary,
     ServiceTuple,
+    Unavailable,
     check_arguments,
+    check_region,
     full_name,
     parse_address,
     read_reasons,
+    read_region,
     spelled_out,
 )
 from gossamer.peers.model.api import DeregisterFields, StatusFields
 from gossamer.peers.system.inputs import Json, routes
+
+if TYPE_CHECKING:
+    from gossamer.peers.model.regions import RegionInfo
 
 Result = TypeVar("Result")
 Result_co = TypeVar("Result_co", covariant=True)
@@ -84,6 +90,7 @@ def lookup(
         namespace=None if "/" in service else filters.get("namespace"),  # a full name wins
         all=all,
         portless=portless,
+        region=read_region(filters.get("region")),
     )
 
     def read(reply: Reply) -> Lookup:
@@ -97,7 +104,9 @@ def find(service: str, id: str, *, owner: str | None = None) -> ApiRequest[Insta
     return ApiRequest(routes.find(service, id, owner=owner), read=_instance)
 
 
-def services(namespace: str | None = None) -> ApiRequest[ServiceTuple]:
+def services(
+    namespace: str | None = None, *, region: str | None = None
+) -> ApiRequest[ServiceTuple]:
     def read(reply: Reply) -> ServiceTuple:
         shown = reply.document
         unverified = shown.get("unverified", {})
@@ -107,7 +116,27 @@ def services(namespace: str | None = None) -> ApiRequest[ServiceTuple]:
         )
         return ServiceTuple(services, _reasons(reply))
 
-    return ApiRequest(routes.services(namespace or None), read=read)
+    return ApiRequest(routes.services(namespace or None, region=read_region(region)), read=read)
+
+
+def regions() -> ApiRequest[list["RegionInfo"]]:
+    """Raises `Unavailable` if all peers are of a release before 0.10.0."""
+    from gossamer.peers.model.regions import RegionInfo
+
+    def read(reply: Reply) -> list[RegionInfo]:
+        if reply.status == 404:
+            raise without_regions()
+        return list(map(RegionInfo.from_json, reply.document["regions"]))
+
+    return ApiRequest(routes.REGIONS, accepts=(404,), read=read)
+
+
+def without_regions() -> Unavailable:
+    """Return the error for a peer that cannot answer about regions; another peer may."""
+    return Unavailable(
+        "this peer is of a release before 0.10.0, which has no regions: upgrade it, or ask another",
+        field="release",
+    )
 
 
 # Earlier versions do not send them.
@@ -239,9 +268,14 @@ def clear_status(service: str, id: str) -> ApiRequest[Instance]:
     return ApiRequest(routes.clear_status(service, id), read=_instance)
 
 
-def accept_loss(service: str | None = None) -> ApiRequest[int]:
+def accept_loss(service: str | None = None, *, region: str | None = None) -> ApiRequest[int]:
+    line = routes.accept_loss(service)
+    if region is not None:
+        if service is not None:
+            raise BadInput("service", "a region is given up as a whole: leave out the service")
+        line = routes.accept_loss_of_region(check_region(read_region(region)))
     return ApiRequest(
-        routes.accept_loss(service),
+        line,
         is_repeatable=False,
         read=lambda reply: int(reply.document["dropped"]),
     )

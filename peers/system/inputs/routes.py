@@ -42,8 +42,8 @@ def securing(durable: bool | None, replicas: int | None) -> Query:
 # Services
 
 
-def services(namespace: str | None = None) -> RequestLine:
-    return RequestLine("GET", "/v1/services", {"namespace": namespace})
+def services(namespace: str | None = None, *, region: str | None = None) -> RequestLine:
+    return RequestLine("GET", "/v1/services", {"namespace": namespace, "region": region})
 
 
 def lookup(
@@ -56,20 +56,28 @@ def lookup(
     namespace: str | None = None,
     all: bool = False,
     portless: bool = False,
+    region: str | None = None,
 ) -> RequestLine:
-    """Peers before 0.6.0 refuse `portless`."""
+    """Peers before 0.6.0 refuse `portless`; those before 0.10.0 refuse `region`, in every route."""
     query: dict[str, object] = {f"meta.{key}": value for key, value in metadata.items()}
     query |= {"tag": tags, "zone": zone, "near": near, "namespace": namespace, "all": _flag(all)}
-    return RequestLine("GET", _path("services", service), query | {"portless": _flag(portless)})
+    query |= {"portless": _flag(portless), "region": region}
+    return RequestLine("GET", _path("services", service), query)
 
 
-def watch(service: str | None, *, all: bool = False) -> RequestLine:
-    return RequestLine("GET", "/v1/watch", {"service": service, "all": _flag(all)})
+def watch(service: str | None, *, all: bool = False, region: str | None = None) -> RequestLine:
+    return RequestLine(
+        "GET", "/v1/watch", {"service": service, "all": _flag(all), "region": region}
+    )
 
 
 def accept_loss(service: str | None) -> RequestLine:
     of = () if service is None else ("services", service)
     return RequestLine("POST", _path(*of, "accept-loss"))
+
+
+def accept_loss_of_region(region: str) -> RequestLine:
+    return RequestLine("POST", _path("regions", region, "accept-loss"))
 
 
 # Instances
@@ -193,6 +201,7 @@ def forget(
 
 INFO = RequestLine("GET", "/v1/info")
 MEMBERS = RequestLine("GET", "/v1/members")
+REGIONS = RequestLine("GET", "/v1/regions")
 CONVERGENCE = RequestLine("GET", "/v1/convergence")
 OPENAPI = RequestLine("GET", "/v1/openapi.json")
 LIVE = RequestLine("GET", "/health/live")

@@ -36,6 +36,22 @@ groups:
           summary: "Lookups at {{ $labels.instance }} may be out of date or incomplete: {{ $labels.code }}."
           action: Run "gossamer info" at this peer for the full reason, and look up its code in docs/explanation/failure-model.md.
 
+      - alert: GossamerRegionLost
+        expr: min by (job, region) (gossamer_region_up) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Peers of {{ $labels.job }} have lost the region {{ $labels.region }}: its instances are unverified."
+          action: Run "gossamer regions" here and there. Start the bridges again, or repair the network between them. If the region is gone for good, run "gossamer accept-loss --region NAME".
+
+      - alert: GossamerRegionProblem
+        expr: max by (job, region) (gossamer_region_problems and gossamer_region_up == 1) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Something is wrong with the region {{ $labels.region }} in {{ $labels.job }}; for example, not all its services fit."
+          action: Run "gossamer regions"; it names the problem and its remedy.
+
       - alert: GossamerNotConverging
         expr: >-
           increase(gossamer_root_comparisons_total{result="different"}[10m]) > 0

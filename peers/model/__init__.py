@@ -46,6 +46,7 @@ from ._documents import (
     MemberJson as MemberJson,
     OverrideJson as OverrideJson,
     ReasonJson as ReasonJson,
+    RegionJson as RegionJson,
     SummaryJson as SummaryJson,
 )
 from ._errors import (

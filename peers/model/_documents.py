@@ -244,6 +244,31 @@ class FailingJson(TypedDict):
     reason: str
 
 
+RegionStatus = Literal["up", "lost"]
+
+
+class RegionJson(TypedDict):
+    """A region: a mesh of its own, which bridges connect with the others."""
+
+    name: str
+    status: RegionStatus
+    rtt: float | None
+    """Seconds for a round trip between its bridges and ours; null if it is unknown."""
+    age: float | None
+    """Seconds since it was last known to be up to date; null if it is unknown."""
+    services: int
+    instances: int
+    bridges: list[str]
+    """The names of its bridges that are reached."""
+    own: bool
+    """Whether it is the region of the peer that answers."""
+    reasons: list[ReasonJson]
+    """What is wrong with it, such as `region-lost`."""
+    left_out: NotRequired[list[str]]
+    """Only if services or keys did not fit: the first of their names, a key as `key:NAME`."""
+    left_out_count: NotRequired[int]
+
+
 class InfoJson(DoubtJson):
     """The state of a peer, and its view of the mesh."""
 
@@ -283,4 +308,6 @@ class InfoJson(DoubtJson):
     nearly_full: list[str]
     release: Release
     region: NotRequired[str]
-    """Only for a peer that was started with one."""
+    """Only if its region has a name, from its bridges or its setting."""
+    regions: NotRequired[list[RegionJson]]
+    """Only if its mesh has bridges."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Annotated, Any, Self, TypedDict
+from typing import TYPE_CHECKING, Annotated, Any, Self, TypedDict
 
 from gossamer.gossip import MissingPart, Profile, Reason, SetAside, late_dataclass
 
@@ -12,6 +12,7 @@ from ._documents import (
     KeyName,
     Moment,
     PreservedJson,
+    RegionJson,
     RivalJson,
     SetAsideJson,
     from_document,
@@ -20,6 +21,11 @@ from ._documents import (
 from ._instance import Preserved, read_moment, read_reasons, show_moment, show_reasons
 from ._member import Maintenance, read_maintenance, release_of, show_offset
 from ._registration import MemberStatus
+
+if TYPE_CHECKING:
+    from .regions import RegionInfo
+else:
+    RegionInfo = Any  # for `get_type_hints`; a peer without regions does not import the class
 
 
 @late_dataclass(frozen=True, slots=True)
@@ -122,7 +128,9 @@ class PeerInfo(dict[str, Any]):
     """In seconds."""
     counters: Mapping[str, int] = field(hash=False)
     region: str | None = None
-    """Its setting `region`, which is the datacenter for clients of Consul."""
+    """The name of its region, from its bridges or its setting; the datacenter for Consul."""
+    regions: tuple[RegionInfo, ...] = ()
+    """All regions, its own first; empty in a mesh without bridges."""
 
     def __post_init__(self) -> None:
         self.update(self.to_json())
@@ -169,6 +177,7 @@ class PeerInfo(dict[str, Any]):
                 from_document(SetAside, SetAsideJson, each) for each in shown["set_aside"]
             ),
             region=shown.get("region"),
+            regions=tuple(map(_read_region, shown.get("regions", ()))),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
                 from_document(FailingComponent, FailingJson, each, since=read_moment(each["since"]))
@@ -231,7 +240,15 @@ class PeerInfo(dict[str, Any]):
         }
         if self.region is not None:
             shown["region"] = self.region
+        if self.regions:
+            shown["regions"] = [each.to_json() for each in self.regions]
         return shown
+
+
+def _read_region(shown: RegionJson) -> RegionInfo:
+    from . import regions
+
+    return regions.RegionInfo.from_json(shown)
 
 
 class SampleJson(TypedDict):

@@ -1,33 +1,10 @@
 """Regions as users see them; only peers that know a region import this."""
 
-from typing import Literal, NotRequired, Self, TypedDict
+from typing import Self
 
 from gossamer.gossip import Reason, late_dataclass
 
-from ._documents import ReasonJson
-
-RegionStatus = Literal["up", "lost"]
-
-
-class RegionJson(TypedDict):
-    """A region: a mesh of its own, which bridges connect with the others."""
-
-    name: str
-    status: RegionStatus
-    rtt: float | None
-    """Seconds for a round trip between its bridges and ours; null if it is unknown."""
-    age: float | None
-    """Seconds since it was last known to be up to date; null if it is unknown."""
-    services: int
-    instances: int
-    bridges: list[str]
-    """The names of its bridges that are reached."""
-    own: bool
-    """Whether it is the region of the peer that answers."""
-    reasons: list[ReasonJson]
-    """What is wrong with it, such as `region-lost`."""
-    left_out: NotRequired[list[str]]
-    """Only if services or keys did not fit: the first of their names."""
+from ._documents import RegionJson, RegionStatus
 
 
 @late_dataclass(frozen=True, slots=True)
@@ -50,6 +27,7 @@ class RegionInfo:
     """What is wrong with it, such as `region-lost`."""
     left_out: tuple[str, ...] = ()
     """The first names of the services and keys that did not fit."""
+    left_out_count: int = 0
 
     @classmethod
     def from_json(cls, shown: RegionJson) -> Self:
@@ -65,6 +43,7 @@ class RegionInfo:
             shown["own"],
             tuple(Reason(each["code"], each["text"]) for each in shown["reasons"]),
             tuple(shown.get("left_out", ())),
+            shown.get("left_out_count", 0),
         )
 
     def to_json(self) -> RegionJson:
@@ -80,6 +59,6 @@ class RegionInfo:
             "own": self.own,
             "reasons": [{"code": each.code, "text": each.text} for each in self.reasons],
         }
-        if self.left_out:
-            shown["left_out"] = list(self.left_out)
+        if self.left_out or self.left_out_count:
+            shown["left_out"], shown["left_out_count"] = list(self.left_out), self.left_out_count
         return shown

@@ -22,6 +22,8 @@ tests:
       - {series: 'gossamer_refused_total{instance="well", reason="key"}', values: "0x30"}
       - {series: 'gossamer_http_answers_total{instance="well", class="5xx"}', values: "0x30"}
       - {series: 'gossamer_components_failing{instance="well"}', values: "0x30"}
+      - {series: 'gossamer_region_up{job="gossamer", instance="well", region="us"}', values: "1x30"}
+      - {series: 'gossamer_region_problems{job="gossamer", instance="well", region="us"}', values: "0x30"}
       - {series: 'process_open_fds{job="gossamer", instance="well"}', values: "50x30"}
       - {series: 'process_max_fds{job="gossamer", instance="well"}', values: "1024x30"}
     promql_expr_test:
@@ -33,6 +35,11 @@ tests:
       - {series: 'gossamer_members{job="cut", instance="a", status="alive"}', values: "3x30"}
       - {series: 'gossamer_members{job="cut", instance="b", status="alive"}', values: "2x30"}
       - {series: 'gossamer_members{job="dead", instance="a", status="dead"}', values: "1x30"}
+      - {series: 'gossamer_region_up{job="eu", instance="a", region="us"}', values: "0x30"}
+      - {series: 'gossamer_region_up{job="eu", instance="b", region="us"}', values: "0x30"}
+      - {series: 'gossamer_region_problems{job="eu", instance="a", region="us"}', values: "1x30"}
+      - {series: 'gossamer_region_up{job="eu", instance="a", region="ap"}', values: "1x30"}
+      - {series: 'gossamer_region_problems{job="eu", instance="a", region="ap"}', values: "1x30"}
       - {series: 'gossamer_degraded{instance="lost", code="isolated"}', values: "1x30"}
       - {series: 'gossamer_root_comparisons_total{instance="other", result="equal"}', values: "7x30"}
       - {series: 'gossamer_root_comparisons_total{instance="other", result="different"}', values: "0+9x30"}
@@ -58,6 +65,8 @@ tests:
           - {labels: '{alertname="GossamerMembersDiffer"}', value: 1}
           - {labels: '{alertname="GossamerMemberDead"}', value: 1}
           - {labels: '{alertname="GossamerDegraded"}', value: 1}
+          - {labels: '{alertname="GossamerRegionLost"}', value: 1}
+          - {labels: '{alertname="GossamerRegionProblem"}', value: 1}
           - {labels: '{alertname="GossamerNotConverging"}', value: 1}
           - {labels: '{alertname="GossamerSlowRegistrations"}', value: 1}
           - {labels: '{alertname="GossamerSuspected"}', value: 1}

@@ -24,6 +24,7 @@ from gossamer.peers.model import (
     MemberJson,
     NotFound,
     Reason,
+    RegionJson,
     SummaryJson,
     full_name,
     missing,
@@ -31,7 +32,6 @@ from gossamer.peers.model import (
     show_reasons,
 )
 from gossamer.peers.model.api import Catalog, Operator
-from gossamer.peers.model.regions import RegionJson
 from gossamer.peers.system.http import (
     Answer,
     Contract,

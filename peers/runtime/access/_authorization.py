@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import Any, Generic, Protocol, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Protocol, Self, TypeVar, Unpack
 
 from gossamer.peers.model import (
     ALL_NAMESPACES,
@@ -52,6 +52,9 @@ from gossamer.peers.system.http import (
     current_caller_anew,
     require_reading,
 )
+
+if TYPE_CHECKING:
+    from gossamer.peers.model.regions import RegionInfo
 
 _log = logging.getLogger("gossamer.http")
 
@@ -215,6 +218,10 @@ class GuardedCatalog(Guarded):
             watch, lambda found: _may_read_service(current_caller_anew().scopes, found.service)
         )
 
+    def regions(self) -> "list[RegionInfo]":
+        """As the catalog's, without the names that the caller may not read."""
+        return [_without_names(each, _scopes()) for each in self.unguarded.regions()]
+
     def set_aside(self, what: Instance | MemberInfo, error: Exception, *, by: str) -> None:
         """As the catalog's; it shows nothing to the caller."""
         self.unguarded.set_aside(what, error, by=by)
@@ -288,6 +295,15 @@ def _may_read_service(scopes: Scopes, name: str) -> bool:
     # No scope for one namespace may pass for the one that means any.
     namespace, _ = split_name(name)
     return namespace != ALL_NAMESPACES and _may_read_in(scopes, namespace)
+
+
+def _without_names(region: "RegionInfo", scopes: Scopes) -> "RegionInfo":
+    def may_read(name: str) -> bool:
+        if name.startswith("key:"):
+            return scopes.allow_own_key(name.removeprefix("key:"))
+        return _may_read_service(scopes, name)
+
+    return replace(region, left_out=tuple(filter(may_read, region.left_out)))
 
 
 Item = TypeVar("Item")
@@ -462,7 +478,8 @@ class GuardedOperator(Guarded):
         if scopes is EVERYTHING:
             return found
         preserved = (each for each in found.preserved if _may_read_service(scopes, each.service))
-        found = replace(found, preserved=tuple(preserved))
+        regions = (_without_names(each, scopes) for each in found.regions)
+        found = replace(found, preserved=tuple(preserved), regions=tuple(regions))
         reads_default = scopes.allow("read")
         if reads_default and f"read:{ALL_NAMESPACES}/" in scopes.texts:
             return found

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from gossamer.gossip import (
     Address,
@@ -31,6 +32,9 @@ from gossamer.peers.model import (
 from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.state.registry import Registry
+
+if TYPE_CHECKING:
+    from gossamer.peers.model.regions import RegionInfo
 
 _UNHEARD = "not heard since this peer started"
 
@@ -193,6 +197,8 @@ def report(
     set_aside: Sequence[SetAside],
     nearly_full: tuple[str, ...],
     failing: tuple[FailingComponent, ...],
+    region: str | None,
+    regions: "tuple[RegionInfo, ...]",
 ) -> PeerInfo:
     """Return the report."""
     from gossamer import __version__
@@ -207,7 +213,8 @@ def report(
         cluster=config.cluster,
         mesh=None if gossip.mesh_id is None else format_mesh_id(gossip.mesh_id),
         zone=config.zone,
-        region=config.region,
+        region=region,
+        regions=regions,
         profile=config.profile,
         address=format_address(gossip.address),
         addresses={name: tuple(map(format_address, each)) for name, each in addresses.items()},
@@ -254,6 +261,47 @@ def identity(config: PeerConfig, name: str) -> Metric:
 
     labels = {"name": name, "cluster": config.cluster, "zone": config.zone or ""}
     return Metric(replace(PEER, labels=(*labels.items(), ("version", __version__))), 1)
+
+
+def region_metrics(regions: "Iterable[RegionInfo]") -> Iterator[Metric]:
+    """Yield the gauges of each region; unknown values have no series."""
+    for each in regions:
+        for name, unit, value, sentence in (
+            ("up", "state", int(each.status == "up"), "Whether a region is up (1), or lost (0)."),
+            (
+                "own",
+                "state",
+                int(each.own),
+                "Whether it is the region of this peer (1), or not (0).",
+            ),
+            ("rtt_seconds", "seconds", each.rtt, "A round trip between its bridges and ours."),
+            (
+                "age_seconds",
+                "seconds",
+                each.age,
+                "Time since a region was last known to be up to date.",
+            ),
+            ("services", "services", each.services, "Services of a region that this peer lists."),
+            (
+                "instances",
+                "instances",
+                each.instances,
+                "Instances of a region that this peer lists.",
+            ),
+            ("bridges", "peers", len(each.bridges), "Bridges of a region that answer."),
+            (
+                "left_out",
+                "names",
+                each.left_out_count,
+                "Services and keys of a region that did not fit.",
+            ),
+            ("problems", "reasons", len(each.reasons), "Problems that 'gossamer regions' names."),
+        ):
+            if value is not None:
+                labels = (("region", each.name),)
+                yield Metric(
+                    gauge(f"region_{name}", unit, sentence, labels=labels, in_info=False), value
+                )
 
 
 # Statistics of components that a peer may lack; then their values are 0.

@@ -27,7 +27,7 @@ from gossamer.peers.state.wiring import LazyStore
 from gossamer.peers.system.process import when_forked
 
 from ._durability import hand_over, securing
-from ._info import KEYS, each_member, identity, report
+from ._info import KEYS, each_member, identity, region_metrics, report
 from ._key_values import KeyValues
 from ._lazy_checks import LazyChecks
 from ._lifecycle import Lifecycle
@@ -36,6 +36,7 @@ from ._traffic_rules import TrafficRules
 from ._write_api import Actions
 
 if TYPE_CHECKING:
+    from gossamer.peers.model.regions import RegionInfo
     from gossamer.peers.runtime.encryption import KeyActions, Keys
     from gossamer.peers.runtime.storage import RestoredMesh
 
@@ -193,7 +194,14 @@ class Peer(Lookups, Actions):
             set_aside=self._life.quarantine.listed,
             nearly_full=self._kv.start().nearly_full,
             failing=self.supervisor.failing,
+            region=self.region,
+            regions=self._bridged_regions(),
         )
+
+    def _bridged_regions(self) -> tuple[RegionInfo, ...]:
+        """Return all regions; none if the mesh has only a name, and no bridges."""
+        found = self.regions()
+        return tuple(found) if any(each.bridges or not each.own for each in found) else ()
 
     def members(self) -> MemberList:
         return MemberList(self.each_member(), self._reasons)
@@ -222,6 +230,10 @@ class Peer(Lookups, Actions):
         return now + ahead, [(each[0] + ahead, *each[1:]) for each in points]
 
     def metrics(self) -> Iterator[Metric]:
+        yield from self._own_metrics()
+        yield from region_metrics(self._bridged_regions())
+
+    def _own_metrics(self) -> Iterator[Metric]:
         yield identity(self.config, self.name)
         # The core has joined before lookups show what it received.
         joined = int(self._registry.readiness.joined)
@@ -239,7 +251,7 @@ class Peer(Lookups, Actions):
 
     def statistics(self) -> dict[str, int]:
         """Return the metrics that are numbers, by their keys in `info`."""
-        return by_key(self.metrics())
+        return by_key(self._own_metrics())
 
     @property
     def keys(self) -> KeyActions:

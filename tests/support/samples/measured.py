@@ -7,7 +7,9 @@ from virtual.whole_peers import open_town
 
 from gossamer.gossip import Metric
 from gossamer.peers.fronts.prometheus import PrometheusMount
+from gossamer.peers.model.regions import RegionInfo
 from gossamer.peers.runtime.encryption import write_key_file
+from gossamer.peers.runtime.peer._info import region_metrics
 from gossamer.peers.system.http import HttpFront
 from samples.keys import key, ring
 
@@ -27,4 +29,5 @@ async def all_metrics(folder: Path) -> list[Metric]:
         lost = await town.start(2, join=["10.0.0.9:7940"])
         async with serve_lab(front.server(lost)) as lab:
             await lab.connect().get("/v1/sd/prometheus")
-        return [*whole.metrics(), *lost.metrics(), *front.metrics()]
+        of_regions = region_metrics([RegionInfo("us", rtt=0.1, age=0.0)])
+        return [*whole.metrics(), *lost.metrics(), *front.metrics(), *of_regions]

@@ -15,11 +15,12 @@ from gossamer.cli.common.output import brief, moment, number, print_json, show_p
 from gossamer.peers.system.inputs import Json, routes
 
 from .lookup import clock
+from .regions import age, problems as region_problems, round_trip
 
 # The fields that a terminal shows without `--all`. A pipe gets all fields.
 _FIRST = (
-    "address", "addresses", "cluster", "mesh", "zone", "profile", "release", "uptime", "members",
-    "root", "seeds",
+    "address", "addresses", "cluster", "mesh", "region", "zone", "profile", "release", "uptime",
+    "members", "root", "seeds", "regions",
 )  # fmt: skip
 # Fields that are present only if something is wrong.
 _TROUBLES = (
@@ -55,9 +56,14 @@ def show_info(
     troubles = [pair for name in _TROUBLES if name in found for pair in _pairs(name, found[name])]
     problems = [*find_problems(client, found)]
     clauses = [each.clause for each in problems]
-    if troubles:
+    regions = found.get("regions", ())
+    clauses += [f"region {each['name']} is lost" for each in regions if each["status"] == "lost"]
+    of_regions = [
+        (f"region {each['name']}", said) for each in regions for said in region_problems(each)
+    ]
+    if troubles or any(each["status"] == "up" and each["reasons"] for each in regions):
         clauses.append("there are other problems" if clauses else "there are problems")
-    troubles += [(each.label, each.names) for each in problems]
+    troubles += [*((each.label, each.names) for each in problems), *of_regions]
     is_well = found.get("joined") and not troubles and not found.get("leaving")
     said = harmless(_sentence(found, clauses))
     if terminal():
@@ -122,6 +128,8 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
             return [(f"preserved {each['service']}", _preserved(each)) for each in value]
         case "failing", list():
             return [(f"failing {each['name']}", _failing(each)) for each in value]
+        case "regions", list():
+            return [(f"region {each['name']}", _region(each)) for each in value if not each["own"]]
         case "set_aside", list():
             return list(map(_set_aside, value))
         case "seeds_unresolved", list() if not value:
@@ -134,6 +142,13 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
             return [(f"{name} {key}", _word(inner)) for key, inner in value.items()]
         case _:
             return [(name, _word(value))]
+
+
+def _region(region: Json) -> str:
+    known = {"round trip": round_trip(region), "age": age(region)}
+    return ", ".join(
+        [region["status"], *(f"{name} {each}" for name, each in known.items() if each)]
+    )
 
 
 def _preserved(service: Json) -> str:

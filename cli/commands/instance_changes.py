@@ -32,6 +32,7 @@ from gossamer.cli.common.options import (
     service_argument,
 )
 from gossamer.cli.common.output import note, print_json, say
+from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
 from gossamer.peers.system.inputs import Json, routes
 
 if TYPE_CHECKING:
@@ -387,16 +388,25 @@ def drain(service: str, id: str, reason: str | None, peer: PeerAt, as_json: bool
 
 @click.command("accept-loss", cls=Command, short_help="Remove the instances of lost peers.")
 @click.argument("service", required=False, callback=not_empty, shell_complete=suggest_services)
+@region_option("Give up this lost region, with its instances and keys.")
 @peer_options
 @namespace_option
-def accept_loss(service: str | None, peer: PeerAt, as_json: bool) -> None:
+def accept_loss(service: str | None, region: str | None, peer: PeerAt, as_json: bool) -> None:
     """Confirm that lost peers will not return, and remove their instances.
 
     When many peers disappear together, lookups still show their instances, marked as unverified:
     the network may have failed, and not the peers. This command ends that for SERVICE, or for all
     services. Without SERVICE, answers are also not degraded any more because of these peers.
+
+    With --region, all peers of this mesh drop a lost region, until its bridges answer again.
     """
-    answer = PeerClient(peer).ask(routes.accept_loss(service or None))
+    client, line = PeerClient(peer), routes.accept_loss(service or None)
+    if region is not None:
+        if service or region in {ALL, FAILOVER}:
+            raise click.UsageError("--region gives up one whole region; give only its name.")
+        find_regions(client, region)
+        line = routes.accept_loss_of_region(region)
+    answer = client.ask(line)
     if as_json:
         print_json(answer)
         return

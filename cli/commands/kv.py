@@ -30,6 +30,7 @@ from gossamer.cli.common.output import (
     show,
     terminal,
 )
+from gossamer.cli.common.regions import find_regions, region_option
 from gossamer.peers.system.inputs import ENCRYPTED, BadText, Json, parse_json, routes
 
 if TYPE_CHECKING:
@@ -77,15 +78,21 @@ def kv() -> None:
 @kv.command(short_help="Print the value of a key.")
 @_key
 @_key_file
+@region_option("Read a key that this region exports; with '*', the nearest region that has it.")
 @peer_options
-def get(name: str, keys: str | None, peer: PeerAt, as_json: bool) -> None:
+def get(name: str, keys: str | None, region: str | None, peer: PeerAt, as_json: bool) -> None:
     """Print the value of KEY exactly as it was written.
 
     The exit code is 1 if the key has no value.
     """
-    value = _decrypt(name, _reader(peer).read(routes.kv_value(name)), keys)
+    find_regions(PeerClient(peer), region)
+    value = _decrypt(
+        name, _reader(peer).read(routes.kv_value(name).with_query(region=region)), keys
+    )
     if as_json:
-        found = PeerClient(peer).ask(routes.kv_details(name)).get("items", [])
+        found = (
+            PeerClient(peer).ask(routes.kv_details(name).with_query(region=region)).get("items", [])
+        )
         shown: Json = next(iter(found), {})
         if shown and _value(shown).startswith(ENCRYPTED):
             shown |= {"value": b64encode(value).decode(), "encoding": "base64"}
@@ -194,13 +201,15 @@ def delete(
 @kv.command(short_help="List keys.")
 @_prefix
 @click.option("--recurse", "-r", is_flag=True, help="List all keys, not only the next level.")
+@region_option("List the keys that this region exports, or with '*' those of all regions.")
 @peer_options
-def ls(prefix: str, recurse: bool, peer: PeerAt, as_json: bool) -> None:
+def ls(prefix: str, recurse: bool, region: str | None, peer: PeerAt, as_json: bool) -> None:
     """List the keys that begin with PREFIX, up to the next slash.
 
     A name with a slash at its end stands for all keys below it.
     """
-    found = _reader(peer).ask(routes.kv_keys(prefix).with_query(recurse=recurse or None))
+    find_regions(PeerClient(peer), region)
+    found = _reader(peer).ask(routes.kv_keys(prefix, recurse=recurse).with_query(region=region))
     if as_json:
         print_json(found)
         return

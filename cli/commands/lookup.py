@@ -11,7 +11,7 @@ import click
 
 from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
-from gossamer.cli.common.failures import NegativeAnswer
+from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.missing_service import ended_service, explaining, mistyped_service
 from gossamer.cli.common.options import (
     failing_first_option,
@@ -23,6 +23,7 @@ from gossamer.cli.common.options import (
     service_argument,
 )
 from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
+from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
 from gossamer.peers.system.inputs import Json, routes
 
 
@@ -51,6 +52,7 @@ from gossamer.peers.system.inputs import Json, routes
     callback=not_empty,
     help="Show the instances in this zone first.",
 )
+@region_option("Show the instances of this region, or with '*' those of all regions.")
 @click.option("--all", is_flag=True, help="Include instances that are not UP.")
 @click.option("--portless", is_flag=True, help="Include instances without a port.")
 @click.option("--one", is_flag=True, help="Choose one instance by weight, and print its HOST:PORT.")
@@ -62,6 +64,7 @@ def lookup(
     metadata: dict[str, str],
     zone: str | None,
     near: str | None,
+    region: str | None,
     all: bool,
     portless: bool,
     one: bool,
@@ -73,7 +76,10 @@ def lookup(
     \b
     gossamer lookup orders
     gossamer lookup orders --tag v2 --tag '!canary' --near z1
+    gossamer lookup orders --region '*'
     curl "http://$(gossamer lookup orders --one)/"
+
+    --one follows the traffic rule 'failover'; --region @failover shows what it chooses from.
 
     The exit code is 1 if there is no such service or no matching instance. If the service has
     ended, the error says when and why.
@@ -84,28 +90,64 @@ def lookup(
         raise click.UsageError("--one chooses only instances with a port; leave out --portless.")
     asked = partial(routes.lookup, service, metadata=metadata, tags=tags, zone=zone, near=near)
     client = PeerClient(peer)
+    find_regions(client, region)
+    line = asked(all=all, portless=portless, region=region)
     try:
-        found = client.ask(asked(all=all, portless=portless))
+        found = _ask_for_caller(client, line) if one and region is None else client.ask(line)
     except NegativeAnswer as answer:
         # The peer may lack records: programs find the reasons in the document.
         is_degraded = answer.document.get("degraded")
         if is_degraded and as_json:
             print_json({key: value for key, value in answer.document.items() if key != "field"})
+        if region is not None:
+            raise
+        if not as_json and (hint := _elsewhere(client, service, line)):
+            note_doubt(answer.document)
+            ended = ended_service(service, client)
+            here = ended.message if ended else f"There is no service {service!r} in this region."
+            raise NegativeAnswer(f"{here} {hint}") from None
         if better := ended_service(service, client):
             note_doubt(answer.document)
             raise better from None
         if not (is_degraded or as_json) and (better := mistyped_service(service, client)):
             raise better from None
         raise
+    listed = found.get("instances", [])
     if one:
-        found["instances"] = choose(found.get("instances", []), near)
-    _print(found, one=one, near=near, as_json=as_json)
+        found["instances"] = choose(listed, near)
+    _print(found, IN_REGIONS if region else INSTANCE, one=one, near=near, as_json=as_json)
     if not found.get("instances"):
-        if not portless and (hint := portless_hint(client, service, asked(all=all, portless=True))):
+        if listed:
+            raise NegativeAnswer(f"No instance of {service} there is routed; {_ROUTE}.")
+        if not portless and (
+            hint := portless_hint(client, service, line.with_query(portless="true"))
+        ):
             raise NegativeAnswer(hint)
         filters = {"--tag": tags, "--meta": [f"{k}={v}" for k, v in metadata.items()]}
         filters["--zone"] = [zone] if zone else []
-        raise NegativeAnswer(_nothing(service, filters, near, all=all))
+        filters["--region"] = [region] if region else []
+        hint = None if region or as_json else _elsewhere(client, service, line)
+        raise NegativeAnswer(f"{_nothing(service, filters, near, all=all)} {hint or ''}".strip())
+
+
+_ROUTE = "register it with --region-address, or start the bridges of its region with --routed"
+
+
+def _ask_for_caller(client: PeerClient, line: routes.RequestLine) -> Json:
+    try:
+        return client.ask(line.with_query(region=FAILOVER))
+    except UserError:  # peers before 0.10.0 refuse the parameter; other errors come again
+        return client.ask(line)
+
+
+def _elsewhere(client: PeerClient, service: str, line: routes.RequestLine) -> str | None:
+    """Return a sentence if other regions have what a plain lookup has not found."""
+    with suppress(click.ClickException):
+        found = client.ask(line.with_query(region=ALL))["instances"]
+        if names := [*dict.fromkeys(each["region"] for each in found if "region" in each)]:
+            region = names[0] if len(names) == 1 else "'*'"
+            return f"It runs in {', '.join(names)}: gossamer lookup {service} --region {region}"
+    return None
 
 
 def portless_hint(client: PeerClient, service: str, line: routes.RequestLine) -> str | None:
@@ -119,7 +161,9 @@ def portless_hint(client: PeerClient, service: str, line: routes.RequestLine) ->
     return None
 
 
-def _print(found: Json, *, one: bool, near: str | None, as_json: bool) -> None:
+def _print(
+    found: Json, columns: Sequence[Column], *, one: bool, near: str | None, as_json: bool
+) -> None:
     if as_json:
         print_json(found)
         return
@@ -127,14 +171,18 @@ def _print(found: Json, *, one: bool, near: str | None, as_json: bool) -> None:
         if one:
             say(address(instances[0]))
         else:
-            show(INSTANCE, sorted(instances, key=partial(_place, near=near)))
+            regions = [*dict.fromkeys(each.get("region") for each in instances)]
+            show(columns, sorted(instances, key=partial(_place, near=near, regions=regions)))
+            if any(each.get("routed") is False for each in instances):
+                note(f"You cannot call an instance that is not routed; {_ROUTE}.")
     note_doubt(found)
 
 
-def _place(instance: Json, near: str | None) -> tuple[Any, ...]:
+def _place(instance: Json, near: str | None, regions: Sequence[str]) -> tuple[Any, ...]:
     """Return a key that sorts instances as the peer does, but `web-2` before `web-10`."""
     is_far = near is not None and instance.get("zone") != near
-    return not instance.get("verified"), is_far, natural(instance["id"])
+    region = regions.index(instance.get("region"))
+    return not instance.get("verified"), is_far, region, natural(instance["id"])
 
 
 # The same rules as `peer.choose`, whose import would take longer than the rest of the command.
@@ -142,6 +190,7 @@ def choose(instances: Sequence[Json], near: str | None) -> list[Json]:
     """Return a list with one of the instances, or an empty one."""
     import random
 
+    instances = [each for each in instances if each.get("routed", True)]
     if not instances:
         return []
     candidates = [each for each in instances if each.get("verified")] or instances
@@ -282,6 +331,15 @@ INSTANCE = (
     Column("REMARK", remark, ordinary="", below=True),
 )
 
+# Scripts count the fields of a plain lookup, so only `--region` adds these.
+IN_REGIONS = (
+    INSTANCE[0],
+    Column("REGION", text("region")),
+    *INSTANCE[1:3],
+    Column("ROUTED", lambda row: "yes" if row.get("routed", True) else "no", ordinary="yes"),
+    *INSTANCE[3:],
+)
+
 SERVICE = (
     Column("SERVICE", text("name")),
     Column("UP", text("up"), right=True),
@@ -301,21 +359,32 @@ def sort_failing_first(services: Sequence[Json], unverified: Mapping[str, int]) 
 
 @click.command(cls=Command, short_help="List all services.")
 @failing_first_option
+@region_option("List the services of this region, or with '*' those of each region.")
 @peer_options
 @namespace_option
-def services(failing_first: bool, peer: PeerAt, as_json: bool) -> None:
+def services(failing_first: bool, region: str | None, peer: PeerAt, as_json: bool) -> None:
     """List all services, with the number of their instances and how many are UP.
 
     --namespace '*' lists those of all namespaces.
     """
-    found = PeerClient(peer).ask(routes.services())
-    rows = sorted(found.get("services", []), key=lambda each: natural(each["name"]))
+    client = PeerClient(peer)
+    names = [each["name"] for each in find_regions(client, region)]
+    found = client.ask(routes.services(region=region))
+    rows = [{**each, "region": region} for each in found.get("services", [])]
+    if region == ALL and names and not as_json:
+        lists = {name: client.ask(routes.services(region=name))["services"] for name in names}
+        rows = [{**each, "region": name} for name in names for each in lists[name]]
+    rows.sort(key=lambda each: natural(each["name"]))
     if failing_first:
-        rows = found["services"] = sort_failing_first(rows, found.get("unverified", {}))
+        rows = sort_failing_first(rows, found.get("unverified", {}))
+        found["services"] = sort_failing_first(found["services"], found.get("unverified", {}))
     if as_json:
         print_json(found)
     elif rows:
-        show(SERVICE, rows)
+        in_regions = SERVICE[0], Column("REGION", text("region")), *SERVICE[1:]
+        show(in_regions if names and region != FAILOVER else SERVICE, rows)
+    elif region not in {None, ALL}:
+        note(f"This peer lists no service of region {region}.")
     elif not found.get("reasons"):
         note("No service is registered yet; 'gossamer register' adds one.")
     else:

@@ -24,6 +24,7 @@ from gossamer.cli.common.completion import suggest_services
 from gossamer.cli.common.failures import NegativeAnswer, UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import STYLES, natural, note, print_json
+from gossamer.cli.common.regions import find_regions, region_option
 from gossamer.peers.system.inputs import Json, routes
 
 from .lookup import address, portless_hint, remark
@@ -43,9 +44,10 @@ _IMPORTANT = (
     "verified",
     "override",
     "region_address",
+    "routed",
 )
 # Fields that each line shows anyway, or that its remark explains.
-_SHOWN = {"status", "override", "verified"}
+_SHOWN = {"status", "override", "verified", "routed"}
 _SIGNS = {"added": ("+", "green"), "removed": ("-", "red"), "changed": ("~", "yellow")}
 _EVIDENT = {"registered", "found"}
 
@@ -63,6 +65,7 @@ Instances = dict[str, Json]
     help="Show only instances with this tag, or without it: '!T'; repeatable.",
 )
 @click.option("--zone", metavar="Z", callback=not_empty, help="Show only instances in this zone.")
+@region_option("Show the instances of this region, or with '*' those of all regions.")
 @click.option("--all", "every", is_flag=True, help="Include instances that are not UP.")
 @click.option(
     "--exec",
@@ -77,6 +80,7 @@ def watch(
     service: str | None,
     tags: tuple[str, ...],
     zone: str | None,
+    region: str | None,
     every: bool,
     command: str | None,
     peer: PeerAt,
@@ -97,8 +101,14 @@ def watch(
     Press Ctrl-C to stop. The exit code is 3 if the connection to the peer is lost.
     """
     client = PeerClient(peer)
+    try:
+        find_regions(client, region)
+    except NegativeAnswer as answer:
+        if answer.document.get("field") != "region":
+            raise
+        note(f"{answer.message} Waiting for it.")  # its bridges may start later
     causes = Causes(client, service)
-    documents = client.events(routes.watch(service).with_query(all=every or None))
+    documents = client.events(routes.watch(service, all=every, region=region))
     lookups = (_select(found, tags, zone) for found in documents)
     if command is not None:
         with CommandForChanges(command) as run:
@@ -108,10 +118,12 @@ def watch(
     else:
 
         def why_empty(name: str) -> str | None:
-            line = routes.lookup(name, tags=tags, zone=zone, all=every, portless=True)
+            line = routes.lookup(
+                name, tags=tags, zone=zone, all=every, portless=True, region=region
+            )
             return portless_hint(client, name, line)
 
-        _show_each(lookups, causes, service, why_empty)
+        _show_each(lookups, causes, service, why_empty, in_regions=region is not None)
 
 
 def _select(found: Json, tags: tuple[str, ...], zone: str | None) -> Json:
@@ -123,7 +135,9 @@ def _run_for_each(lookups: Iterable[Json], run: CommandForChanges) -> None:
     known: dict[str, Instances] = {}
     for found in lookups:
         name, now = _by_id(found)
-        if _is_unknown(found):
+        if _is_unknown(found, "not-joined") or (
+            name not in known and _is_unknown(found, "region-unknown")
+        ):
             continue
         if name not in known or _differ(known[name], now):
             run.submit(name, found)
@@ -145,6 +159,8 @@ def _show_each(
     causes: Causes,
     service: str | None,
     why_empty: Callable[[str], str | None],
+    *,
+    in_regions: bool,
 ) -> None:
     known: dict[str, Instances] = {}
     for found in lookups:
@@ -153,13 +169,18 @@ def _show_each(
             note(f"There is no such instance of {service} yet; waiting for one.")
             if hint := why_empty(service):
                 note(hint)
-        _show_changes(name, known.get(name), now, causes)
+        _show_changes(name, known.get(name), now, None if in_regions else causes)
         sys.stdout.flush()
         known[name] = now
 
 
 def _by_id(found: Json) -> tuple[str, Instances]:
-    return str(found["service"]), {str(each["id"]): each for each in found["instances"]}
+    """Return the service and its instances; those of other regions may have the same ids."""
+    return str(found["service"]), {_key(each): each for each in found["instances"]}
+
+
+def _key(instance: Json) -> str:
+    return f"{instance['region']}/{instance['id']}" if "region" in instance else instance["id"]
 
 
 def _is_wanted(instance: Json, tags: tuple[str, ...], zone: str | None) -> bool:
@@ -169,10 +190,10 @@ def _is_wanted(instance: Json, tags: tuple[str, ...], zone: str | None) -> bool:
     return all((tag[1:] not in has) if tag[:1] == "!" else (tag in has) for tag in tags)
 
 
-def _is_unknown(found: Json) -> bool:
-    """Return whether a lookup is empty only because the peer has not joined its mesh yet."""
+def _is_unknown(found: Json, code: str) -> bool:
+    """Return whether a lookup is empty only for this reason."""
     codes = {each.get("code") for each in found.get("reasons", [])}
-    return not found["instances"] and "not-joined" in codes
+    return not found["instances"] and code in codes
 
 
 def _differ(before: Instances, now: Instances) -> bool:
@@ -213,23 +234,27 @@ class Causes:
         return said
 
 
-def _show_changes(service: str, before: Instances | None, now: Instances, causes: Causes) -> None:
-    if before is not None and _differ(before, now):
+def _show_changes(
+    service: str, before: Instances | None, now: Instances, causes: Causes | None
+) -> None:
+    """The history has no `causes` for other regions."""
+    if causes is not None and before is not None and _differ(before, now):
         causes.refresh()
     before = before or {}
     for key in sorted(before.keys() | now.keys(), key=natural):
         old, new = before.get(key), now.get(key)
+        cause = "" if causes is None else causes.of(service, (new or before[key])["id"])
         if old is None and new is not None:
-            _line("added", service, new, causes.of(service, key))
+            _line("added", service, new, cause)
         elif new is None and old is not None:
-            _line("removed", service, old, causes.of(service, key))
+            _line("removed", service, old, cause)
         elif old and new and (fields := _fields(old, new)):
             changes = [
                 f"{name} {_show(old.get(name))} -> {_show(new.get(name))}"
                 for name in fields
                 if name not in _SHOWN
             ]
-            _line("changed", service, new, ", ".join(changes) or causes.of(service, key))
+            _line("changed", service, new, ", ".join(changes) or cause)
 
 
 def _show(value: object) -> str:
@@ -247,9 +272,11 @@ def _line(what: str, service: str, instance: Json, why: str) -> None:
     time = datetime.now().astimezone().strftime("%H:%M:%S")
     status = str(instance.get("status"))
     said = why or remark(instance)
+    if instance.get("routed") is False and what != "removed":
+        said = "; ".join(filter(None, (said, "not routed, so you cannot call it")))
     click.echo(
         f"{time} {click.style(f'{sign} {what.ljust(7)}', fg=colour, bold=True)} {harmless(service)}"
-        f" {harmless(str(instance.get('id')))} {harmless(address(instance))}"
+        f" {harmless(_key(instance))} {harmless(address(instance))}"
         + (f" {click.style(harmless(status), fg=STYLES.get(status))}" if what != "removed" else "")
         + (f": {harmless(said)}" if said else "")
     )

@@ -74,7 +74,7 @@ def _in_shell(incomplete: str, kind: str) -> list[Any]:
 
 def suggest_services(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the names of services."""
-    found = _ask(ctx, routes.services()).get("services", [])
+    found = _ask(ctx, routes.services(region=ctx.params.get("region"))).get("services", [])
     return plain_names([str(each.get("name")).rpartition("/")[2] for each in found], incomplete)
 
 
@@ -102,9 +102,17 @@ def suggest_every_member(ctx: click.Context, _param: click.Parameter, incomplete
     return plain_names([member.get("name") for member in found], incomplete)
 
 
+def suggest_regions(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
+    """Return the names of regions."""
+    found = _ask(ctx, routes.REGIONS).get("regions", [])
+    return plain_names([region.get("name") for region in found], incomplete)
+
+
 def suggest_keys(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return keys of the key-value store, up to the next slash."""
-    found = _ask(ctx, routes.kv_keys(incomplete)).get("keys", [])
+    found = _ask(ctx, routes.kv_keys(incomplete).with_query(region=ctx.params.get("region"))).get(
+        "keys", []
+    )
     return [name for name in found if _PLAIN.fullmatch(str(name).replace("/", "_"))]
 
 

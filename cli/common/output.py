@@ -87,6 +87,8 @@ STYLES = {
     "dead": "red",
     "left": "bright_black",
     "UNKNOWN": "yellow",
+    "up": "green",
+    "lost": "red",
 }
 
 # Characters that a folded column keeps, if its cells have that many.

@@ -145,7 +145,7 @@ def test_one_is_chosen_as_a_peer_chooses() -> None:
             for number in range(rng.randint(1, 5))
         ]
         near = rng.choice([None, "z1", "z9"])
-        unseen = dict.fromkeys(Instance.__dataclass_fields__)
+        unseen = dict.fromkeys(Instance.__dataclass_fields__) | {"routed": True}
         instances = tuple(Instance(**{**unseen, **row}) for row in rows)  # type: ignore[arg-type]
         found = Lookup("orders", instances, index=1, filter=Filter.read(near=near))
         chooser = Chooser()

@@ -1,0 +1,87 @@
+"""`gossamer regions`: each region with its state, and sentences for what is wrong."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+import click
+
+from gossamer.cli.common.click_classes import Command
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.options import peer_options
+from gossamer.cli.common.output import Column, Row, brief, note, print_json, show
+from gossamer.cli.common.regions import ask_regions
+
+from .lookup import text
+
+
+def round_trip(region: Row) -> str:
+    """Return the round trip to a region; empty if it is unknown."""
+    if region["own"]:
+        return "own"
+    return "" if region["rtt"] is None else f"{region['rtt'] * 1000:.0f}ms"
+
+
+def age(region: Row) -> str:
+    """Return for how long there was no news of a region."""
+    return "" if region["age"] is None else brief(region["age"])
+
+
+REGION = (
+    Column("REGION", text("name")),
+    Column("STATUS", text("status"), coloured=True),
+    Column("RTT", round_trip, right=True),
+    Column("AGE", age, right=True),
+    Column("SERVICES", text("services"), right=True),
+    Column("INSTANCES", text("instances"), right=True),
+    Column("BRIDGES", lambda row: ",".join(row["bridges"])),
+)
+
+
+@click.command(cls=Command, short_help="List the regions, with their state.")
+@peer_options
+def regions(peer: PeerAt, as_json: bool) -> None:
+    """List the own region, and those that its bridges connect it with.
+
+    \b
+    STATUS   up, or lost if none of its bridges answers
+    RTT      a round trip between its bridges and ours
+    AGE      how old the answers about it may be
+    BRIDGES  its bridges that answer
+
+    The instances of a lost region stay, unverified; 'gossamer accept-loss --region NAME' removes
+    them.
+    """
+    found = ask_regions(PeerClient(peer))
+    if as_json:
+        print_json(found)
+        return
+    known = found["regions"]
+    if known:
+        show(REGION, known)
+    for region in known:
+        for problem in problems(region):
+            note(f"{problem[:1].upper()}{problem[1:]}.")
+    if not any(each["bridges"] or not each["own"] for each in known):
+        note(
+            "This mesh has no bridges. To connect it with other regions, start two of its peers"
+            " with --region NAME --bridge HOST:PORT --bridge-key-file FILE --bridge-join HOST:PORT."
+        )
+    elif len(known) == 1 and not known[0]["reasons"]:
+        note("Its bridges have not met another region; check their --bridge-join and their key.")
+
+
+def problems(region: Row) -> Iterator[str]:
+    """Yield a clause for each thing that is wrong with a region."""
+    from .run import name_flags
+
+    name = region["name"]
+    for each in region["reasons"]:
+        # Without the advice to run this command.
+        said = name_flags(each["text"]).removesuffix(": see gossamer regions")
+        yield said if name in re.split(r"[^\w-]", said) else f"region {name}: {said}"
+    if left_out := region.get("left_out"):
+        more = region["left_out_count"] - len(left_out)
+        rest = f" and {more} more" if more > 0 else ""
+        yield f"left out of region {name}: {', '.join(left_out)}{rest}; export less there"

@@ -1,0 +1,62 @@
+"""The option `--region`, and what commands say about a region that the peer does not know."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+import click
+
+from gossamer.peers.system.inputs import Json, nearest, routes
+
+from .client import PeerClient
+from .completion import suggest_regions
+from .failures import NegativeAnswer, UserError
+from .options import not_empty
+
+Function = TypeVar("Function", bound=Callable[..., object])
+
+# As in the model, whose import would take longer than the rest of a command.
+ALL, FAILOVER = "*", "@failover"
+
+
+def region_option(help: str) -> Callable[[Function], Function]:
+    """Return a decorator that adds --region."""
+    return click.option(
+        "--region",
+        metavar="NAME",
+        callback=lambda ctx, param, text: not_empty(ctx, param, text and text.strip().lower()),
+        shell_complete=suggest_regions,
+        help=help,
+    )
+
+
+def ask_regions(client: PeerClient) -> Json:
+    """Return the document of `/v1/regions`; raises `NegativeAnswer` if the peer is too old."""
+    try:
+        return client.ask(routes.REGIONS)
+    except NegativeAnswer:
+        raise NegativeAnswer(
+            f"The peer at {client.authority} is of a release before 0.10.0, which has no regions;"
+            " upgrade it, or ask another with --http HOST:PORT."
+        ) from None
+
+
+def find_regions(client: PeerClient, region: str | None) -> list[Json]:
+    """Return all regions if one is asked for; raises `NegativeAnswer` if the peer lacks it."""
+    if region is None:
+        return []
+    try:
+        known: list[Json] = ask_regions(client)["regions"]
+    except UserError:  # a token for keys alone may not list them; the peer checks the name too
+        return []
+    names = [each["name"] for each in known]
+    if region in {ALL, FAILOVER, *names}:
+        return known
+    remedy = "it knows none; see 'gossamer regions'."
+    if names:
+        meant = nearest(region, names)
+        remedy = f"it knows {', '.join(names)}" + (
+            f". Did you mean {meant}?" if meant else ", and '*' means all."
+        )
+    raise NegativeAnswer(f"This peer knows no region {region!r}; {remedy}", {"field": "region"})

@@ -33,7 +33,7 @@ from gossamer.peers.model import (
     split_name,
 )
 from gossamer.peers.state.records import RecordRefused
-from gossamer.peers.state.registry import Registry
+from gossamer.peers.state.registry import Registry, Spellings
 
 from ._format import (
     KEYS,
@@ -183,6 +183,7 @@ class OtherRegion:
         self.index = self._unknown_index = index
         self.services: dict[str, ImportedService] = {}
         self._emptied = BoundedMap[str, int](_EMPTIED)
+        self._spellings = Spellings()
 
     def doubted(self, reasons: tuple[Reason, ...], index: int, *, verified: bool) -> OtherRegion:
         """Return the same region with other reasons."""
@@ -194,12 +195,15 @@ class OtherRegion:
     def show(self, service: str, packs: frozenset[bytes], index: int) -> None:
         """Replace a service; it ends without packs."""
         if packs:
+            if service != KEYS and service not in self.services:
+                self._spellings.add(service)
             self.services[service] = ImportedService(self, service, packs, index)
             self._emptied.pop(service, None)
         else:
             if (forgotten := self._emptied.keep(service, index)) is not None:
                 self._unknown_index = forgotten[1]
             del self.services[service]
+            self._spellings.remove(service)
         if service != KEYS:
             self.index = max(self.index, index)
 
@@ -218,7 +222,8 @@ class OtherRegion:
         portless = bool(filters.pop("portless", False))
         known = self._find(service)
         if known is None:
-            found = Lookup(service, reasons=self.reasons, index=self._empty_index(service))
+            index, meant = self._empty_index(service), self._spellings.find(service)
+            found = Lookup(service, reasons=self.reasons, index=index, meant=meant)
         else:
             found = known.lookup(bool(all), portless)
         if not filters:
@@ -375,7 +380,7 @@ class AllRegions:
             reasons=_once(each.reasons for each in parts),
             index=self._index([each.index for each in parts]),
             filter=wanted,
-            meant=None if any(parts) else parts[0].meant,
+            meant=None if any(parts) else next(filter(None, (each.meant for each in parts)), None),
         )
 
     def peek(self, service: str, wanted: Wanted = None) -> Iterator[Instance]:

@@ -24,12 +24,12 @@ from gossamer.gossip import (
     Event,
     Follower,
     Gossip,
-    GossipConfig,
     IsolationChanged,
     KeyRing,
     LeaveCompleted,
     Observer,
     Quarantine,
+    Reason,
 )
 from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.peers.model import ConfigError, parse_address
@@ -42,6 +42,9 @@ from gossamer.peers.runtime.network import (
     refuse_loopback,
 )
 from gossamer.peers.runtime.settings import PeerConfig, parse_seed
+from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
+from gossamer.peers.state.registry import Registry
+from gossamer.peers.state.wiring import LazyStore
 from gossamer.peers.system.inputs import rename_settings
 from gossamer.peers.system.log import log_event, logger
 from gossamer.peers.system.process import Supervisor
@@ -100,7 +103,7 @@ def _naming_bridge_settings() -> Iterator[None]:
         raise ConfigError(field, rename_settings(str(error), _SETTINGS)) from None
 
 
-def read_bridge_keys(config: PeerConfig) -> KeyRing:
+def _read_keys(config: PeerConfig) -> KeyRing:
     """Return the keys of the bridges; raises `ConfigError`."""
     field, path = "bridge_key_file", config.bridge_key_file
     assert path is not None
@@ -123,78 +126,74 @@ def read_bridge_keys(config: PeerConfig) -> KeyRing:
 
 
 class BridgePort:
-    """The second core of a bridge, with all that runs it; `open` makes one."""
+    """The second core of a bridge, with all that runs it.
 
+    The constructor reads the key; then call `open`, `follow` and `connect`, in this order.
+    """
+
+    gossip: Gossip
     driver: Driver
-    """Exists after `connect`."""
+    _endpoint: Endpoint
+    _seeds: SeedAddresses
+    _address_watch: AddressWatch
 
-    def __init__(
-        self,
-        config: PeerConfig,
-        gossip: Gossip,
-        *,
-        endpoint: Endpoint,
-        seal: KeyedSeal,
-        seeds: SeedAddresses,
-        address_watch: AddressWatch,
-        log: _BridgeLog,
-    ) -> None:
-        self.gossip = gossip
-        self.followers: list[Follower] = [Observer(self._handle), address_watch]
-        """The followers of the second core."""
+    def __init__(self, config: PeerConfig) -> None:
+        assert config.region is not None
         self._config = config
-        self._endpoint = endpoint
-        self._seal = seal
-        self._seeds = seeds
-        self._address_watch = address_watch
-        self._log = log
+        self._settings = BridgeSettings(
+            config.region, tuple(config.export), tuple(config.export_keys), config.routed
+        )
+        # Not the peer's own generator, which tests and simulations seed.
+        salt = partial(os.urandom, SALT_SIZE)
+        self._seal = KeyedSeal(BRIDGE_CLUSTER, _read_keys(config), salt=salt)
+        self._log = _BridgeLog(logger, {"peer": config.name})
+        self._followers: list[Follower] = [Observer(self._handle)]
         self._departed = trio.Event()
         self._is_flushing = False
 
-    @classmethod
     async def open(
-        cls,
-        config: PeerConfig,
-        protocol: GossipConfig,
-        ring: KeyRing,
+        self,
         network: Network,
         on_failure: AsyncExitStack,
+        inner: Gossip,
         *,
-        epoch: int,
         wall: Callable[[], float],
         rng: random.Random,
-    ) -> "BridgePort":
-        """Bind the port and look the seeds up; raises `ConfigError`."""
+    ) -> None:
+        """Bind the port, look the seeds up, and make the core; raises `ConfigError`."""
         from gossamer import __version__
 
+        config = self._config
         host, port = parse_address(config.bridge, "bridge")
         try:
-            endpoint = await network.bind(host, port)
+            self._endpoint = await network.bind(host, port)
         except OSError as error:
             raise bind_error("bridge", host, port, error) from None
-        on_failure.push_async_callback(_close, endpoint)
-        log = _BridgeLog(logger, {"peer": config.name})
-        seeds = SeedAddresses(network, endpoint.address[0], log)
+        on_failure.push_async_callback(self.aclose)
+        bound = self._endpoint.address
+        seeds = self._seeds = SeedAddresses(network, bound[0], self._log)
         seeds.keep(await seeds.look_up(map(parse_seed, config.bridge_join)))
-        advertised = PeerConfig(name=config.name, advertise=config.bridge_advertise)
-        own_address = OwnAddress(advertised, network, endpoint.address)
+        advertised = PeerConfig(name=inner.name, advertise=config.bridge_advertise)
+        own = OwnAddress(advertised, network, bound)
         with _naming_bridge_settings():
-            addresses = await own_address.find(seeds.addresses)
-            if addresses.sure:
-                refuse_loopback(addresses.address, seeds.addresses)
-        # Not the peer's own generator, which tests and simulations seed.
-        seal = KeyedSeal(BRIDGE_CLUSTER, ring, salt=partial(os.urandom, SALT_SIZE))
-        gossip = Gossip(
-            protocol, epoch=epoch, nonce=rng.getrandbits(64),
-            advertise=addresses.address, second=addresses.second,
-            rng=random.Random(rng.getrandbits(64)), now=trio.current_time(),
-            wall_ms=int(wall() * 1000), seal=seal, version=__version__,
+            found = await own.find(seeds.addresses)
+            if found.sure:
+                refuse_loopback(found.address, seeds.addresses)
+        self.gossip = Gossip(
+            bridge_config(inner.config, self._settings.region),
+            epoch=inner.epoch, nonce=rng.getrandbits(64), advertise=found.address,
+            second=found.second, rng=random.Random(rng.getrandbits(64)), now=trio.current_time(),
+            wall_ms=int(wall() * 1000), seal=self._seal, version=__version__,
         )  # fmt: skip
-        gossip.join(seeds.resolved, trio.current_time())
-        watch = AddressWatch(gossip, None, network, seeds, own_address, addresses, log)
-        return cls(
-            config, gossip, endpoint=endpoint, seal=seal, seeds=seeds, address_watch=watch, log=log
-        )
+        self.gossip.join(seeds.resolved, trio.current_time())
+        self._address_watch = AddressWatch(self.gossip, None, network, seeds, own, found, self._log)
+        self._followers.append(self._address_watch)
+
+    def follow(self, inner: Gossip, stores: tuple[Registry, LazyStore]) -> Follower:
+        """Tie the two cores together; return the follower for the first one."""
+        bridge = Bridge(inner, stores, self.gossip, self._settings, report=self._report)
+        self._followers.append(bridge.outer_follower)
+        return bridge.inner_follower
 
     def connect(
         self,
@@ -207,7 +206,7 @@ class BridgePort:
     ) -> None:
         """Make the driver, and tie it to that of the first port."""
         self.driver = Driver(
-            self.gossip, self._endpoint, self.followers,
+            self.gossip, self._endpoint, self._followers,
             wall=wall, boot_time=boot_time, quarantine=quarantine, brake=brake,
         )  # fmt: skip
         inner.after_turn = partial(self._flush, inner, self.driver)
@@ -237,12 +236,13 @@ class BridgePort:
 
     async def aclose(self) -> None:
         """Release the port."""
-        await _close(self._endpoint)
+        with trio.CancelScope(shield=True):
+            await self._endpoint.aclose()
 
     def reload(self) -> None:
         """Read the key file again; if it is wrong, the log says so, and the keys stay."""
         try:
-            ring = read_bridge_keys(self._config)
+            ring = _read_keys(self._config)
         except ConfigError as error:
             self._log.error("%s; the earlier keys stay in use", error)
             return
@@ -284,15 +284,14 @@ class BridgePort:
                 self._log.warning("%s", "; ".join(found), extra={"event": "SeedsUnmet"})
             wait = min(2 * wait, _RAREST_LOOK)
 
+    def _report(self, problem: Reason) -> None:
+        extra = {"peer": self._config.name, "event": "BridgeProblem"}
+        logger.error("%s", problem.text, extra=extra)
+
     def _handle(self, events: Sequence[Event], _: float) -> None:
         for event in events:
             # A cut to the other regions looks like isolation, and has lines of its own.
             if not isinstance(event, IsolationChanged):
-                log_event(self.gossip.name, event, self._log)
+                log_event(self._config.name, event, self._log)
             if isinstance(event, LeaveCompleted):
                 self._departed.set()
-
-
-async def _close(endpoint: Endpoint) -> None:
-    with trio.CancelScope(shield=True):
-        await endpoint.aclose()

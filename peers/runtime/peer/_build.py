@@ -70,6 +70,8 @@ if TYPE_CHECKING:
     from gossamer.peers.runtime.storage import DataDirectory, DiskWriter, EarlierLife, RestoredMesh
     from gossamer.peers.state.kv import KeyValueStore
 
+    from ._bridge_port import BridgePort
+
 # The size of the nonce in the core's packets.
 _NONCE_BITS = 64
 # The part of the nonce that identifies this life in the ids of events.
@@ -125,6 +127,7 @@ async def build_peer(
 
         key_file = KeyFile(config.key_file)
     seal = None if key_file is None else _seal(config, key_file)
+    bridge = None if config.bridge is None else _bridge_port(config)
     async with AsyncExitStack() as on_failure:
         resources = await _open_resources(config, network, wall, on_failure)
         gossip, life_id = _begin_life(config, resources, wall, rng, seal)
@@ -180,6 +183,9 @@ async def build_peer(
             followers.append(Observer(keys.handle_all))
         followers.append(earlier_members_log(gossip))
         followers.append(parting_orders(gossip, resources.storage))
+        if bridge is not None:
+            await bridge.open(network, on_failure, gossip, wall=wall, rng=rng)
+            followers.append(bridge.follow(gossip, (registry, kv)))
         disk: DiskWriter | None = None
         if restored is not None:
             use = partial(_use_disk, gossip, resources, restored, kv, registry, followers, wall)
@@ -205,6 +211,7 @@ async def build_peer(
             quarantine=quarantine,
             supervisor=supervisor,
             brake=brake,
+            bridge=bridge,
         )
 
         def make_checks(nursery: trio.Nursery) -> CheckScheduler:
@@ -410,6 +417,12 @@ def _seal(config: PeerConfig, file: KeyFile) -> KeyedSeal:
 
     # Not the peer's own generator, which tests and simulations seed.
     return KeyedSeal(config.cluster, file.ring, salt=partial(os.urandom, SALT_SIZE))
+
+
+def _bridge_port(config: PeerConfig) -> BridgePort:
+    from ._bridge_port import BridgePort
+
+    return BridgePort(config)
 
 
 def _keys(

@@ -236,7 +236,7 @@ async def serve_fronts(peer: Peer, fronts: Fronts, nursery: trio.Nursery) -> Non
         fronts.add(front)
         for text in texts:
             fronts.bound(front, await _serve(peer, front, text, nursery))
-    addresses = peer.addresses
+    addresses = fronts.addresses
     # DNS has no tokens, and its users know that.
     reached = [each for name in addresses if name != "dns" for each in addresses[name]]
     warn_of_strangers(peer.config, reached)

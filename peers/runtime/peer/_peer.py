@@ -154,8 +154,9 @@ class Peer(Lookups, Actions):
 
     @property
     def addresses(self) -> dict[str, tuple[Address, ...]]:
-        """The addresses of its fronts, by name, such as `http`."""
-        return self._fronts.addresses
+        """The addresses of its fronts, by name, such as `http`; a bridge also has `bridge`."""
+        bridge, found = self._life.bridge, self._fronts.addresses
+        return found if bridge is None else found | {"bridge": (bridge.gossip.address,)}
 
     @property
     def http_address(self) -> Address | None:
@@ -269,11 +270,13 @@ class Peer(Lookups, Actions):
         return KeyValues(self._kv, self._life, self._watches, lambda: self._reasons)
 
     def reload(self) -> None:
-        """Read the files with tokens and certificates for HTTP again.
+        """Read the files with tokens and certificates for HTTP, and a bridge's keys, again.
 
         If a file is damaged, the log names it, and its earlier content stays valid.
         """
         self._fronts.reload()
+        if self._life.bridge is not None:
+            self._life.bridge.reload()
 
     def securing(
         self, *, durable: bool | None = None, replicas: int | None = None

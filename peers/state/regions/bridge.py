@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 from zlib import crc32
 
 from gossamer.gossip import (
+    BRIDGE_CLUSTER,
     NAME_LIMIT,
     Capacity,
     Event,
@@ -51,10 +52,7 @@ from ._format import (
 from ._imports import REGIONS_MOST, Exporter, ImportedRegion, share_room
 from ._packs import Source
 
-__all__ = ["CLUSTER", "Bridge", "BridgeSettings", "bridge_config"]
-
-CLUSTER = "gossamer:bridges"
-"""The cluster label of the mesh of bridges."""
+__all__ = ["Bridge", "BridgeSettings", "bridge_config"]
 
 # Rows in one turn, which then takes about 15 ms.
 _ALLOWANCE = 200
@@ -78,7 +76,7 @@ def bridge_config(inner: GossipConfig, region: str) -> GossipConfig:
         name = f"{data[: NAME_LIMIT - 9].decode(errors='ignore')}~{crc32(data):08x}"
     # A region that is cut off must notice that soon, though most of its probes fail.
     return GossipConfig(
-        name=name, cluster=CLUSTER, zone=region, isolation_limit=0.0, awareness_limit=2,
+        name=name, cluster=BRIDGE_CLUSTER, zone=region, isolation_limit=0.0, awareness_limit=2,
         stream_timeout=30.0, packet_limit=inner.packet_limit,
     )  # fmt: skip
 

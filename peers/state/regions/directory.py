@@ -185,6 +185,7 @@ class Directory:
                     bridges=() if lost else state.bridges,
                     reasons=each.reasons,
                     left_out=state.left_out,
+                    left_out_count=state.left_out_count,
                 )
             )
         return found

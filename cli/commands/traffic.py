@@ -142,7 +142,9 @@ def _write(peer: PeerAt, service: str, changes: Mapping[str, str], *, as_json: b
     if regions:
         note(_OTHERS_OF_FAILOVER)
     with suppress(UserError, NegativeAnswer):  # the token may allow no lookups
-        if not regions:
+        if regions:
+            _note_regions(client, service, regions)
+        else:
             _note_missing(client, service, rules.canary)
 
 
@@ -189,6 +191,40 @@ def _may_fail_over(client: PeerClient, key: str) -> bool:
             client.ask(routes.kv_put(key), _NONE.encode())
         return False
     return bool(found) and means_rules(value, key)
+
+
+def _note_regions(client: PeerClient, service: str, wanted: tuple[str, ...]) -> None:
+    """Say so if a region of the rule could not serve now."""
+    from gossamer.peers.model import ALL_REGIONS, NEAREST
+
+    try:
+        regions = client.ask(routes.REGIONS).get("regions", [])
+    except NegativeAnswer:
+        note("This peer does not know regions: upgrade it to 0.10.0.")
+        return
+    others = [each["name"] for each in regions if not each["own"]]
+    if not others:
+        note("This peer knows no other region, so the rule has no effect yet.")
+        return
+    try:
+        found = client.ask(routes.lookup(service, region=ALL_REGIONS, portless=True))["instances"]
+    except NegativeAnswer:
+        found = []
+        if better := mistyped_service(service, client):
+            note(better.message)
+    for name in others if wanted == NEAREST else wanted:
+        there = [each for each in found if each.get("region") == name]
+        if name == regions[0]["name"]:
+            note(f"{name} is your own region, which always comes first.")
+        elif name not in others:
+            note(f"There is no region {name}; the others are {', '.join(others)}.")
+        elif not there:
+            note(f"The region {name} has no instance of {service} that is UP.")
+        elif not any(each.get("routed", True) for each in there):
+            note(
+                f"No instance of {service} in {name} is routed, so none is chosen: register them"
+                " with --region-address, or run the bridges there with --routed."
+            )
 
 
 def _note_missing(client: PeerClient, service: str, canary: Canary | None) -> None:

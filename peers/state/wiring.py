@@ -10,6 +10,7 @@ that at each peer on its way.
 
 The directory of regions starts with the first record of a bridge, or when a lookup names a region.
 It gets its events through the store, so that a mesh without bridges pays for no further follower.
+Fail-over starts when both are there.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossamer.gossip import STRICT, Event, Gossip, Malformed, PreviousLife, Quarantine, Reason
-from gossamer.peers.model import KEYS_ON_DISK, RegistryConfig
+from gossamer.peers.model import KEYS_ON_DISK, RegistryConfig, one_name
 from gossamer.peers.state.kv import Core, KeyValueStore
 from gossamer.peers.state.records import (
     KEY_NOTICE,
@@ -36,6 +37,7 @@ from gossamer.peers.state.registry import OwnChange, Registry
 if TYPE_CHECKING:
     from gossamer.peers.state.kv.compare_and_set import CompareAndSet
     from gossamer.peers.state.regions.directory import Directory, Report
+    from gossamer.peers.state.regions.failover import Failover
 
 # The store warns before this peer's quota is full. Without keys, instances and remote ops may use
 # at least three quarters of the part's records and two thirds of its size, and it warns at 80 %.
@@ -73,6 +75,7 @@ def wire_stores(
     may_be_found: float = 0.0,
     region: str | None = None,
     region_changed: Report = lambda *_: None,
+    failed_over: Report = lambda *_: None,
 ) -> Stores:
     """Return the registry and the store of a core; add them to its followers.
 
@@ -81,6 +84,7 @@ def wire_stores(
     Give `kv_lock` if several threads use the store.
     For `may_be_found` seconds, a peer without members decides no compare-and-set.
     `region` is the name that the peer has until bridges say another.
+    `failed_over` gets the name of a service in place of that of a region.
     """
     core, config = mesh or gossip, config or RegistryConfig()
 
@@ -130,9 +134,15 @@ def wire_stores(
             changed=regions.notify,
         )
 
+    def make_failover(store: KeyValueStore) -> Failover:
+        from gossamer.peers.state.regions.failover import Failover
+
+        subscribers = regions.of_failover
+        return Failover(registry, regions.start(), store, subscribers, quarantine, failed_over)
+
     gossip.answer_with(answer)
     first_index = int(wall() * 1000)
-    regions = LazyDirectory(make_directory, region, first_index)
+    regions = LazyDirectory(make_directory, make_failover, region, first_index)
     kv = LazyStore(
         gossip, make_store, make_cas, kv_lock or nullcontext(), regions, instances=config.instances
     )
@@ -208,6 +218,8 @@ class LazyStore:
         deadline = inf if self._store is None else self._store.deadline
         if self.regions.directory is not None:
             deadline = min(deadline, self.regions.directory.deadline)
+            if self.regions.failover is not None:
+                deadline = min(deadline, self.regions.failover.deadline)
         return deadline if self._cas is None else min(deadline, self._cas.deadline)
 
     def tick(self, now: float) -> None:
@@ -218,6 +230,7 @@ class LazyStore:
             self._cas.tick(now)
         if self.regions.directory is not None:
             self.regions.directory.tick(now)
+            self.regions.fail_over(self._store, now)
 
     def handle_all(self, events: Sequence[Event], now: float) -> None:
         """As `KeyValueStore.handle_all`."""
@@ -229,6 +242,7 @@ class LazyStore:
             self._cas.tick(now)
         if self.regions.directory is not None:
             self.regions.directory.handle_all(events, now)
+            self.regions.fail_over(self._store, now)
 
     def restore_from_disk(self, now: float) -> None:
         """As `KeyValueStore.restore_from_disk`."""
@@ -245,8 +259,17 @@ class LazyStore:
 class LazyDirectory:
     """Receives the records of regions, and starts the directory when it is needed."""
 
-    def __init__(self, make: Callable[[], Directory], name: str | None, index: int) -> None:
-        self._make = make
+    def __init__(
+        self,
+        make: Callable[[], Directory],
+        make_failover: Callable[[KeyValueStore], Failover],
+        name: str | None,
+        index: int,
+    ) -> None:
+        self._make, self._make_failover = make, make_failover
+        self.failover: Failover | None = None
+        """The answers for `region=FAILOVER`; while it is None, they are those of the registry."""
+        self.of_failover: dict[str | None, dict[FailoverSubscription, None]] = {}
         self._name = name
         self._made: list[Directory] = []
         self._frozen: Reason | None = None
@@ -274,6 +297,12 @@ class LazyDirectory:
     def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
         """As `Directory.apply`."""
         self.start().apply(owner, key, value, now)
+
+    def fail_over(self, store: KeyValueStore | None, now: float) -> None:
+        """As `Failover.tick`, after that of the directory; without a store there is no rule."""
+        if store is not None:
+            self.failover = self.failover or self._make_failover(store)
+            self.failover.tick(now)
 
     def freeze(self, reason: Reason) -> None:
         """As `Directory.freeze`; a second call has no effect."""
@@ -308,6 +337,35 @@ class RegionsSubscription:
     def close(self) -> None:
         """Stop the notifications; a second call has no effect."""
         self._regions.subscriptions.pop(self, None)
+
+
+class FailoverSubscription:
+    """As the registry's `Subscription`, for `region=FAILOVER`; it does not start the directory."""
+
+    def __init__(
+        self,
+        registry: Registry,
+        regions: LazyDirectory,
+        service: str | None,
+        changed: Callable[[str], None],
+    ) -> None:
+        self._regions, self._service, self.changed = regions, service and one_name(service), changed
+        self._own = registry.subscribe(service, changed)
+        regions.of_failover.setdefault(self._service, {})[self] = None
+
+    @property
+    def index(self) -> int:
+        """The present index of the service, or of all services."""
+        failover = self._regions.failover
+        return self._own.index + (0 if failover is None else failover.changes_of(self._service))
+
+    def close(self) -> None:
+        """Stop the notifications; a second call has no effect."""
+        self._own.close()
+        group = self._regions.of_failover.get(self._service, {})
+        group.pop(self, None)
+        if not group:
+            self._regions.of_failover.pop(self._service, None)
 
 
 def _returns_keys(event: Event) -> bool:

@@ -165,6 +165,10 @@ class Directory:
         unknown = Reason("region-unknown", f"this peer knows no region {name}: {hint}")
         return OtherRegion(name, (*self._doubts, unknown), self._unknown_index)
 
+    def distance(self, name: str) -> float:
+        """Return the milliseconds by which `others` orders a region."""
+        return self._known[name].distance if name in self._known else inf
+
     def regions(self, now: float) -> list[RegionInfo]:
         """Return the own region, and then `others`."""
         every, time = self._all, self._mesh.clock.time(now)

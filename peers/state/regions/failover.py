@@ -1,0 +1,308 @@
+"""The one place that decides which region serves a service with the traffic rule `failover`.
+
+- The own region serves while it has an instance `UP`. Else the first region of the rule does that
+  has a routed one; `nearest` has them in the order of the directory. Lost regions come last.
+- A region that has nothing, or is lost, is left at once.
+- A better region takes over after a *hold*, which doubles with each loss until all is calm.
+- Among regions that are about equally far, `nearest` stays where it is.
+
+An index here is that of the registry, plus the number of changes that only these answers had.
+Any thread may read. A reader that finds nothing, and comes before the turn that decides, takes
+what that turn will take. Nothing runs while nothing changes.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import field
+from math import inf
+from typing import TYPE_CHECKING, Protocol, Unpack
+
+from gossamer.gossip import BoundedMap, Quarantine, Reason, slotted
+from gossamer.peers.model import (
+    ALL_NAMESPACES,
+    ALL_REGIONS,
+    FAILOVER_KEYS,
+    NEAREST,
+    BadInput,
+    Filter,
+    Instance,
+    Lookup,
+    LookupFields,
+    ServiceSummary,
+    Traffic,
+    one_name,
+    ruled_service,
+    split_name,
+)
+from gossamer.peers.state.records import Deadlines
+
+if TYPE_CHECKING:
+    from gossamer.peers.state.kv import KeyValueStore
+    from gossamer.peers.state.registry import Registry
+
+    from ._answers import OtherRegion, Wanted
+    from .directory import Directory, RegionSubscription, Report
+
+# In seconds: the first hold, the longest, and the time without a loss after which it is the first.
+_HOLD, _HOLD_MOST, _CALM = 2.0, 60.0, 120.0
+# `nearest` moves to a region that is nearer by this share, and by these milliseconds.
+_NEARER, _NEARER_MS = 0.2, 5
+# Services whose rule has ended, and whose index is kept.
+_ENDED_MOST = 4096
+# The services that are decided in one turn; each may have hundreds of instances to decode.
+_SLICE = 64
+_OWN = ""
+
+
+class _Subscriber(Protocol):
+    changed: Callable[[str], None]
+
+
+@slotted
+class _Service:
+    """What is known of a service that has the rule, or had it."""
+
+    rule: tuple[str, ...] = ()
+    is_rule_new: bool = True
+    subscription: RegionSubscription | None = None
+    region: str = _OWN
+    seen: int = 0
+    """The index of the service in that region, if it is another one."""
+    changes: int = 0
+    better: str | None = None
+    """The region that takes over at `held_until`."""
+    held_until: float = inf
+    hold: float = _HOLD
+    unsettled_at: float = -inf
+    made: dict[tuple[bool, bool], tuple[Lookup, Lookup]] = field(default_factory=dict)
+    """By `all` and `portless`: the answer of the region, and the one that was made of it."""
+
+
+class Failover:
+    """The answers for `region=FAILOVER`; call `tick` after that of the directory."""
+
+    def __init__(
+        self,
+        registry: Registry,
+        directory: Directory,
+        store: KeyValueStore,
+        subscribers: Mapping[str | None, Iterable[_Subscriber]],
+        quarantine: Quarantine,
+        report: Report,
+    ) -> None:
+        """`subscribers` are by what they follow; they have the registry's changes already."""
+        self._registry, self._directory, self._store = registry, directory, store
+        self._subscribers, self._quarantine, self._report = subscribers, quarantine, report
+        self._ruled: dict[str, _Service] = {}
+        self._ended = BoundedMap[str, _Service](_ENDED_MOST)
+        self._due: dict[str, None] = {}
+        self._holds: Deadlines[str] = Deadlines()
+        self._changes = 0
+        store.subscribe(FAILOVER_KEYS, self._read_rule)
+        for key in store.keys(FAILOVER_KEYS):
+            self._read_rule(key)
+
+    # Reading, from any thread
+
+    @property
+    def reasons(self) -> tuple[Reason, ...]:
+        return self._registry.reasons
+
+    def has(self, service: str) -> bool:
+        """Whether the answers about a service may differ from those of the registry."""
+        return self._find(service) is not None
+
+    def lookup(self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]) -> Lookup:
+        state = self._find(service)
+        if state is None:
+            return self._registry.lookup(service, all=all, **filters)
+        portless, other = bool(filters.pop("portless", False)), self._serving(service, state)
+        found = (other or self._registry).lookup(service, all=all, portless=portless)
+        if other is not None or state.changes:
+            index, key = self.index_of(service), (bool(all), portless)
+            source, made = state.made.get(key, (None, None))
+            if made is None or source is not found or made.index != index:
+                routed = [each for each in found if each.routed]
+                made = Lookup(
+                    found.service, routed, reasons=found.reasons, index=index, meant=found.meant
+                )
+                state.made[key] = found, made
+            found = made
+        if not filters:
+            return found
+        wanted = Filter.read(**filters)
+        # A zone of another region is not near, even if it has the name of the caller's.
+        chosen = (wanted if other is None else wanted._replace(near=None)).select(tuple(found))
+        return Lookup(service, chosen, reasons=found.reasons, index=found.index, filter=wanted)
+
+    def peek(self, service: str, wanted: Wanted = None) -> Iterator[Instance]:
+        other = self._serving(service, self._find(service))
+        return (each for each in (other or self._registry).peek(service, wanted) if each.routed)
+
+    def knows(self, service: str) -> bool:
+        return self._registry.knows(service) or bool(self._serving(service, self._find(service)))
+
+    def each_service(self, namespace: str | None = None) -> Iterator[ServiceSummary]:
+        found = {each.name: each for each in self._registry.each_service(namespace)}
+        for name in self._away():
+            if namespace == ALL_NAMESPACES or split_name(name)[0] == (namespace or ""):
+                every = self.lookup(name, all=True, portless=True)
+                statuses = Counter(each.status for each in every)
+                unverified = sum(each.status == "UP" and not each.verified for each in every)
+                found[name] = ServiceSummary(
+                    name, len(every), statuses["UP"], dict(statuses), unverified
+                )
+        return (found[name] for name in sorted(found))
+
+    def names(self) -> Iterable[str]:
+        return dict.fromkeys([*self._registry.snapshots, *self._away()])
+
+    def index_of(self, service: str | None) -> int:
+        return self._registry.index_of(service) + self.changes_of(service)
+
+    def changes_of(self, service: str | None) -> int:
+        """Return by how much an index exceeds the registry's; namespaces have that of all."""
+        if service is None or service.endswith("/"):
+            return self._changes
+        state = self._find(service)
+        return 0 if state is None else state.changes
+
+    def _find(self, service: str) -> _Service | None:
+        service = one_name(service)
+        return self._ruled.get(service) or self._ended.get(service)
+
+    def _away(self) -> list[str]:
+        return [name for name, each in self._ruled.copy().items() if each.region]
+
+    def _serving(self, service: str, state: _Service | None) -> OtherRegion | None:
+        """Return the region that serves now; None for the own one."""
+        if state is None or not state.rule:
+            return None
+        if region := state.region:
+            other = self._directory.other(region)
+            if _has_routed(other, service):
+                return other
+        return self._best(service, state.rule)
+
+    def _best(self, service: str, rule: tuple[str, ...]) -> OtherRegion | None:
+        if not rule or self._registry.lookup(service, portless=True):
+            return None
+        others = self._directory.others
+        if rule != NEAREST:
+            others = [each for each in others if each.name in rule]
+            others.sort(key=lambda each: (not each.verified, rule.index(each.name)))
+        return next((each for each in others if _has_routed(each, service)), None)
+
+    # Deciding
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `tick` must be called next."""
+        return 0.0 if self._due else self._holds.next
+
+    def tick(self, now: float) -> None:
+        """Decide about the services that have changed, or whose hold is over."""
+        while self._holds.next <= now:
+            self._due[self._holds.pop()] = None
+        for service in list(self._due)[:_SLICE]:
+            del self._due[service]
+            self._decide(service, self._ruled[service], now)
+
+    def _read_rule(self, key: str) -> None:
+        service, found = one_name(ruled_service(key)), self._store.get(key)
+        rule: tuple[str, ...] = ()
+        with suppress(BadInput):  # a user's own value
+            rule = (found and Traffic.read(found.value, key=key).failover) or ()
+        state = self._ruled.get(service)
+        if state is None and rule and service[-1:] not in {"", "/"}:
+            state = self._ruled[service] = self._ended.get(service) or _Service()
+            self._ended.pop(service, None)
+            state.subscription = self._directory.subscribe(ALL_REGIONS, service, self._note)
+        if state is not None and state.rule != rule:
+            state.rule, state.is_rule_new = rule, True
+            self._note(service)
+
+    def _note(self, service: str) -> None:
+        self._due[service] = None
+
+    def _decide(self, service: str, state: _Service, now: float) -> None:
+        before, region = state.region, self._choose(service, state, now)
+        seen = self._directory.other(region).index_of(service) if region else 0
+        state.is_rule_new = False
+        if (region, seen) != (before, state.seen):
+            state.region, state.seen = region, seen
+            state.changes += 1
+            self._changes += 1
+            namespace = split_name(service)[0]
+            for key in service, f"{namespace}/" if namespace else None, f"{ALL_NAMESPACES}/":
+                for each in list(self._subscribers.get(key, ())):
+                    self._quarantine.attempt("watch", each.changed, service)
+        if region != before:
+            state.made = {}
+            self._tell(service, state, before)
+        if state.better is None:
+            self._holds.discard(service)
+        else:
+            self._holds.set(service, state.held_until)
+        if not state.rule and state.subscription is not None:
+            state.subscription.close()
+            if state.changes:
+                self._ended.keep(service, state)
+            del self._ruled[service]
+
+    def _choose(self, service: str, state: _Service, now: float) -> str:
+        """Return the region that serves from now on, and begin or end the hold."""
+        best = self._best(service, state.rule)
+        wanted = _OWN if best is None else best.name
+        waited, state.better = state.better, None
+        # A peer that starts may read the imports before the instances of its own region.
+        if state.is_rule_new or not self._registry.readiness.is_ready:
+            return wanted
+        present = self._directory.other(state.region) if state.region else None
+        if present is None or not _has_routed(present, service):
+            if wanted != state.region:
+                _unsettle(state, now)
+            return wanted
+        if waited not in (None, wanted) and wanted != _OWN:
+            _unsettle(state, now)
+        if not present.verified and (best is None or best.verified):
+            return wanted
+        if best is not None and (best is present or self._is_as_good(present, best, state.rule)):
+            return present.name
+        if waited != wanted:
+            if now - state.unsettled_at > _CALM:
+                state.hold = _HOLD
+            state.held_until = now + state.hold
+        if now < state.held_until:
+            state.better = wanted
+            return present.name
+        state.unsettled_at = now
+        return wanted
+
+    def _is_as_good(self, present: OtherRegion, best: OtherRegion, rule: tuple[str, ...]) -> bool:
+        far, near = (self._directory.distance(each.name) for each in (present, best))
+        return rule == NEAREST and near >= min(far * (1 - _NEARER), far - _NEARER_MS)
+
+    def _tell(self, service: str, state: _Service, before: str) -> None:
+        if state.region:
+            text = f"{service} has no instance UP here: calls go to the region {state.region}"
+            self._report(service, "failed-over", "warning", text)
+        elif not state.rule or self._registry.lookup(service, portless=True):
+            text = f"calls of {service} come back from the region {before}"
+            self._report(service, "failed-back", "info", text)
+        else:
+            text = f"{service} has no instance UP here, and none in the regions of its fail-over"
+            self._report(service, "failed-back", "warning", text)
+
+
+def _has_routed(region: OtherRegion, service: str) -> bool:
+    return any(each.routed for each in region.lookup(service, portless=True))
+
+
+def _unsettle(state: _Service, now: float) -> None:
+    is_calm = now - state.unsettled_at > _CALM
+    state.hold = _HOLD if is_calm else min(2 * state.hold, _HOLD_MOST)
+    state.unsettled_at = now

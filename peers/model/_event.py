@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from dataclasses import field
 from types import MappingProxyType
-from typing import Annotated, Literal, NamedTuple, Self, TypedDict, get_args
+from typing import Annotated, Literal, NamedTuple, NotRequired, Self, TypedDict, get_args
 
 from gossamer.gossip import frozen, late_dataclass
 
@@ -17,7 +17,7 @@ from ._registration import Copyable
 from ._traffic_rules import ruled_service
 from ._validation import check_text, one_name
 
-EventKind = Literal["instance", "member", "key", "peer", "missed"]
+EventKind = Literal["instance", "member", "key", "peer", "missed", "region"]
 """`peer` means the peer itself; `missed` means that earlier events are lost."""
 EventLevel = Literal["info", "warning", "error"]
 
@@ -69,6 +69,7 @@ class EventJson(TypedDict):
     changed: Annotated[
         dict[str, tuple[str, str]], "Each changed field, with its value before and after."
     ]
+    region: NotRequired[Annotated[str, "Only for the kind `region`: its name."]]
 
 
 @late_dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,6 +103,8 @@ class HistoryEvent(Copyable):
     """How many instances or keys changed together."""
     changed: Mapping[str, tuple[str, str]] = field(default_factory=lambda: _NOTHING, hash=False)
     """The changed fields, each with its value before and after, shortened."""
+    region: str | None = None
+    """For the kind `region`: its name."""
 
     @property
     def namespace(self) -> str | None:
@@ -127,6 +130,7 @@ class HistoryEvent(Copyable):
             change=shown["change"],
             text=shown["text"],
             why=shown["why"],
+            region=shown.get("region"),
             by=shown["by"],
             level=shown["level"],
             service=shown["service"],
@@ -141,7 +145,7 @@ class HistoryEvent(Copyable):
 
     def to_json(self) -> EventJson:
         """Return the JSON document that the HTTP interface and `--json` show."""
-        return {
+        shown: EventJson = {
             "id": self.id,
             "at": show_moment(self.at),
             "kind": self.kind,
@@ -159,6 +163,9 @@ class HistoryEvent(Copyable):
             "count": self.count,
             "changed": dict(self.changed),
         }
+        if self.region is not None:
+            shown["region"] = self.region
+        return shown
 
 
 class EventFields(TypedDict, total=False):

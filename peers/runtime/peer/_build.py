@@ -58,6 +58,7 @@ from ._observers import (
     event_log,
     mesh_file,
     nearly_full,
+    report_region,
 )
 from ._peer import Fronts, Peer
 from ._split import parting_orders
@@ -168,6 +169,8 @@ async def build_peer(
             kv_started=follow_keys,
             kv_lock=Lock(),
             may_be_found=_may_be_found(config, resources.earlier),
+            region=config.region,
+            region_changed=lambda *change: report_region(config.name, historian, *change),
         )
         history = EventLog(life_id, wall())
         historian = HistoryRecorder(

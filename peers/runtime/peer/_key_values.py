@@ -17,6 +17,7 @@ from gossamer.peers.model import (
     check_arguments,
     check_by,
     check_value,
+    one_name,
     read_region,
     spelled_out,
 )
@@ -73,8 +74,10 @@ class KeyValues(KeyValueAccess):
         return bool(self.reasons)
 
     def get(self, key: str, *, region: str | None = None) -> KeyValue | None:
-        if region is not None and read_region(region) not in (None, ALL_REGIONS, FAILOVER):
-            return None
+        if region is not None:
+            is_own, others = self._exported(region)
+            found = self.get(key) if is_own else None
+            return found or next(filter(None, (each.get(one_name(key)) for each in others)), None)
         found = self._store.get(key)
         return None if found is None else self._doubt(found)
 
@@ -90,9 +93,24 @@ class KeyValues(KeyValueAccess):
         return list(self.each(prefix, region=region))
 
     def each(self, prefix: str = "", *, region: str | None = None) -> Iterator[KeyValue]:
-        if region is not None and read_region(region) not in (None, ALL_REGIONS, FAILOVER):
-            return iter(())
-        return map(self._doubt, self._store.items(prefix))
+        if region is None:
+            return map(self._doubt, self._store.items(prefix))
+        is_own, others = self._exported(region)
+        found = {one_name(each.key): each for each in self.each(prefix)} if is_own else {}
+        prefix = one_name(prefix)
+        for values in others:
+            found = {key: each for key, each in values.items() if key.startswith(prefix)} | found
+        return (found[key] for key in sorted(found))
+
+    def _exported(self, region: str) -> tuple[bool, list[Mapping[str, KeyValue]]]:
+        """Return whether `region=` includes the own store, and the keys of the other regions."""
+        name = read_region(region)
+        if name is None or name in (FAILOVER, self._lazy.regions.name):
+            return True, []
+        directory = self._lazy.regions.start()
+        if name == ALL_REGIONS:
+            return True, [each.values for each in directory.others]
+        return False, [directory.other(name).values]
 
     def history(self, key: str) -> Sequence[KeyValue]:
         return list(map(self._doubt, self._store.history(key)))

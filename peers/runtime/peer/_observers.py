@@ -41,6 +41,7 @@ from gossamer.peers.system.process import Supervisor
 
 if TYPE_CHECKING:
     from gossamer.peers.runtime.storage import DataDirectory
+    from gossamer.peers.state.history import HistoryRecorder
 
 # The most names that one line of the log lists.
 _LISTED = 20
@@ -57,6 +58,15 @@ def event_log(gossip: Gossip) -> Observer:
                 _log_withdrawn(gossip.name, gossip.parts[gossip.name].records)
 
     return Observer(handle)
+
+
+def report_region(
+    peer: str, historian: HistoryRecorder, region: str, change: str, level: str, text: str
+) -> None:
+    """Write a change of a region to the history and to the log."""
+    historian.note_region(region, change, level, text)
+    extra = {"peer": peer, "event": "Region", "about": region}
+    logger.log(logging.INFO if level == "info" else logging.WARNING, "%s", text, extra=extra)
 
 
 def _log_withdrawn(peer: str, records: Mapping[str, bytes]) -> None:

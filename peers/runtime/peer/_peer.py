@@ -115,8 +115,8 @@ class Peer(Lookups, Actions):
         restored: RestoredMesh | None = None,
         keys: Keys | None = None,
     ) -> None:
-        Lookups.__init__(self, registry, life, rng, history, rules, gossip.name)
-        Actions.__init__(self, gossip, registry, life, checks)
+        Lookups.__init__(self, registry, life, rng, history, rules, gossip.name, kv.regions)
+        Actions.__init__(self, gossip, registry, life, checks, kv.regions)
         self.config = config
         self.supervisor = life.supervisor
         """Runs its fronts, its sources and its own tasks."""

@@ -14,7 +14,6 @@ import trio
 from gossamer.gossip import Metric, Reason, measured
 from gossamer.peers.model import (
     ALL_NAMESPACES,
-    ALL_REGIONS,
     FAILOVER,
     EventFields,
     EventFilter,
@@ -46,6 +45,7 @@ from gossamer.peers.state.registry import (
     Shown,
     Subscription,
 )
+from gossamer.peers.state.wiring import LazyDirectory
 
 from ._info import DEGRADED, LOOKUPS
 from ._lifecycle import Lifecycle
@@ -55,6 +55,7 @@ from ._watches import EventWatch, Following, Watch, Watches
 if TYPE_CHECKING:
     from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
     from gossamer.peers.model.regions import RegionInfo
+    from gossamer.peers.state.regions.directory import Answers, RegionSubscription
 
 _STOPPED = Reason(
     "stopped", "this peer has stopped: its answers are as old as that; open another peer"
@@ -65,10 +66,6 @@ _STALLED = Reason(
     "stalled",
     "this process was stopped, or is too busy: it may have missed what changed meanwhile",
 )
-
-
-def _is_unknown(region: str | None) -> bool:
-    return region is not None and read_region(region) not in (None, ALL_REGIONS, FAILOVER)
 
 
 class Lookups(Reading):
@@ -82,7 +79,9 @@ class Lookups(Reading):
         history: EventLog,
         rules: Mapping[str, Traffic],
         name: str,
+        regions: LazyDirectory,
     ) -> None:
+        self._regions = regions
         self._me = name
         self._registry = registry
         # As the registry has them, to save lookups a call.
@@ -105,6 +104,7 @@ class Lookups(Reading):
 
     # Lookups still answer, for programs that look up before they notice.
     def _freeze(self, reason: Reason) -> None:
+        self._regions.freeze(reason)
         self._registry.freeze(reason)
         self._snapshots = self._registry.snapshots
         self._pulse = LoopHeartbeat()  # no loop is awaited any more
@@ -115,31 +115,62 @@ class Lookups(Reading):
         reasons = self._registry.reasons
         return reasons if time() < self._pulse.due else (*reasons, _STALLED)
 
+    # Regions
+
+    def _answers(self, region: str | None) -> "Answers | None":
+        """Return what `region=` stands for; None for the plain answers of the registry."""
+        if region is not None and region != FAILOVER:
+            region = read_region(region)
+        if region is None or region == FAILOVER:
+            return None
+        return self._regions.start().answers(region)
+
+    def _subscribe(
+        self, service: str | None, region: str | None, changed: Callable[[str], None]
+    ) -> "Subscription | RegionSubscription":
+        """Subscribe to the changes of `_answers`; also for the streams of attached programs."""
+        region = read_region(region)
+        if region is None or region == FAILOVER:
+            return self._registry.subscribe(service, changed)
+        return self._regions.start().subscribe(region, service, changed)
+
     @property
     def region(self) -> str | None:
-        return None
+        return self._regions.name
 
     def regions(self) -> "list[RegionInfo]":
-        return []
+        directory, name = self._regions.directory, self.region
+        if directory is not None:
+            return directory.regions(self._life.now)
+        if name is None:
+            return []
+        from gossamer.peers.model.regions import RegionInfo
+
+        counts = [each.instances for each in self.each_service(ALL_NAMESPACES)]
+        return [RegionInfo(name, "up", 0.0, 0.0, len(counts), sum(counts), own=True)]
 
     def watch_regions(self) -> RegionWatch:
-        subscribe = partial(self._registry.subscribe, "")
+        subscribe = self._regions.subscribe
         return self._watches.open(
             lambda alarm: Following(subscribe, lambda _: self.regions(), alarm, [""])
         )
 
     def reasons_of(self, region: str | None) -> tuple[Reason, ...]:
-        if _is_unknown(region):
-            return (Reason("region-unknown", f"this peer knows no region {region!r}"),)
-        return self._reasons
+        reasons = (self._answers(region) or self._registry).reasons
+        return reasons if time() < self._pulse.due else (*reasons, _STALLED)
+
+    # Services
 
     @spelled_out(Filter.read)
     def lookup(self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]) -> Lookup:
         self._lookups += 1
-        if "namespace" in filters:
-            service = full_name(service, filters.pop("namespace"))
-        if "region" in filters and _is_unknown(region := filters.pop("region")):
-            return Lookup(service, reasons=self.reasons_of(region), index=self.index(service))
+        if filters:
+            if "namespace" in filters:
+                service = full_name(service, filters.pop("namespace"))
+            if "region" in filters and (answers := self._answers(filters.pop("region"))):
+                found = answers.lookup(service, all=all, **filters)
+                self._unknown += not found and not answers.knows(service)
+                return found if time() < self._pulse.due else found.doubt(_STALLED)
         if not filters:
             # As the registry would do it, in half the time.
             snapshots = self._snapshots if time() < self._pulse.due else self._doubted
@@ -178,17 +209,16 @@ class Lookups(Reading):
         holding: str = "",
         region: str | None = None,
     ) -> Iterator[Instance]:
-        if _is_unknown(region):
-            return iter(())
+        answers = self._answers(region) or self._registry
         if not holding:
-            return self._registry.peek(service, wanted)
+            return answers.peek(service, wanted)
         data = holding.encode()
 
         def may_fit(each: Shown) -> bool:
             may_have = not isinstance(each, PackedInstance) or each.holds(data)
             return may_have and (wanted is None or wanted(each))
 
-        return self._registry.peek(service, may_fit)
+        return answers.peek(service, may_fit)
 
     def names_at(self, owner: str) -> Sequence[tuple[str, str]]:
         return self._registry.finding.names(owner)
@@ -210,7 +240,7 @@ class Lookups(Reading):
     def knows(
         self, service: str, *, namespace: str | None = None, region: str | None = None
     ) -> bool:
-        return not _is_unknown(region) and self._registry.knows(full_name(service, namespace))
+        return (self._answers(region) or self._registry).knows(full_name(service, namespace))
 
     def traffic(self, service: str) -> Traffic | None:
         # Balancers ask before each call, and most meshes have no rules.
@@ -224,7 +254,7 @@ class Lookups(Reading):
     def each_service(
         self, namespace: str | None = None, *, region: str | None = None
     ) -> Iterator[ServiceSummary]:
-        return iter(()) if _is_unknown(region) else self._registry.each_service(namespace)
+        return (self._answers(region) or self._registry).each_service(namespace)
 
     def set_aside(self, what: Instance | MemberInfo, error: Exception, *, by: str) -> None:
         self._registry.set_aside(what, error, by=by)
@@ -267,7 +297,9 @@ class Lookups(Reading):
         except NoInstanceError as error:
             from gossamer.peers.balancing.policies import name_slip
 
-            raise name_slip(error, found, found.filter, self.knows) from None
+            raise name_slip(
+                error, found, found.filter, partial(self.knows, region=region)
+            ) from None
 
     def watch(
         self, service: str | None = None, *, namespace: str | None = None, region: str | None = None
@@ -279,15 +311,10 @@ class Lookups(Reading):
         return self._follow(service or None, region, present)
 
     def watch_names(self, *, region: str | None = None) -> NameWatch:
-        subscribe = partial(self._registry.subscribe, f"{ALL_NAMESPACES}/")
-        present = [] if _is_unknown(region) else sorted(self._registry.snapshots)
+        subscribe = partial(self._subscribe, f"{ALL_NAMESPACES}/", region)
+        answers = self._answers(region)
+        present = sorted(self._registry.snapshots if answers is None else answers.names())
         return self._watches.open(lambda alarm: Following(subscribe, str, alarm, present))
-
-    # Also for the streams of attached programs.
-    def _subscribe(
-        self, service: str | None, region: str | None, changed: Callable[[str], None]
-    ) -> Subscription:
-        return self._registry.subscribe(service, changed)
 
     def _follow(
         self, service: str | None, region: str | None, present: Iterable[str] = ()

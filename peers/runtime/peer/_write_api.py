@@ -22,16 +22,19 @@ from gossamer.peers.model import (
     Registration,
     ServiceFields,
     check_arguments,
+    check_region,
     clean_output,
     full_name,
     has_dns_name,
     missing_member,
+    read_region,
     shorten,
     spelled_out,
     without_check,
 )
 from gossamer.peers.model.api import Changing, DeregisterFields, Operator, OverrideFields
 from gossamer.peers.state.registry import Registry, bare
+from gossamer.peers.state.wiring import LazyDirectory
 from gossamer.peers.system.log import logger
 
 from ._durability import Drains, wait_for_holders
@@ -90,8 +93,14 @@ class Actions(Changing, Operator):
     """Calls that take effect at once, or raise `GossamerError` with nothing changed."""
 
     def __init__(
-        self, gossip: Gossip, registry: Registry, life: Lifecycle, checks: LazyChecks
+        self,
+        gossip: Gossip,
+        registry: Registry,
+        life: Lifecycle,
+        checks: LazyChecks,
+        regions: LazyDirectory,
     ) -> None:
+        self._regions = regions
         self._gossip = gossip
         self._registry = registry
         self._life = life
@@ -273,9 +282,11 @@ class Actions(Changing, Operator):
             await self._life.act_in_slices(self._registry.refresh, subjects)
 
     def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int:
-        if region is not None:
-            raise NotFound(f"this peer knows no region {shorten(region)!r}", field="region")
+        if region and service:
+            raise BadInput("region", "a region is given up as a whole: give no service with it")
         with self._life.acting() as now:
+            if region:
+                return self._regions.start().give_up(check_region(read_region(region)), now)
             return self._registry.accept_loss(service, now)
 
     def forget(

@@ -52,7 +52,7 @@ def _guard_listener(listener: Mapping[str, Any], tls: MutualTls) -> Mapping[str,
     """With `required`, refuse a service's name in DNS: Envoy would take it for an outside host."""
     if tls.mode != "required":
         return listener
-    host = rf"(?i).*\.service\.(.*\.)?{re.escape(tls.domain)}\.?(:[0-9]+)?"
+    host = rf"(?i).*\.(service|query)\.(.*\.)?{re.escape(tls.domain)}\.?(:[0-9]+)?"
     refusal = {
         "@type": f"{EXTENSIONS}.filters.http.fault.v3.HTTPFault",
         "abort": {"http_status": 403, "percentage": {"numerator": 100}},

@@ -5,7 +5,7 @@ missing AAAA record, a client would not use the A records either.
 A service without an `UP` instance gets NXDOMAIN, however: after an empty answer, HAProxy would keep
 its old servers forever.
 But if a partition may hide the service from this peer, the answer is SERVFAIL: clients then ask
-another server, and gateways keep their servers.
+another server, and gateways keep their servers. A lost region is such a partition.
 The same holds for new instances whose host names their owners still look up, after a short wait for
 the result: many resolvers cache an empty answer, whatever its time to live.
 """
@@ -24,7 +24,7 @@ import dns.rcode
 import trio
 from dns.rdatatype import AAAA, ANY, CNAME, NS, PTR, SOA, SRV, TXT, A
 
-from gossamer.peers.model import ALL_NAMESPACES, DnsConfig, Instance, Lookup, split_name
+from gossamer.peers.model import ALL_NAMESPACES, FAILOVER, DnsConfig, Instance, Lookup, split_name
 from gossamer.peers.model.api import Address, BoundedMap, Catalog
 from gossamer.peers.system.http import ResponseCache
 
@@ -55,6 +55,7 @@ from ._records import (
     services,
     texts,
 )
+from ._regions import DnsRegions, Place
 from ._reply_cache import ASKED, AUTHORITATIVE, RECURSION_OFFERED, DnsRecord, DnsReply, encode
 
 _log = logging.getLogger("gossamer.dns")
@@ -145,6 +146,7 @@ _CLASSES = (1, 255)
 _KINDS = (A, AAAA, SRV, TXT, ANY)
 # Reasons that mean that other peers may have services which this peer lacks.
 _CUT_OFF = {"isolated", "loss", "missing-part", "stalled", "catching-up"}
+_LOST = "region-lost"
 # No answer has room for more: 64 KiB are enough for 4,000 addresses.
 _OFFERS = 4096
 # 64 KiB are enough for some 1,500 SRV records. Of more instances, each peer returns another part,
@@ -168,15 +170,13 @@ class Domain(NamedTuple):
 
     labels: tuple[str, ...]
     wire: bytes
-    mesh: tuple[str, ...] = ()
-    """The words for the whole mesh where the name of a zone may stand."""
+    is_consul: bool
+    """Whether a datacenter may stand in the place of a zone."""
 
     @classmethod
-    def of(cls, text: str, region: str | None = None) -> "Domain":
+    def of(cls, text: str) -> "Domain":
         """Return the domain of a name."""
-        # Consul's default name of a datacenter.
-        mesh = ("dc1", region or "dc1") if text == "consul" else ()
-        return cls(tuple(text.split(".")), encode_name(dns.name.from_text(text)), mesh)
+        return cls(tuple(text.split(".")), encode_name(dns.name.from_text(text)), text == "consul")
 
 
 class AskedName(NamedTuple):
@@ -195,13 +195,23 @@ class KeptReply(NamedTuple):
     """A reply, with the question and the lookup from which it was built."""
 
     question: AskedName
+    place: Place
     found: Lookup
     reply: DnsReply
+
+    def is_for(self, place: Place, found: Lookup) -> bool:
+        """Whether it answers its question, which now leads to this place and lookup."""
+        return self.found is found and self.place == place
 
     @property
     def size(self) -> int:
         """The bytes that it takes."""
         return 2 * self.reply.size
+
+
+def _means_server(asked: AskedService, place: Place) -> bool:
+    """Whether it is the name by which programs find a server of Consul; each peer is one."""
+    return any(asked == AskedService(("consul",), each) for each in (None, *place.mesh))
 
 
 class DnsAnswers:
@@ -214,15 +224,15 @@ class DnsAnswers:
         *,
         zone: str | None,
         own: Callable[[], Address],
-        region: str | None = None,
     ) -> None:
-        """`zone` and `region` are the peer's, and `own` returns its address."""
+        """`zone` is the peer's, and `own` returns its address."""
         self._catalog = catalog
         self._config = config
         self._zone = zone
         self._own = own
         names = dict.fromkeys((config.domain, "consul") if config.consul else (config.domain,))
-        self._domains = [Domain.of(name, region) for name in names]
+        self._domains = [Domain.of(name) for name in names]
+        self._regions = DnsRegions(catalog)
         self._directory = Directory(catalog)
         self._kept = ResponseCache[bytes, KeptReply](size=_KEPT_BYTES)
         self._absent: dict[tuple[bytes, int], DnsReply] = {}
@@ -293,43 +303,58 @@ class DnsAnswers:
         *,
         may_wait: bool = True,
     ) -> DnsReply | Later:
-        found, tag = self._look_up(asked)
-        if kept is not None and kept.found is found:
+        place = self._regions.place(asked, question.domain.is_consul)
+        found, tag = self._look_up(asked, place.region)
+        if kept is not None and kept.is_for(place, found):
             return kept.reply
-        mesh = question.domain.mesh
-        pick = partial(choose, asked=asked, mesh=mesh, near=self._zone, least=self._config.own_zone)
-        chosen = pick(found, tag) if found else []
+        chosen = self._choose(found, tag, asked, place) if found else []
         # Only now, since a question with a tag must not count as a lookup of an unknown service.
-        if tag and not chosen and (other := self._look_up_with_capitals(asked)):
+        if tag and not chosen and (other := self._look_up_with_capitals(asked, place.region)):
             found, tag = other
-            if kept is not None and kept.found is found:
+            if kept is not None and kept.is_for(place, found):
                 return kept.reply
-            chosen = pick(found, tag)
-        if not found:
-            if mesh and any(asked == AskedService(("consul",), each) for each in (None, *mesh)):
-                # Programs find a server of Consul by this name, and each peer is one.
-                return self._of_address(question, read_address(self._own()[0]))
-            return self._without_service(question)
-        if asked.is_between:
+            chosen = self._choose(found, tag, asked, place)
+        if not found and question.domain.is_consul and _means_server(asked, place):
+            return self._of_address(question, read_address(self._own()[0]))
+        if found and (asked.is_between or (not chosen and tag and leads_on(found, tag))):
             return self._without_records(question)
         if not chosen:
-            leads = tag and leads_on(found, tag)
-            return self._without_records(question) if leads else self._without_service(question)
+            return self._without_instances(question, asked, place, found)
         if question.kind not in _KINDS:
             return self._without_records(question)
         if question.kind in (A, AAAA) and self._is_resolving(chosen):
             if may_wait:
-                return partial(self._wait_for_ip, key, question, asked, found)
+                return partial(self._wait_for_ip, key, question, asked, found, place.region)
             return self.refusal(dns.rcode.SERVFAIL)
-        make = partial(self._make, question, found, chosen)
+        make = partial(self._make, question, asked, place, found, chosen)
         made = self._kept.make_at_once(key, make())
         if made is not None:
             return made.reply
 
         async def wait() -> DnsReply:
-            return (await self._kept.wait(key, lambda each: each.found is found, make)).reply
+            return (await self._kept.wait(key, lambda each: each.is_for(place, found), make)).reply
 
         return wait
+
+    def _choose(self, found: Lookup, tag: str, asked: AskedService, place: Place) -> Offered:
+        # Another region may have a zone with the name of this peer's.
+        near = None if asked.region or self._regions.is_foreign(found) else self._zone
+        return choose(found, tag, asked, place=place, near=near, least=self._config.own_zone)
+
+    def _without_instances(
+        self, question: AskedName, asked: AskedService, place: Place, found: Lookup
+    ) -> DnsReply | Later:
+        if place.region != FAILOVER and any(each.code == _LOST for each in found.reasons):
+            return self.refusal(dns.rcode.SERVFAIL)
+        if not place.mesh or asked.zone in place.mesh or not self._regions.others():
+            return self._without_service(question)
+
+        # Consul fails for a datacenter that it does not know.
+        async def of_zone() -> DnsReply:
+            is_zone = asked.zone in (await self._directory.read()).zones
+            return self._without_service(question) if is_zone else self.refusal(dns.rcode.SERVFAIL)
+
+        return of_zone
 
     def _is_resolving(self, chosen: Offered) -> bool:
         """Whether no instance has an IP address, and one is so new that it may get one soon."""
@@ -339,46 +364,53 @@ class DnsAnswers:
         return self._catalog.condition().time - latest < _RESOLVING_FOR
 
     async def _wait_for_ip(
-        self, key: bytes, question: AskedName, asked: AskedService, found: Lookup
+        self,
+        key: bytes,
+        question: AskedName,
+        asked: AskedService,
+        found: Lookup,
+        region: str | None,
     ) -> DnsReply | None:
         reply: DnsReply | Later = self.refusal(dns.rcode.SERVFAIL)
         index = found.index
         with trio.move_on_after(_RESOLVING_WAIT):
             while isinstance(reply, DnsReply) and reply.code == dns.rcode.SERVFAIL:
-                index = await self._catalog.changed(found.service, index)
+                index = await self._catalog.changed(found.service, index, region=region)
                 reply = self._of_service(key, question, asked, None, may_wait=False)
         return reply if isinstance(reply, DnsReply) else await reply()
 
-    def _look_up(self, asked: AskedService) -> tuple[Lookup, str]:
+    def _look_up(self, asked: AskedService, region: str | None) -> tuple[Lookup, str]:
         """Return the instances of the service in a name, and the tag that they must have."""
         *dotted, (name, tag) = asked.readings()
         within = f"{asked.namespace}/" if asked.namespace else ""
-        # As in Consul, an instance without a port has its address, and an SRV record with port 0.
-        look_up = partial(self._catalog.lookup, portless=True)
+        look_up = self._regions.look_up
         for longer, before in dotted:
-            if "/" not in longer and self._catalog.knows(within + longer):
-                return look_up(within + longer), before
-        found = look_up(within + name)
+            if "/" not in longer and self._catalog.knows(within + longer, region=region):
+                return look_up(within + longer, region), before
+        found = look_up(within + name, region, asked.is_query)
         if not found and not name.isascii():  # the service may be registered as browsers ask for it
-            found = look_up(within + for_browsers(name)) or found
+            found = look_up(within + for_browsers(name), region, asked.is_query) or found
         # DNS ignores case, but the registry does not.
-        if not found and found.meant is not None and found.meant.lower() == within + name:
-            found = look_up(found.meant)
+        if not found and (meant := self._regions.meant(found, region)) is not None:
+            found = look_up(meant, region, asked.is_query)
         return found, tag
 
-    def _look_up_with_capitals(self, asked: AskedService) -> tuple[Lookup, str] | None:
+    def _look_up_with_capitals(
+        self, asked: AskedService, region: str | None
+    ) -> tuple[Lookup, str] | None:
         """As `_look_up`, for a service whose name has both dots and capitals."""
         *dotted, _ = asked.readings()
         within = f"{asked.namespace}/" if asked.namespace else ""
         for longer, before in dotted:
-            meant = None if "/" in longer else self._catalog.lookup(within + longer).meant
-            if meant is not None and meant.lower() == within + longer:
-                found = self._catalog.lookup(meant, portless=True)
+            if "/" in longer:
+                continue
+            if meant := self._regions.meant(self._regions.look_up(within + longer, region), region):
+                found = self._regions.look_up(meant, region)
                 return (found, before) if found else None
         return None
 
     def _make(
-        self, question: AskedName, found: Lookup, chosen: Offered
+        self, question: AskedName, asked: AskedService, place: Place, found: Lookup, chosen: Offered
     ) -> Generator[None, None, KeptReply]:
         offers: list[DnsOffer] = []
         if len(chosen) > _WHOLE:
@@ -396,17 +428,16 @@ class DnsAnswers:
         records = self._records(question, found, offers)
         is_mixed = question.kind == ANY
         # A name with dots, or in another case, may mean another service later.
-        asked = question.asked
-        is_direct = isinstance(asked, AskedService) and asked.labels == (found.service,)
+        is_direct = asked.labels == (found.service,)
         reply = DnsReply(
             records,
             flags=self._flags,
             authority=b"" if records else self._authority(question),
             truncate=self._config.truncate or question.kind == SRV,
             rotate=not is_mixed,
-            found=found if is_direct else None,
+            is_current=self._regions.checker(asked, place, found) if is_direct else None,
         )
-        return KeptReply(question, found, reply)
+        return KeptReply(question, place, found, reply)
 
     def _log_without_ip(self, instance: Instance) -> None:
         """Log once that an instance is left out."""
@@ -462,20 +493,24 @@ class DnsAnswers:
 
     async def _of_directory(self, question: AskedName) -> DnsReply | None:
         table = await self._directory.read()
-        zones = table.zones | {*question.domain.mesh}
+        is_consul = question.domain.is_consul
+        mesh = self._regions.own_words() if is_consul else ()
+        others = self._regions.others() if is_consul else ()
         match question.asked:
             case AskedZone(zone):
                 return (
                     self._without_records(question)
-                    if zone in zones
+                    if zone in table.zones or zone in mesh or zone in others
                     else self._without_name(question)
                 )
+            case AskedPeer(_, zone) if zone in others:
+                pass  # its peers are not known, and one of ours may have the same name
             case AskedPeer(name, zone) if name in table.peers:
                 host, where = table.peers[name]
-                if zone in (None, *question.domain.mesh, (where or "").lower()):
+                if zone in (None, *mesh, (where or "").lower()):
                     return self._of_address(question, read_address(host))
             case AskedPeer(name, zone) if name in table.hosts:
-                if zone in (None, *question.domain.mesh):
+                if zone in (None, *mesh):
                     return self._of_host(question, table.hosts[name])
             case AskedOwner(address):
                 return self._of_owner(question, table, address)

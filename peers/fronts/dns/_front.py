@@ -4,7 +4,6 @@ import errno
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from functools import partial
 from typing import TYPE_CHECKING
 
 import trio
@@ -37,15 +36,13 @@ class DnsFront:
         zone: str | None,
         own: "Callable[[], Address]",
         connections: int | None = None,
-        region: str | None = None,
     ) -> None:
-        """`zone` and `region` are the peer's, and `own` returns where others reach it.
+        """`zone` is the peer's, and `own` returns where others reach it.
 
         The default limit of `connections` depends on the file descriptors of this process.
         """
         self._config = config
         self._zone = zone
-        self._region = region
         self._own = own
         self._counts = Counter[str]()
         self._sources = ResponseRateLimiter(config.allowance)
@@ -79,11 +76,9 @@ class DnsFront:
     def responder(self, catalog: "Catalog") -> DnsResponder:
         """Return the one responder for all addresses; it uses the catalog of the first call."""
         if self._responder is None:
-            answers = DnsAnswers(
-                catalog, self._config, zone=self._zone, own=self._own, region=self._region
-            )
+            answers = DnsAnswers(catalog, self._config, zone=self._zone, own=self._own)
             recursors = Recursors(self._config.recursors, self._counts)
-            ready = ReadyAnswers(partial(catalog.lookup, portless=True))
+            ready = ReadyAnswers()
             self._responder = DnsResponder(answers, ready, recursors, self._sources, self._counts)
         return self._responder
 

@@ -5,10 +5,12 @@ Below each domain (`gossamer` and `consul`), from the right:
     [TAG.]NAME.service[.ZONE]       the instances of a service; a tag may have dots
     _NAME._TAG[.service][.ZONE]     the same by RFC 2782; `_tcp` and `_udp` stand for no tag
     _PORT._tcp.NAME.service[.ZONE]  the same with a named port
+    NAME.query                      as `NAME.service`, for Consul's prepared queries
     PEER.node[.ZONE]                a peer
     HEX.addr[.ZONE]                 the address itself: 0a000005 is 10.0.0.5
     ns                              this peer
     ….service[.ZONE].NAMESPACE.ns   a service of a namespace, in each form above
+    ….REGION.region                 a service of a region, in each form above
 
 `ZONE.dc` means the same as `ZONE`. A label with letters beyond ASCII may be written as
 browsers do (`xn--…`).
@@ -21,6 +23,8 @@ not exist (RFC 8020).
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address, ip_address
+
+from gossamer.peers.model import BadInput, check_region
 
 _KINDS = ("service", "node", "addr")
 _PROTOCOLS = ("_tcp", "_udp")
@@ -43,6 +47,9 @@ class AskedService:
     is_between: bool = False
     """Whether the name itself has no records, but longer names may exist below it."""
     namespace: str = ""
+    region: str | None = None
+    is_query: bool = False
+    """Whether it is a prepared query of Consul, which has no tag."""
 
     def readings(self) -> Iterator[tuple[str, str]]:
         """Yield each possible name of the service and the tag before it, the longest name first."""
@@ -143,11 +150,39 @@ def read_name(labels: Sequence[str]) -> Asked | None:
             return _read("service", (name, word), labels[2] if len(labels) == 3 else None)
         case [word] | [word, _] if word[:1] == "_":
             return _BETWEEN
-        case [zone]:
-            return AskedZone(zone)
         case [*before, namespace, "ns"]:
             return _within(namespace, read_name(before) if before else _BETWEEN)
+        case [*before, region, "region"]:
+            return _in_region(region, read_name(before) if before else _BETWEEN)
+        case ["region"]:
+            return _BETWEEN
+        case [*before, "query"]:
+            return _read_query(before, None)
+        case [zone]:
+            return AskedZone(zone)
+        case [*before, "query", zone]:
+            return _read_query(before, zone)
     return None
+
+
+def _in_region(region: str, asked: Asked | None) -> Asked | None:
+    try:
+        check_region(region)
+    except BadInput:
+        return None
+    if isinstance(asked, AskedService):
+        return None if asked.region else replace(asked, region=region)
+    if isinstance(asked, AskedAddress):
+        return asked
+    # The peers and zones of other regions are not known.
+    return _BETWEEN if asked is _BETWEEN or isinstance(asked, AskedZone) else None
+
+
+def _read_query(labels: Sequence[str], zone: str | None) -> Asked | None:
+    if not labels:
+        return _BETWEEN if zone is None else AskedZone(zone)
+    name = ".".join(labels)
+    return None if "/" in name else AskedService((name,), zone, is_query=True)
 
 
 def _within(namespace: str, asked: Asked | None) -> Asked | None:

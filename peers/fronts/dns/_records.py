@@ -1,7 +1,7 @@
 """The instances that answer a question about a service, and their DNS records."""
 
 import struct
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import NamedTuple
 
@@ -13,6 +13,7 @@ from gossamer.peers.model import Instance, Lookup
 from ._consul import weight_of
 from ._messages import encode_name
 from ._names import AskedService
+from ._regions import Place
 from ._reply_cache import ASKED, DnsRecord, encode
 
 Offered = Sequence[tuple[Instance, int]]
@@ -24,21 +25,21 @@ def choose(
     tag: str,
     asked: AskedService,
     *,
-    mesh: Collection[str],
+    place: Place,
     near: str | None,
     least: int,
 ) -> Offered:
     """Return the instances that match a question; none if the name does not exist.
 
-    `mesh` has the words for all zones. If the zone `near` has `least` usable instances, only these
-    are returned, unless the question names a zone.
+    If the zone `near` has `least` usable instances, only these are returned, unless the question
+    names a zone.
     """
-    instances: Sequence[Instance] = found
+    instances = [each for each in found if each.routed]
     if tag:
         instances = [each for each in instances if _has_tag(each, tag)]
-    if asked.zone is not None:
+    if asked.zone is not None and not place.is_whole:
         there = _in_zone(instances, asked.zone)
-        instances = instances if asked.zone in mesh and not there else there
+        instances = instances if asked.zone in place.mesh and not there else there
     offered = _at_asked_port(instances, asked)
     if asked.zone is None and near is not None and least:
         mine = {each.id for each in _in_zone(instances, near)}

@@ -13,7 +13,6 @@ from typing import NamedTuple
 
 import dns.rcode
 
-from gossamer.peers.model import Lookup
 from gossamer.peers.model.api import BoundedMap
 
 from ._messages import HEAD, MOST_BY_TCP, OPT, DnsQuery
@@ -53,15 +52,15 @@ class DnsReply:
         authority: bytes = b"",
         truncate: bool = True,
         rotate: bool = True,
-        found: Lookup | None = None,
+        is_current: Callable[[], bool] | None = None,
     ) -> None:
         """With `truncate`, an answer without room for all records is marked as truncated, and
         clients ask again by TCP.
 
         With `rotate`, another record comes first each time.
-        `found` is the lookup from which it was built, if it depends on nothing else.
+        `is_current` says whether it is still right, if that is known without reading the name.
         """
-        self.found = found
+        self.is_current = is_current
         self.code = code
         self._flags = _ANSWER | flags | code
         self._truncate = truncate
@@ -170,8 +169,7 @@ _BYTES = 16 * 1024
 
 
 class _Ready(NamedTuple):
-    found: Lookup
-    """The state of the service from which it was built."""
+    is_current: Callable[[], bool]
     answers: Iterator[bytes]
     """Without the id, and each time with another record first."""
 
@@ -179,14 +177,13 @@ class _Ready(NamedTuple):
 class ReadyAnswers:
     """Answers to clients by UDP, by the bytes of their queries without the id."""
 
-    def __init__(self, lookup: Callable[[str], Lookup]) -> None:
-        self._lookup = lookup
+    def __init__(self) -> None:
         self._kept = BoundedMap[bytes, _Ready](_QUERIES)
 
     def find(self, data: bytes) -> bytes | None:
         """Return the answer to a query, if it is ready."""
         ready = self._kept.get(data[2:])
-        if ready is None or self._lookup(ready.found.service) is not ready.found:
+        if ready is None or not ready.is_current():
             return None
         return data[:2] + next(ready.answers)
 
@@ -198,7 +195,7 @@ class ReadyAnswers:
         size = HEAD + len(query.question) + (len(OPT) if query.has_opt else 0)
         # Clients put a number of their own into their options, or into the case of the letters.
         is_usual = len(data) == size and query.question == query.key
-        if reply.found is None or not is_usual or reply.size * reply.orders > _BYTES:
+        if reply.is_current is None or not is_usual or reply.size * reply.orders > _BYTES:
             return
         answers = [reply.to_wire(query, query.payload)[2:] for _ in range(reply.orders)]
-        self._kept.keep(data[2:], _Ready(reply.found, cycle(answers)))
+        self._kept.keep(data[2:], _Ready(reply.is_current, cycle(answers)))

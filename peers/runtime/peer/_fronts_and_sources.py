@@ -121,9 +121,7 @@ def _dns(peer: Peer) -> Front:
 
     config = peer.config
     _refuse_itself(config)
-    return DnsFront(
-        config.dns_config(), zone=config.zone, own=lambda: peer.address, region=config.region
-    )
+    return DnsFront(config.dns_config(), zone=config.zone, own=lambda: peer.address)
 
 
 def _refuse_itself(config: PeerConfig) -> None:

@@ -52,10 +52,5 @@ class Resolver:
 
 def open_resolver(peer: Peer, **settings: Any) -> Resolver:
     """Return a client of a front with these settings."""
-    front = DnsFront(
-        DnsConfig(**settings),
-        zone=peer.config.zone,
-        region=peer.config.region,
-        own=lambda: peer.address,
-    )
+    front = DnsFront(DnsConfig(**settings), zone=peer.config.zone, own=lambda: peer.address)
     return Resolver(front.responder(peer))

@@ -1,0 +1,110 @@
+"""The region that a name asks for, and the lookups there.
+
+A name without a region and a zone follows the fail-over, as does each `query` of Consul.
+A zone is one of the own region, unless the name has a region too.
+Below `consul`, the word in the place of the zone may be a datacenter: the name of another region,
+or else `dc1` or the name of the own one. Names are read anew for each question, since a peer learns
+them while it runs.
+"""
+
+from collections.abc import Callable, Collection
+from typing import NamedTuple
+
+from gossamer.peers.model import ALL_REGIONS, FAILOVER, Lookup
+from gossamer.peers.model.api import Catalog, RegionWatch
+
+from ._names import AskedService
+
+# Consul's default name of a datacenter.
+_DEFAULT = "dc1"
+
+
+class Place(NamedTuple):
+    """Where the instances of a name are."""
+
+    region: str | None
+    """As for a lookup."""
+    mesh: tuple[str, ...] = ()
+    """The words that mean all zones, unless an instance is in a zone of that name."""
+    is_whole: bool = False
+    """Whether the word in the place of the zone is no zone at all."""
+
+
+_SERVING, _OWN = Place(FAILOVER), Place(None)
+
+
+class DnsRegions:
+    """Reads the names of regions in questions."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self._watch: RegionWatch | None = None
+        self._others: Collection[str] = ()
+
+    def others(self) -> Collection[str]:
+        """Return the names of the other regions."""
+        if self._watch is None:
+            if self._catalog.region is None:
+                return ()
+            self._watch = self._catalog.watch_regions()
+        if (found := self._watch.take()) is not None:
+            self._others = {each.name for each in found if not each.own}
+        return self._others
+
+    def own_words(self) -> tuple[str, ...]:
+        """Return the names that clients of Consul have for the own region."""
+        own = self._catalog.region or _DEFAULT
+        return (own,) if _DEFAULT in self.others() else (own, _DEFAULT)
+
+    def is_foreign(self, found: Lookup) -> bool:
+        """Whether the instances of an answer are those of another region."""
+        return bool(found) and found[0].region not in (None, self._catalog.region)
+
+    def place(self, asked: AskedService, is_consul: bool) -> Place:
+        """Return where a name leads now."""
+        if asked.region is not None:
+            return Place(asked.region)
+        if asked.zone is None:
+            return _SERVING
+        if not is_consul:
+            return _OWN
+        if asked.zone in self.others():
+            return Place(asked.zone, is_whole=True)
+        mesh = self.own_words()
+        if asked.is_query and asked.zone in mesh:
+            return Place(FAILOVER, mesh, is_whole=True)
+        return Place(None, mesh)
+
+    def look_up(self, service: str, region: str | None, is_query: bool = False) -> Lookup:
+        """Return the instances; as in Consul, also those without a port."""
+        catalog = self._catalog
+        if region is None or (region == FAILOVER and not self._fails_over(service)):
+            return catalog.lookup(service, portless=True)  # the peer has a short way for this
+        found = catalog.lookup(service, portless=True, region=region)
+        if is_query and self._fails_over(service) and not any(each.routed for each in found):
+            is_known = region in self.others() or region == catalog.region
+            return catalog.lookup(service, portless=True, region=FAILOVER) if is_known else found
+        return found
+
+    def checker(self, asked: AskedService, place: Place, found: Lookup) -> Callable[[], bool]:
+        """Return a function that says whether a name still leads to this place and lookup."""
+        service, region, is_query = found.service, place.region, asked.is_query
+        if not (place.mesh or place.is_whole):
+            return lambda: self.look_up(service, region, is_query) is found
+        own, others = self._catalog.region, self.others()
+        return lambda: (
+            self._catalog.region == own
+            and self.others() is others
+            and self.look_up(service, region, is_query) is found
+        )
+
+    def meant(self, found: Lookup, region: str | None) -> str | None:
+        """Return the service whose name differs from that of an empty answer only in capitals."""
+        meant = found.meant
+        if meant is None and region == FAILOVER and self.others():
+            meant = self._catalog.lookup(found.service, region=ALL_REGIONS).meant
+        return meant if meant is not None and meant.lower() == found.service else None
+
+    def _fails_over(self, service: str) -> bool:
+        rules = self._catalog.traffic(service)
+        return rules is not None and rules.failover is not None

@@ -69,7 +69,8 @@ class OwnPeer:
         if not found:
             why = "; ".join(each.text for each in found.reasons) if found is not None else ""
             raise NegativeAnswer(missing(service, patience, why))
-        chosen = self._peer.choose(service)
+        # The command keeps this address for its whole life, so it does not fail over.
+        chosen = self._peer.choose(service, region=self._peer.region)
         return InstanceAddress(chosen.address, chosen.port), [
             InstanceAddress(e.address, e.port) for e in found
         ]

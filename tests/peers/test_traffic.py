@@ -20,6 +20,7 @@ from gossamer.peers import BadInput, NoInstanceError
 from gossamer.peers.model import Canary, Traffic
 
 KEY = "gossamer/traffic/orders"
+OF_FAILOVER = "gossamer/failover/orders"
 
 
 @pytest.fixture
@@ -47,6 +48,8 @@ class Ruled(Shown):
         (b'\xef\xbb\xbfCanary="v2 5%"\r\n\r\n', Traffic(canary=Canary("v2", 5))),
         (b"canary = 'release 7 0.5 %'", Traffic(canary=Canary("release 7", 0.5))),
         (b'timeout = 30 # seconds\nlater = "?"', Traffic(timeout=30)),
+        (b'failover = "US, ap,us"', Traffic(failover=("us", "ap"))),
+        (b'failover = ["nearest"]', Traffic(failover=("nearest",))),
         (b" None\n", Traffic()),
         (b"", Traffic()),
     ],
@@ -92,6 +95,38 @@ async def test_a_program_has_its_own_value_there(town: Town, value: bytes) -> No
     with pytest.raises(BadInput):
         peer.kv.put(KEY, value)
     assert peer.traffic("orders") == Traffic(retries=1)
+
+
+@pytest.mark.parametrize(
+    ("key", "text", "why"),
+    [
+        (OF_FAILOVER, 'failover = "us,nearest"', "must be 'nearest', or at most 32 regions"),
+        (OF_FAILOVER, 'failover = "u.s"', "as in 'us,ap', not 'u.s'"),
+        (OF_FAILOVER, 'failover = ""', "must be 'nearest'"),
+        (OF_FAILOVER, "failover = [1]", "must be 'nearest'"),
+        (OF_FAILOVER, "failover = us", "as in 'failover = \"nearest\"'"),
+        (OF_FAILOVER, 'failower = "us"', "known are failover"),
+        (OF_FAILOVER, 'failover = "us"\nretries = 1', f"belongs into the key {KEY}"),
+        (KEY, 'failover = "us"\nretries = 1', f"belongs into the key {OF_FAILOVER}"),
+    ],
+)
+async def test_a_wrong_failover_is_refused(town: Town, key: str, text: str, why: str) -> None:
+    with pytest.raises(BadInput, match=why):
+        (await town.start(1)).kv.put(key, text)
+
+
+async def test_both_keys_give_one_set_of_rules(town: Town) -> None:
+    """A command before 0.10.0 writes only the first; a user's value in the second has no effect."""
+    peer = await town.start(1)
+    peer.kv.put(OF_FAILOVER, "retries = 3")
+    assert not peer.traffic("orders")
+    peer.kv.put(OF_FAILOVER, 'failover = "us"')
+    peer.kv.put(KEY, "retries = 1")
+    assert peer.traffic("orders") == Traffic(retries=1, failover=("us",))
+    peer.kv.delete(KEY)
+    assert peer.traffic("orders") == Traffic(failover=("us",))
+    peer.kv.delete(OF_FAILOVER)
+    assert peer.traffic("orders") is None
 
 
 async def test_files_of_windows_are_kept_as_plain_text(town: Town) -> None:

@@ -31,6 +31,18 @@ def test_a_canary_comes_and_goes(peer: RunningPeer) -> None:
     assert ended.out == 'orders: timeout = "2s"\n'
 
 
+def test_failover_is_one_rule_among_the_others(peer: RunningPeer) -> None:
+    both = gossamer("traffic", "bills", "--failover", "us,ap", "--retries", "1", http=peer.http)
+    assert both.out == 'bills: retries = 1, failover = "us,ap"\n'
+    assert "knows no other region" in both.err
+    assert gossamer("traffic", "bills", "--retries", "2", "--failover", "?", http=peer.http).code
+    shown = gossamer("traffic", "bills", http=peer.http).out
+    assert "retries = 1" in shown
+    assert 'failover = "us,ap"' in shown
+    gossamer("traffic", "bills", "none", http=peer.http)
+    assert gossamer("traffic", "bills", http=peer.http).code == 1
+
+
 def test_a_slip_in_the_name_shows_when_rules_are_undone(peer: RunningPeer) -> None:
     assert "did you mean orders?" in gossamer("canary", "ordrs", "none", http=peer.http).err
 

@@ -290,7 +290,13 @@ async def test_scopes_are_prefixes(peer: Peer, tmp_path: Path, autojump_clock: M
     assert [each.by for each in peer.kv.items("app/")] == ["p1", "app", "app"]
 
 
-async def test_traffic_rules_need_a_scope_of_their_own(tmp_path: Path, peer: Peer) -> None:
+@pytest.mark.parametrize(
+    ("prefix", "rule"),
+    [("gossamer/traffic/", b"retries = 1"), ("gossamer/failover/", b'failover = "us"')],
+)
+async def test_traffic_rules_need_a_scope_of_their_own(
+    tmp_path: Path, peer: Peer, prefix: str, rule: bytes
+) -> None:
     """Who may write all keys may not direct the requests to a service, by no way of writing."""
     path = tmp_path / "tokens.toml"
     path.write_text(TOKENS)
@@ -298,31 +304,31 @@ async def test_traffic_rules_need_a_scope_of_their_own(tmp_path: Path, peer: Pee
     access = Authenticator(PeerConfig(name="p1", http_token_file=path))
     front = HttpFront([KeyValueMount(access.guard_keys(peer.kv))], access=access)
     token = {"Authorization": "Bearer writer-secret-0123456789"}
-    rules = "/v1/kv/gossamer/traffic/"
+    rules = f"/v1/kv/{prefix}"
     async with serve_lab(front.server(peer)) as lab:
         wire = lab.connect()
         for method, path_of_key, body in (
             ("PUT", f"{rules}orders", b"none"),
             ("DELETE", f"{rules}orders", b""),
-            ("POST", "/v1/kv", {"values": {"gossamer/traffic/orders": "none"}}),
+            ("POST", "/v1/kv", {"values": {f"{prefix}orders": "none"}}),
         ):
             refused = await wire.ask(method, path_of_key, body, **token)
             assert refused.status == 403
             assert "the scope traffic:orders" in refused.error
         assert (await wire.ask("PUT", f"{rules}bills", b"none", **token)).status == 201
         # `kv:write` covers a value that is no rule, unless it replaces rules.
-        peer.kv.put("gossamer/traffic/ruled", "retries = 1")
+        peer.kv.put(f"{prefix}ruled", rule)
         for method, name, body, status in (
             ("PUT", "notes", b"a note", 201),
-            ("PUT", "notes", b"retries = 1", 403),
-            ("PUT", "notes", b'"\\u0072etries" = 1', 403),
+            ("PUT", "notes", rule, 403),
+            ("PUT", "notes", b'"' + rule.replace(b"r", b"\\u0072", 1).replace(b" ", b'" ', 1), 403),
             ("DELETE", "notes", b"", 204),
             ("PUT", "ruled", b"a note", 403),
             ("DELETE", "ruled", b"", 403),
         ):
             assert (await wire.ask(method, f"{rules}{name}", body, **token)).status == status
         reader = {"Authorization": "Bearer reader-secret-0123456789"}
-        assert (await wire.get("/v1/kv/gossamer/traffic/?recurse", **reader)).status == 200
+        assert (await wire.get(f"{rules}?recurse", **reader)).status == 200
         assert (await wire.ask("PUT", "/v1/kv/any", b"1", **token)).status == 201
 
 

@@ -309,7 +309,7 @@ async def test_a_value_that_is_no_rule_needs_the_scope_of_keys(
 ) -> None:
     # As a peer of an earlier version has stored it.
     monkeypatch.setattr(
-        "gossamer.peers.state.kv._record_format.clean_rules", lambda data: data, raising=False
+        "gossamer.peers.state.kv._record_format.clean_rules", lambda data, _: data, raising=False
     )
     site.peer.kv.put(f"{RULES}note", value)
     await trio.sleep(1)

@@ -36,7 +36,7 @@ from gossamer.peers.state.registry import OwnChange, Registry
 
 if TYPE_CHECKING:
     from gossamer.peers.state.kv.compare_and_set import CompareAndSet
-    from gossamer.peers.state.regions.directory import Directory, Report
+    from gossamer.peers.state.regions.directory import Directory
     from gossamer.peers.state.regions.failover import Failover
 
 # The store warns before this peer's quota is full. Without keys, instances and remote ops may use
@@ -74,8 +74,7 @@ def wire_stores(
     kv_lock: AbstractContextManager[object] | None = None,
     may_be_found: float = 0.0,
     region: str | None = None,
-    region_changed: Report = lambda *_: None,
-    failed_over: Report = lambda *_: None,
+    region_changed: Callable[..., object] = lambda *_: None,
 ) -> Stores:
     """Return the registry and the store of a core; add them to its followers.
 
@@ -84,7 +83,7 @@ def wire_stores(
     Give `kv_lock` if several threads use the store.
     For `may_be_found` seconds, a peer without members decides no compare-and-set.
     `region` is the name that the peer has until bridges say another.
-    `failed_over` gets the name of a service in place of that of a region.
+    `region_changed` is the directory's `Report`; for a fail-over, it also gets the service.
     """
     core, config = mesh or gossip, config or RegistryConfig()
 
@@ -138,7 +137,7 @@ def wire_stores(
         from gossamer.peers.state.regions.failover import Failover
 
         subscribers = regions.of_failover
-        return Failover(registry, regions.start(), store, subscribers, quarantine, failed_over)
+        return Failover(registry, regions.start(), store, subscribers, quarantine, region_changed)
 
     gossip.answer_with(answer)
     first_index = int(wall() * 1000)

@@ -61,11 +61,17 @@ def event_log(gossip: Gossip) -> Observer:
 
 
 def report_region(
-    peer: str, historian: HistoryRecorder, region: str, change: str, level: str, text: str
+    peer: str,
+    historian: HistoryRecorder,
+    region: str,
+    change: str,
+    level: str,
+    text: str,
+    service: str | None = None,
 ) -> None:
-    """Write a change of a region to the history and to the log."""
-    historian.note_region(region, change, level, text)
-    extra = {"peer": peer, "event": "Region", "about": region}
+    """Write a change of a region, or the fail-over of a service, to the history and the log."""
+    historian.note_region(region, change, level, text, service)
+    extra = {"peer": peer, "event": "Failover" if service else "Region", "about": service or region}
     logger.log(logging.INFO if level == "info" else logging.WARNING, "%s", text, extra=extra)
 
 

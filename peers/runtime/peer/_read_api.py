@@ -45,7 +45,7 @@ from gossamer.peers.state.registry import (
     Shown,
     Subscription,
 )
-from gossamer.peers.state.wiring import LazyDirectory
+from gossamer.peers.state.wiring import FailoverSubscription, LazyDirectory
 
 from ._info import DEGRADED, LOOKUPS
 from ._lifecycle import Lifecycle
@@ -117,21 +117,24 @@ class Lookups(Reading):
 
     # Regions
 
-    def _answers(self, region: str | None) -> "Answers | None":
+    def _answers(self, region: str | None, service: str | None = None) -> "Answers | None":
         """Return what `region=` stands for; None for the plain answers of the registry."""
         if region is not None and region != FAILOVER:
             region = read_region(region)
-        if region is None or region == FAILOVER:
-            return None
-        return self._regions.start().answers(region)
+        if region == FAILOVER:
+            failover = self._regions.failover
+            return failover if failover and (service is None or failover.has(service)) else None
+        return None if region is None else self._regions.start().answers(region)
 
     def _subscribe(
         self, service: str | None, region: str | None, changed: Callable[[str], None]
-    ) -> "Subscription | RegionSubscription":
+    ) -> "Subscription | RegionSubscription | FailoverSubscription":
         """Subscribe to the changes of `_answers`; also for the streams of attached programs."""
         region = read_region(region)
-        if region is None or region == FAILOVER:
+        if region is None:
             return self._registry.subscribe(service, changed)
+        if region == FAILOVER:
+            return FailoverSubscription(self._registry, self._regions, service, changed)
         return self._regions.start().subscribe(region, service, changed)
 
     @property
@@ -167,7 +170,7 @@ class Lookups(Reading):
         if filters:
             if "namespace" in filters:
                 service = full_name(service, filters.pop("namespace"))
-            if "region" in filters and (answers := self._answers(filters.pop("region"))):
+            if "region" in filters and (answers := self._answers(filters.pop("region"), service)):
                 found = answers.lookup(service, all=all, **filters)
                 self._unknown += not found and not answers.knows(service)
                 return found if time() < self._pulse.due else found.doubt(_STALLED)

@@ -471,11 +471,12 @@ class HistoryRecorder:
                 text = _RECOVERED.get(code, f"a fault is over (it was: {cause})")
                 yield _describe_reason("recovered", code, text, level="info")
 
-    def note_region(self, region: str, change: str, level: str, text: str) -> None:
+    def note_region(
+        self, region: str, change: str, level: str, text: str, service: str | None = None
+    ) -> None:
         """Write a change of a region at the end of the turn."""
-        self._others.append(
-            {"kind": "region", "region": region, "change": change, "level": level, "text": text}
-        )
+        event = {"kind": "region", "region": region, "change": change, "level": level, "text": text}
+        self._others.append({**event, "service": service})
 
     def _note_maintenance(self, member: str, found: Maintenance | None) -> None:
         self._others.append(describe_maintenance(member, found))

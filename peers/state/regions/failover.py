@@ -27,6 +27,7 @@ from gossamer.peers.model import (
     FAILOVER_KEYS,
     NEAREST,
     BadInput,
+    EventLevel,
     Filter,
     Instance,
     Lookup,
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
     from gossamer.peers.state.registry import Registry
 
     from ._answers import OtherRegion, Wanted
-    from .directory import Directory, RegionSubscription, Report
+    from .directory import Directory, RegionSubscription
 
 # In seconds: the first hold, the longest, and the time without a loss after which it is the first.
 _HOLD, _HOLD_MOST, _CALM = 2.0, 60.0, 120.0
@@ -91,7 +92,7 @@ class Failover:
         store: KeyValueStore,
         subscribers: Mapping[str | None, Iterable[_Subscriber]],
         quarantine: Quarantine,
-        report: Report,
+        report: Callable[[str, str, EventLevel, str, str], object],
     ) -> None:
         """`subscribers` are by what they follow; they have the registry's changes already."""
         self._registry, self._directory, self._store = registry, directory, store
@@ -289,13 +290,13 @@ class Failover:
     def _tell(self, service: str, state: _Service, before: str) -> None:
         if state.region:
             text = f"{service} has no instance UP here: calls go to the region {state.region}"
-            self._report(service, "failed-over", "warning", text)
+            self._report(state.region, "failed-over", "warning", text, service)
         elif not state.rule or self._registry.lookup(service, portless=True):
             text = f"calls of {service} come back from the region {before}"
-            self._report(service, "failed-back", "info", text)
+            self._report(before, "failed-back", "info", text, service)
         else:
             text = f"{service} has no instance UP here, and none in the regions of its fail-over"
-            self._report(service, "failed-back", "warning", text)
+            self._report(before, "failed-back", "warning", text, service)
 
 
 def _has_routed(region: OtherRegion, service: str) -> bool:

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from itertools import chain
 from operator import attrgetter
 from typing import Any, Protocol, Unpack
@@ -393,8 +392,7 @@ class AllRegions:
         found: dict[str, ServiceSummary] = {}
         for each in chain(*(part.each_service(namespace) for part in self._parts)):
             other = found.get(each.name)
-            found[each.name] = each if other is None else replace(
-                each,
+            found[each.name] = each if other is None else each._replace(
                 instances=each.instances + other.instances,
                 up=each.up + other.up,
                 statuses=dict(Counter(other.statuses) + Counter(each.statuses)),

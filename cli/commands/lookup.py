@@ -146,7 +146,8 @@ def _elsewhere(client: PeerClient, service: str, line: routes.RequestLine) -> st
         found = client.ask(line.with_query(region=ALL))["instances"]
         if names := [*dict.fromkeys(each["region"] for each in found if "region" in each)]:
             region = names[0] if len(names) == 1 else "'*'"
-            return f"It runs in {', '.join(names)}: gossamer lookup {service} --region {region}"
+            command = f"gossamer lookup {client.full_name(service)} --region {region}"
+            return f"It runs in {', '.join(names)}: {command}"
     return None
 
 
@@ -337,7 +338,11 @@ IN_REGIONS = (
     Column("REGION", text("region")),
     *INSTANCE[1:3],
     Column("ROUTED", lambda row: "yes" if row.get("routed", True) else "no", ordinary="yes"),
-    *INSTANCE[3:],
+    *INSTANCE[3:-1],
+    # Below the table it has only the id, which may be the same in several regions.
+    INSTANCE[-1]._replace(
+        cell=lambda row: (said := remark(row)) and f"in {row.get('region', 'this region')}: {said}"
+    ),
 )
 
 SERVICE = (

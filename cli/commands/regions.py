@@ -80,7 +80,8 @@ def problems(region: Row) -> Iterator[str]:
     for each in region["reasons"]:
         # Without the advice to run this command.
         said = name_flags(each["text"]).removesuffix(": see gossamer regions")
-        yield said if name in re.split(r"[^\w-]", said) else f"region {name}: {said}"
+        is_clear = region["own"] or name in re.split(r"[^\w-]", said)
+        yield said if is_clear else f"region {name}: {said}"
     if left_out := region.get("left_out"):
         more = region["left_out_count"] - len(left_out)
         rest = f" and {more} more" if more > 0 else ""

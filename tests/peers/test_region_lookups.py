@@ -1,10 +1,14 @@
 """`region=` at whole peers; tests/peers/state/regions/test_directory.py has the rules."""
 
+import subprocess
+import sys
+
 import pytest
 import trio
 from virtual.whole_peers import open_town, until
 from virtual.whole_regions import open_regions
 
+from gossamer import PeerConfig, run_in_thread
 from gossamer.peers import BadInput, Conflict, NoInstanceError, NotFound
 from gossamer.peers.model.api import within
 
@@ -166,3 +170,50 @@ async def test_a_mesh_without_bridges_has_only_its_own_region(autojump_clock):
         assert codes(peer.lookup("orders", region="us")) == ["region-unknown"]
         with pytest.raises(BadInput, match="region must be a name"):
             peer.lookup("orders", region="u s")
+
+
+async def test_a_restart_with_a_disk_reports_no_region_as_lost(autojump_clock, tmp_path):
+    async with open_regions(eu=1, us=1) as world:
+        world["us"][0].register("orders", port=80)
+        peer = await world.start("eu", data_dir=tmp_path)
+        await peer.wait_for("orders", region="us")
+        await peer.leave()
+
+        peer = await world.restart(peer)
+        assert [each.verified for each in peer.lookup("orders", region="us")] == [False]
+        await until(lambda: not peer.lookup("orders", region="us").degraded, 5)
+        assert [each.change for each in peer.events(kind="region")] == ["named", "appeared"]
+        assert [*peer.own()] == []
+
+
+WITHOUT_BRIDGES = """
+import sys, gossamer
+from gossamer.peers.model import FAILOVER
+
+with gossamer.run_in_thread(gossamer.PeerConfig(bind="127.0.0.1:0", http="127.0.0.1:0")) as peer:
+    peer.register("orders", port=80)
+    peer.kv.put("a", "b")
+    peer.choose("orders"), peer.lookup("orders", region=FAILOVER), peer.info(), peer.metrics()
+    peer.watch(region=FAILOVER), peer.regions(), peer.kv.get("a")
+    peer.abort()
+print(*(each for each in sys.modules if ".regions" in each))
+"""
+
+
+@pytest.mark.processes
+def test_a_peer_without_bridges_loads_no_code_of_regions():
+    command = [sys.executable, "-c", WITHOUT_BRIDGES]
+    assert subprocess.run(command, capture_output=True, text=True, check=True).stdout.split() == []
+
+
+@pytest.mark.processes
+def test_a_peer_in_a_thread_takes_regions():
+    with run_in_thread(PeerConfig(bind="127.0.0.1:0", region="eu")) as peer:
+        with peer.watch("orders", region="*") as watch:
+            assert not next(watch)
+            peer.register("orders", id="a", port=80)
+            assert places(next(watch)) == [("eu", "a")]
+        assert places(peer.wait_for("orders", 1, 5, region="eu")) == [("eu", "a")]
+        assert (peer.region, peer.regions()[0].name) == ("eu", "eu")
+        assert peer.changed("orders", 0, 5, region="us") == peer.index("orders", region="us")
+        peer.abort()

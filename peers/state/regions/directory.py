@@ -53,6 +53,8 @@ from ._format import (
     region_key,
 )
 
+__all__ = ["Answers", "Directory", "RegionSubscription", "Report"]
+
 # The bytes of packs that are compared in one turn, which takes about 5 ms.
 _SLICE = 256 * 1024
 # Beyond this number of regions, one that no bridge has any more is forgotten.
@@ -62,6 +64,8 @@ REGIONS_MOST = 256
 _DRIFT, _DRIFT_MS = 0.2, 5
 # The peer's own reasons that also concern what it knows of other regions.
 _STARTING = frozenset({"not-joined", "from-disk"})
+# The moment since which a bridge sends no news, if this peer has not heard of the bridge itself.
+_LONG_AGO = 1
 
 Report = Callable[[str, str, EventLevel, str], object]
 """Called with the name of a region, its change in one word, a level and a sentence."""
@@ -93,7 +97,10 @@ class _Known:
     stale: dict[str, None] = field(default_factory=dict)
     """The services whose packs have changed."""
     lost: int = 0
+    is_guessed: bool = False
+    """Whether `lost` comes from copies of an unknown age, such as those on the disk."""
     given_up: int = 0
+    reported: str = ""
     distance: float = inf
 
 
@@ -305,13 +312,13 @@ class Directory:
             return 0
         member, part = self._mesh.members.get(bridge), self._mesh.parts.get(bridge)
         since = now
-        if member is None or part is None:
-            since = -inf
-        elif not member.status.living or isinstance(member, MemberFromDisk):
+        if member is None or part is None or isinstance(member, MemberFromDisk):
+            return _LONG_AGO
+        if not member.status.living:
             since = member.since
         elif part.epoch >= member.epoch and not self._gossip.isolated:  # it would accuse nobody
             return 0
-        return int(max(1, self._mesh.clock.time(now) - (now - since) * 1000))
+        return int(max(_LONG_AGO, self._mesh.clock.time(now) - (now - since) * 1000))
 
     def _read_name(self, ended: Callable[[str], int]) -> None:
         living = {name: each for name, each in sorted(self._bridges.items()) if not ended(name)}
@@ -343,18 +350,18 @@ class Directory:
         best = [each for each in best if ended(each) == last]
         state = min((states[x][0] for x in best), key=lambda x: x.left_out_count, default=None)
         is_complete = state is not None and state.complete and not last
-        is_kept = state is None or (known.was_complete and not is_complete)
-        was_lost = known.lost
-        if state is not None and not (state.lost or last or is_kept):
-            known.lost = 0
-        elif not known.lost:
-            time = self._mesh.clock.time(now)
-            known.lost = (state and state.lost) or (last if last > 1 and not is_kept else time)
-        is_given_up = any(each.given_up and lives for each, lives in states.values())
-        is_given_up = is_given_up or (state is not None and state.given_up)
-        if known.lost and (is_given_up or known.lost <= known.given_up):
+        is_worse = known.was_complete or bool(known.shown and state and not state.complete)
+        is_kept = state is None or (is_worse and not is_complete)
+        self._date(known, None if is_kept else state, last, now)
+        is_given_up = (
+            known.lost <= known.given_up
+            or any(x.given_up and (lives or x is state) for x, lives in states.values())
+            # A newcomer knows only roughly when the last bridge died.
+            or (known.given_up and last and not (known.shown and known.was_complete))
+        )
+        if known.lost and is_given_up:
             if known.shown is not None:
-                self._report(name, "given-up", "warning", f"the lost region {name} was given up")
+                self._tell(name, known, "given-up", f"the lost region {name} was given up")
             self._hide(name, known)
             return
         if (known.shown is None and not (state and (state.complete or state.lost))) or (
@@ -373,7 +380,22 @@ class Directory:
         known.sources, known.was_complete = sources, known.was_complete or is_complete
         if state is not None and not is_kept:
             known.state = state
-        self._show(name, known, was_lost)
+        self._show(name, known)
+
+    def _date(self, known: _Known, state: RegionState | None, ended: int, now: float) -> None:
+        """Set since when a region is lost; the first moment stays, or answers would change."""
+        if state is not None and not (state.lost or ended):
+            known.lost = 0
+        elif not known.lost or (known.is_guessed and state is not None and ended != _LONG_AGO):
+            known.is_guessed = ended == _LONG_AGO and not known.was_complete
+            since = 0 if state is None else state.lost or ended
+            known.lost = since if since > _LONG_AGO else self._mesh.clock.time(now)
+
+    def _tell(self, name: str, known: _Known, change: str, text: str) -> None:
+        # Until it has joined, a peer with a disk would call all regions lost.
+        if change != known.reported and self._registry.readiness.joined:
+            known.reported = change
+            self._report(name, change, "warning" if known.lost else "info", text)
 
     def _hide(self, name: str, known: _Known) -> None:
         known.shown, known.sources, known.was_complete = None, [], False
@@ -381,7 +403,7 @@ class Directory:
         if not known.copies and (not known.given_up or len(self._known) > REGIONS_MOST):
             del self._known[name]
 
-    def _show(self, name: str, known: _Known, was_lost: int) -> None:
+    def _show(self, name: str, known: _Known) -> None:
         """Give the answers of a region their reasons, and report what has changed."""
         state, before = known.state, known.shown
         reasons = (*self._doubts, *state.reasons)
@@ -394,12 +416,11 @@ class Directory:
                 f" may be gone; if it is gone for good, run gossamer accept-loss --region {name}"
             )
             reasons += (Reason("region-lost", text),)
-            if not was_lost or before is None:
-                self._report(name, "lost", "warning", text)
-        elif was_lost:
-            self._report(name, "returned", "info", f"the region {name} is back")
-        elif before is None:
-            self._report(name, "appeared", "info", f"the region {name} has appeared")
+            self._tell(name, known, "lost", text)
+        elif known.reported in ("", "appeared"):
+            self._tell(name, known, "appeared", f"the region {name} has appeared")
+        else:
+            self._tell(name, known, "returned", f"the region {name} is back")
         if before is None or before.reasons != reasons:
             self._index += 1
             region = before or OtherRegion(name, (), self._index)

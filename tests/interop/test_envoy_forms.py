@@ -3,17 +3,15 @@
 import json
 import subprocess
 import sys
-import urllib.request
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 from real.needed import only_all
 from real.processes import Peers, eventually
 from vendors.eureka_programs import CLIENTS, Program, ends, later_port
-from vendors.xds_programs import ENVOY, Shop, bootstrap
+from vendors.xds_programs import ENVOY, Shop, bootstrap, call, configure
 
 FORMS = [
     "GRPC",
@@ -23,42 +21,6 @@ FORMS = [
         for each in ("DELTA_GRPC", "GRPC apart", "DELTA_GRPC apart")
     ),
 ]
-
-
-def configure(form: str, xds: str, http: str, listen: str) -> Any:
-    """Return a user's own configuration, made from our bootstrap."""
-    kind, _, apart = form.partition(" ")
-    printed = bootstrap("envoy", "--peer", http if kind == "REST" else xds, "--listen", listen)
-    found = json.loads(printed)
-    found["node"].pop("metadata", None)
-    dynamic, static = found["dynamic_resources"], found["static_resources"]
-    dynamic["ads_config"]["api_type"] = kind
-    chain = static["listeners"][0]["filter_chains"][0]
-    manager = chain["filters"][0]["typed_config"]
-    # Without outside hosts, so that a service that is lost fails at once.
-    del manager["http_filters"][:-1], static["clusters"][1:], static["listeners"][1:]
-    static["listeners"][0]["filter_chains"] = [{"filters": chain["filters"]}]
-    manager.pop("route_config", None)
-    if kind == "REST" or apart:
-        source = dynamic.pop("ads_config")
-        if kind == "REST":
-            source = {"api_type": kind, "cluster_names": ["localhost"], "refresh_delay": "0.1s"}
-            static["clusters"][0]["name"] = "localhost"
-            del static["clusters"][0]["typed_extension_protocol_options"]
-        dynamic["cds_config"] = {"api_config_source": source}
-    manager["rds"] = {"route_config_name": "gossamer", "config_source": dynamic["cds_config"]}
-    return found
-
-
-def call(listen: str, service: str) -> str:
-    """Return who answers, or what fails."""
-    request = urllib.request.Request(f"http://{listen}/", headers={"Host": service})
-    try:
-        with urllib.request.urlopen(request, timeout=10) as answer:
-            return answer.read().decode()
-    except OSError as error:
-        getattr(error, "close", lambda: None)()
-        return str(error)
 
 
 @pytest.mark.parametrize("form", FORMS)

@@ -3,12 +3,14 @@
 All are real processes, so a test can kill them as an operator would.
 """
 
+import json
 import subprocess
 import sys
+import urllib.request
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Final, Literal, TypeVar
+from typing import Any, Final, Literal, TypeVar
 
 from real.lab import Host
 from real.processes import GOSSAMER, eventually
@@ -119,3 +121,39 @@ class Shop:
 def bootstrap(kind: str, *flags: str) -> str:
     """Return what the command prints for users."""
     return subprocess.check_output([*GOSSAMER, "xds", "bootstrap", kind, *flags], text=True)
+
+
+def configure(form: str, xds: str, http: str, listen: str) -> Any:
+    """Return a user's own configuration, made from our bootstrap."""
+    kind, _, apart = form.partition(" ")
+    printed = bootstrap("envoy", "--peer", http if kind == "REST" else xds, "--listen", listen)
+    found = json.loads(printed)
+    found["node"].pop("metadata", None)
+    dynamic, static = found["dynamic_resources"], found["static_resources"]
+    dynamic["ads_config"]["api_type"] = kind
+    chain = static["listeners"][0]["filter_chains"][0]
+    manager = chain["filters"][0]["typed_config"]
+    # Without outside hosts, so that a service that is lost fails at once.
+    del manager["http_filters"][:-1], static["clusters"][1:], static["listeners"][1:]
+    static["listeners"][0]["filter_chains"] = [{"filters": chain["filters"]}]
+    manager.pop("route_config", None)
+    if kind == "REST" or apart:
+        source = dynamic.pop("ads_config")
+        if kind == "REST":
+            source = {"api_type": kind, "cluster_names": ["localhost"], "refresh_delay": "0.1s"}
+            static["clusters"][0]["name"] = "localhost"
+            del static["clusters"][0]["typed_extension_protocol_options"]
+        dynamic["cds_config"] = {"api_config_source": source}
+    manager["rds"] = {"route_config_name": "gossamer", "config_source": dynamic["cds_config"]}
+    return found
+
+
+def call(listen: str, service: str) -> str:
+    """Return who answers, or what fails."""
+    request = urllib.request.Request(f"http://{listen}/", headers={"Host": service})
+    try:
+        with urllib.request.urlopen(request, timeout=10) as answer:
+            return answer.read().decode()
+    except OSError as error:
+        getattr(error, "close", lambda: None)()
+        return str(error)

@@ -161,7 +161,7 @@ def _changed(
     from gossamer.peers.model import BadInput, Traffic, means_rules
 
     value, before = _latest(client, key)
-    if not means_rules(value, key):
+    if before and not means_rules(value, key):
         raise UserError(f"The key {key} has a value that is no rule: delete it first.")
     try:
         rules = Traffic.read(value, key=key).change(changes)

@@ -159,7 +159,9 @@ def _are_rules(value: bytes, prefix: str) -> bool:
         rules = Traffic.read(value, strictly=True, key=prefix)
     except BadInput:
         return False
-    return bool(rules) or value.strip().strip(b"\"'").lower() in {b"", UNDONE.encode()}
+    text = value.strip().strip(b"\"'").lower()
+    # Earlier versions accepted an empty value for undone rules, and had no `failover`.
+    return bool(rules) or text == UNDONE.encode() or (not text and prefix == TRAFFIC_KEYS)
 
 
 def means_rules(value: bytes, key: str = TRAFFIC_KEYS) -> bool:

@@ -118,6 +118,7 @@ async def test_a_wrong_failover_is_refused(town: Town, key: str, text: str, why:
 async def test_both_keys_give_one_set_of_rules(town: Town) -> None:
     """A command before 0.10.0 writes only the first; a user's value in the second has no effect."""
     peer = await town.start(1)
+    peer.kv.put(OF_FAILOVER, "")
     peer.kv.put(OF_FAILOVER, "retries = 3")
     assert not peer.traffic("orders")
     peer.kv.put(OF_FAILOVER, 'failover = "us"')

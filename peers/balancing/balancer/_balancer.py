@@ -294,7 +294,7 @@ class Balancer:
         Entering raises `NoInstanceError` if there is no other one, nor one in the regions of the
         traffic rule `failover`.
         """
-        if key is not None and not isinstance(key, str):
+        if key is not None:
             _check_key(key)
         if not exclude:
             return Call(self, key, ())

@@ -79,6 +79,8 @@ _WORDS = {
 _FIRST_LOOK, _RAREST_LOOK = 4.0, 600.0
 # In seconds: a few round trips over a long link.
 _ANSWER = 3.0
+# In seconds: how long a problem must last to be logged.
+_LASTING = 1.5
 
 
 class _BridgeLog(logging.LoggerAdapter[logging.Logger]):
@@ -133,6 +135,7 @@ class BridgePort:
 
     gossip: Gossip
     driver: Driver
+    _bridge: Bridge
     _endpoint: Endpoint
     _seeds: SeedAddresses
     _address_watch: AddressWatch
@@ -191,9 +194,9 @@ class BridgePort:
 
     def follow(self, inner: Gossip, stores: tuple[Registry, LazyStore]) -> Follower:
         """Tie the two cores together; return the follower for the first one."""
-        bridge = Bridge(inner, stores, self.gossip, self._settings, report=self._report)
-        self._followers.append(bridge.outer_follower)
-        return bridge.inner_follower
+        self._bridge = Bridge(inner, stores, self.gossip, self._settings)
+        self._followers.append(self._bridge.outer_follower)
+        return self._bridge.inner_follower
 
     def connect(
         self,
@@ -225,7 +228,8 @@ class BridgePort:
             await nursery.start(self.driver.serve)
             nursery.start_soon(supervisor.keep, "seeds of the bridge", look_up)
             nursery.start_soon(supervisor.keep, "address of the bridge", watch)
-            nursery.start_soon(supervisor.keep, "log of the bridge", self._report_seeds)
+            nursery.start_soon(supervisor.keep, "log of the bridge's seeds", self._report_seeds)
+            nursery.start_soon(supervisor.keep, "log of the bridge", self._report_problems)
             task_status.started()
 
     async def leave(self) -> None:
@@ -284,9 +288,21 @@ class BridgePort:
                 self._log.warning("%s", "; ".join(found), extra={"event": "SeedsUnmet"})
             wait = min(2 * wait, _RAREST_LOOK)
 
-    def _report(self, problem: Reason) -> None:
+    async def _report_problems(self) -> None:
+        """Log the problems that last; while a mesh forms, its bridges can seem to be of two."""
+        before: tuple[Reason, ...] = ()
+        logged: list[Reason] = []
         extra = {"peer": self._config.name, "event": "BridgeProblem"}
-        logger.error("%s", problem.text, extra=extra)
+        while True:
+            await trio.sleep(_LASTING)
+            present = self._bridge.problems
+            for each in present:
+                if each in before and each not in logged:
+                    logger.error("%s", each.text, extra=extra)
+            for each in logged:
+                if each not in present:
+                    logger.info("no longer so: %s", each.text, extra=extra)
+            before, logged = present, [each for each in present if each in before]
 
     def _handle(self, events: Sequence[Event], _: float) -> None:
         for event in events:

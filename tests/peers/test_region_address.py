@@ -2,6 +2,7 @@
 
 import pytest
 from virtual.whole_peers import open_town, until
+from virtual.whole_regions import open_regions
 
 from gossamer.peers import BadInput, Instance
 from gossamer.peers.runtime.sources.files import read_services
@@ -64,3 +65,23 @@ def test_a_service_file_has_it(tmp_path):
     file = tmp_path / "orders.toml"
     file.write_text(f'[[service]]\nname = "orders"\nport = 80\nregion_address = "{OUTSIDE}"\n')
     assert read_services(file)[0].region_address == OUTSIDE
+
+
+@pytest.mark.long
+async def test_other_regions_have_the_ip_address_of_its_host_name(autojump_clock):
+    """The bridge follows the name as long as an instance has it."""
+    async with open_regions(eu=1, us=2) as world:
+        (eu,), (bridge, owner) = world["eu"], world["us"]
+
+        def shows(*ips):
+            return lambda: tuple(each.ip for each in eu.lookup("orders", region="us")) == ips
+
+        world.network.name("gateway.example", "192.0.2.1")
+        owner.register("orders", id="a", port=80, region_address=OUTSIDE)
+        await until(shows("192.0.2.1"), 2)
+        assert eu.lookup("orders", region="us")[0].netloc == OUTSIDE
+        world.network.name("gateway.example", "192.0.2.2")
+        await until(shows("192.0.2.2"), 35)
+        owner.deregister("orders", "a")
+        await until(shows(), 2)
+        assert not list(bridge._registry.host_names)

@@ -21,7 +21,14 @@ from typing import NamedTuple
 from zlib import crc32
 
 from gossamer.gossip import Gossip, Status, encode
-from gossamer.peers.model import ALL_NAMESPACES, Instance, KeyValue, one_name, parse_address
+from gossamer.peers.model import (
+    ALL_NAMESPACES,
+    Instance,
+    KeyValue,
+    numeric,
+    one_name,
+    parse_address,
+)
 from gossamer.peers.state.kv import KeyValueStore
 from gossamer.peers.state.registry import Registry, Shown
 
@@ -32,6 +39,8 @@ GONE_FOR = 60.0
 """In seconds: longer than other regions need to notice that one of their bridges has no news."""
 # So many instances that have not changed cost as much as one that has.
 _GLANCES = 100
+# Behind an id among the host names, where the instance may also be for its own address.
+_ABROAD = "/region_address"
 
 
 class BridgeSettings(NamedTuple):
@@ -78,7 +87,7 @@ class Exports:
         self.packer = Packer(settings.region)
         self.siblings = Copies(settings.region)
         """What the other bridges of this region export."""
-        self._seen: dict[str, dict[str, Shown]] = {}
+        self._seen: dict[str, dict[str, Shown | None]] = {}
         self._last: dict[Subject, _Last] = {}
         # When each row that is gone may be dropped, the earliest first.
         self._gone: dict[Subject, float] = {}
@@ -87,6 +96,8 @@ class Exports:
         self._is_cut_off = False
         self._services: dict[str, None] = {}
         self._keys: dict[str, None] = {}
+        self._names = registry.host_names
+        self._names.located = self._note_name
         registry.subscribe(f"{ALL_NAMESPACES}/", self._note_service)
         for service in sorted(registry.snapshots):
             self._note_service(service)
@@ -99,6 +110,13 @@ class Exports:
         if self._is_named(service):
             self._services[service] = None
             self._wake()
+
+    def _note_name(self, name: str) -> None:
+        for service, marked in self._names.subjects(name):
+            seen, which = self._seen.get(service, {}), marked.removesuffix(_ABROAD)
+            if which in seen:
+                seen[which] = None
+                self._note_service(service)
 
     def _note_key(self, key: str) -> None:
         self._keys[one_name(key)] = None
@@ -154,10 +172,15 @@ class Exports:
 
     def _abroad(self, each: Instance) -> Instance:
         """Return an instance as other regions see it."""
+        subject = each.service, each.id + _ABROAD
         if each.region_address is not None:
             address, port = parse_address(each.region_address, "region_address")
+            # DNS, Envoy and HAProxy need an IP address.
+            self._names.follow(subject, None if numeric(address) else address)
+            ip = self._names.found.get(address)
             ports = {name: port for name, number in each.ports.items() if number == each.port}
-            return replace(each, address=address, port=port, ports=ports, ip=None)
+            return replace(each, address=address, port=port, ports=ports, ip=ip)
+        self._names.follow(subject, None)
         # The address that a host name has here may be a stranger's there.
         return each if self._settings.routed else replace(each, routed=False, ip=None)
 
@@ -182,6 +205,7 @@ class Exports:
         self.packer.put(subject, row)
 
     def _end(self, subject: Subject, now: float) -> None:
+        self._names.follow((subject[0], subject[1] + _ABROAD), None)
         if subject not in self._last or subject in self._gone:
             return
         row, owner = self._last[subject]

@@ -42,6 +42,7 @@ class HostNames:
     """The host names of this peer's own instances, whose IP addresses it looks up.
 
     A name is not here if the service itself gave its IP address.
+    A bridge adds the names in the region addresses that it exports.
     """
 
     def __init__(self, me: str) -> None:
@@ -53,6 +54,8 @@ class HostNames:
         """The published IP address of each name; None if the lookup found none."""
         self.notify: Callable[[], object] = lambda: None
         """Called when `take_news` has names."""
+        self.located: Callable[[str], object] = lambda _: None
+        """Called with a name that has another IP address in `found`."""
 
     def __iter__(self) -> Iterator[str]:
         return iter(list(self._subjects))
@@ -81,6 +84,10 @@ class HostNames:
             name = None
         if record is not None and name is not None:
             self.found[name] = record.ip_at(self._me) or self.found.get(name)
+        self.follow(subject, name)
+
+    def follow(self, subject: InstanceKey, name: str | None) -> None:
+        """Look up this name for a subject from now on, or none."""
         before = self._names.get(subject)
         if name == before:
             return
@@ -93,6 +100,7 @@ class HostNames:
                 del self.found[before]
         if name is not None:
             self._names[subject] = name
+            self.found.setdefault(name, None)
             self._subjects.setdefault(name, {})[subject] = None
             self._news[name] = None
             self.notify()
@@ -244,6 +252,7 @@ class OwnRecords:
     def locate(self, name: str, ip: str | None, now: float) -> None:
         """Publish the IP address of a host name in all instances with this name."""
         self.host_names.found[name] = ip
+        self.host_names.located(name)
         time, changed = self._mesh.clock.time(now), {}
         for subject in self.host_names.subjects(name):
             mine = self.get(subject)

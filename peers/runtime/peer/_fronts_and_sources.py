@@ -89,7 +89,6 @@ def _consul(peer: Peer) -> Front:
         peer=peer.name,
         registry=peer,
         delete_unseen=peer.kv._delete_unseen,  # only Consul deletes by prefix
-        region=peer.config.region,
         reload=peer.reload,
     )
     return HttpFront([mount], name="consul", access=access, supervisor=peer.supervisor)

@@ -29,18 +29,15 @@ from gossamer.peers.system.http import (
     json_response,
 )
 
+from ._documents import check_of, show_checks, show_own, sum_up
 from ._local_id_index import IdIndex, may_change
 from ._mapping import (
     Document,
     SentCheck,
     SentService,
-    check_of,
     check_status,
     read_sent_check,
     read_service,
-    show_checks,
-    show_own,
-    sum_up,
     unpack,
 )
 from ._node_checks import NodeChecks

@@ -8,6 +8,7 @@ from gossamer.peers.system.http import Answer, Headers, HttpError, Pending, Quer
 from ._catalog_json import EncodedList, ListCache, ListQuery
 from ._requests import read_flag, read_query, read_wait
 
+LAST_CONTACT = b"X-Consul-LastContact"
 # Lists of Consul's service mesh, and the lists whose fields they have.
 _OF_PROXIES = {
     "catalog/connect": "catalog/service",
@@ -63,7 +64,7 @@ def show_index(index: int) -> Headers:
     return (
         (b"X-Consul-Index", b"%d" % index),
         (b"X-Consul-KnownLeader", b"true"),
-        (b"X-Consul-LastContact", b"0"),
+        (LAST_CONTACT, b"0"),
     )
 
 

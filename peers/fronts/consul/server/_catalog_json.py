@@ -21,19 +21,11 @@ from gossamer.peers.model import Instance, full_name, split_name
 from gossamer.peers.model.api import Reading
 from gossamer.peers.system.http import HttpError, ResponseCache, encode_json
 
+from ._documents import Node, show_checks, show_in_catalog, show_own, show_service, tags_of
 from ._filter import CHECK, ENTRY, IN_CATALOG, NODE, SERVICE, Predicate, read_filter
 from ._indexes import Indexes, Version
 from ._local_id_index import IdIndex
-from ._mapping import (
-    Document,
-    Node,
-    is_from_client,
-    show_checks,
-    show_in_catalog,
-    show_own,
-    show_service,
-    tags_of,
-)
+from ._mapping import Document, is_from_client
 from ._nodes import Nodes
 from ._self import SERVER, server_instance
 from ._spellings import Spellings
@@ -104,6 +96,8 @@ FIELDS: Mapping[str, Mapping[Any, Any]] = {
 _OF_SERVICES = ("health/service", "catalog/service", "health/checks")
 _SERVICES_OF_NODE = ("catalog/node", "catalog/node-services")
 _OF_NODE = (*_SERVICES_OF_NODE, "health/node")
+OF_NODES = (*_OF_NODE, "catalog/nodes", "health/state")
+"""The lists that need more nodes than those of their instances."""
 
 
 @dataclass(slots=True, eq=False)
@@ -220,6 +214,11 @@ class ListCache:
                         del self._waiting[question]
                     waiting.changed.set()
                 await trio.sleep(_PACE)
+
+    async def follow_name(self) -> None:
+        """Wake the requests that wait when the peer learns the name of its region."""
+        async for _ in self._registry.watch_regions():
+            self._due.set()
 
     async def _follow_members(self) -> None:
         async for _ in self._registry.watch_events(kind="member", last=0):
@@ -353,7 +352,7 @@ class ListCache:
             self._registry.lookup(each, all=True, portless=True) for each in services
         ]
         is_server = question.service == services[0] == SERVER and not any(found_all)
-        if is_server and question.kind != "health/checks":
+        if is_server and self._nodes.own and question.kind != "health/checks":
             found_all.append([server_instance(self._registry, self._nodes.own)])
         if question.kind.startswith("health"):
             found_all.append(self._nodes.lost(services[0], exact=question.service is None))
@@ -409,17 +408,22 @@ class ListCache:
             if kind == "catalog/services":
                 return (ListItem(None, tags_of(instance)),)
             return (ListItem(None, shown),)
-        checks, is_lost = show_checks(instance, node.name), self._nodes.is_lost(instance)
         if kind != "health/service":
+            checks = show_checks(instance, node.name)
             return [ListItem(None, each) for each in checks if _fits(each, question, fits)]
-        # Lookups show an instance of a dead peer only as long as it is to be called.
-        # The instances of a peer in maintenance have checks that say so.
-        alive = [each if is_lost else {**each, "Status": "passing"} for each in node.checks[:1]]
-        checks = [*alive, *node.own_checks, *checks]
-        if question.passing and any(each["Status"] != "passing" for each in checks):
+        entry = show_entry(instance, node, is_lost=self._nodes.is_lost(instance))
+        if question.passing and any(each["Status"] != "passing" for each in entry["Checks"]):
             return ()
-        entry = {"Node": node.document, "Service": show_service(instance, node), "Checks": checks}
         return (ListItem(None, entry),) if fits(entry) else ()
+
+
+def show_entry(instance: Instance, node: Node, *, is_lost: bool) -> Document:
+    """Return an instance with its node and all their checks."""
+    # Lookups show an instance of a dead peer only as long as it is to be called.
+    # The instances of a peer in maintenance have checks that say so.
+    alive = [each if is_lost else {**each, "Status": "passing"} for each in node.checks[:1]]
+    checks = [*alive, *node.own_checks, *show_checks(instance, node.name)]
+    return {"Node": node.document, "Service": show_service(instance, node), "Checks": checks}
 
 
 def _seniority(instance: Instance) -> tuple[bool, float]:

@@ -20,6 +20,8 @@ from gossamer.peers.model.api import Catalog, register_lasting
 from gossamer.peers.system.http import HttpError, Request, current_caller, json_response, shorten
 
 from ._catalog import check_joined
+from ._datacenters import Datacenters
+from ._documents import service_id
 from ._local_id_index import may_change
 from ._mapping import (
     Document,
@@ -28,7 +30,6 @@ from ._mapping import (
     read_host,
     read_host_service,
     read_stated,
-    service_id,
     unpack,
 )
 from ._node_checks import NodeChecks
@@ -36,14 +37,19 @@ from ._node_index import CHECKS, check_record, node_record
 from ._nodes import Nodes
 from ._own_services import carry_override
 from ._registry_ids import is_form_of, longer_id
-from ._requests import Steps, check_datacenter, read_fields_of
+from ._requests import Steps, read_fields_of
 
 
 class CatalogWrites:
     """The handlers of `/v1/catalog/register` and `/v1/catalog/deregister`."""
 
     def __init__(
-        self, catalog: Catalog, registry: Catalog, nodes: Nodes, node_checks: NodeChecks
+        self,
+        catalog: Catalog,
+        registry: Catalog,
+        nodes: Nodes,
+        node_checks: NodeChecks,
+        datacenters: Datacenters,
     ) -> None:
         """`catalog` checks the caller's scopes, and `registry` does not."""
         self._catalog = catalog
@@ -51,11 +57,12 @@ class CatalogWrites:
         self._nodes = nodes
         self._index = nodes.index
         self._node_checks = node_checks
+        self._datacenters = datacenters
 
     def register(self, request: Request) -> Steps:
         """Register a node, with a service and checks if there are any."""
         fields, namespace = read_fields_of(request, "a registration"), request.namespace
-        check_datacenter(fields.get("datacenter"), self._nodes.region)
+        self._datacenters.check_writable(fields.get("datacenter"))
         self._nodes.refresh()
         node = self._read_node(fields, namespace)
         name = node["Node"]
@@ -223,7 +230,7 @@ class CatalogWrites:
     def deregister(self, request: Request) -> Steps:
         """End a service or a check of any node, or a whole node that is no living peer."""
         fields = read_fields_of(request, "a deregistration")
-        check_datacenter(fields.get("datacenter"), self._nodes.region)
+        self._datacenters.check_writable(fields.get("datacenter"))
         check_texts(fields, "node", "serviceid", "checkid")
         node, wanted, namespace = fields.get("node"), fields.get("serviceid"), request.namespace
         if not node:

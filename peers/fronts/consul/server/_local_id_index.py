@@ -19,7 +19,8 @@ from gossamer.peers.model import ALL_NAMESPACES, Instance, NotFound, one_name, s
 from gossamer.peers.model.api import BoundedMap, Metric, Reading, counter
 from gossamer.peers.system.http import HttpError, current_caller, encode_json, shorten
 
-from ._mapping import SentService, check_id, check_of, is_from_client, service_id
+from ._documents import check_id, check_of, service_id
+from ._mapping import SentService, is_from_client
 from ._nodes import Nodes
 
 _log = logging.getLogger("gossamer.http")

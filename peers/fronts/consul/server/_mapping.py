@@ -1,4 +1,4 @@
-"""How instances and peers correspond to Consul's services, checks and nodes, in both directions.
+"""How Consul's services, checks and nodes become registrations; `_documents.py` is the way back.
 
 docs/guides/integrate/consul.md has the same as a table.
 
@@ -16,7 +16,6 @@ from functools import lru_cache
 from hashlib import sha256
 from typing import Any, NamedTuple
 from unicodedata import category
-from uuid import UUID
 
 from gossamer.peers.fronts.consul.codec import (
     FOREIGN_MARK,
@@ -33,17 +32,12 @@ from gossamer.peers.model import (
     CHECK_NAME_LENGTH,
     BadInput,
     CheckDefinition,
-    CheckState,
     CheckStatus,
     Instance,
-    MemberInfo,
     Registration,
     check_weight,
     host_in,
     is_wildcard,
-    numeric,
-    shown_address,
-    split_name,
     zone_in,
 )
 from gossamer.peers.system.http import HttpError, current_caller, shorten
@@ -91,9 +85,6 @@ _KEPT = {
     "address": str,
     "stated": [dict.fromkeys(("id!", "status!", "name", "notes", "output"), str)],
 }  # fmt: skip
-
-
-# From Consul to the registry
 
 
 class SentCheck(NamedTuple):
@@ -383,285 +374,3 @@ def _has_form(value: object, form: Any) -> bool:
 def is_from_client(instance: Instance) -> bool:
     """Whether a client of Consul has registered an instance."""
     return instance.foreign.startswith(FOREIGN_MARK) and instance.source != "file"
-
-
-# From the registry to Consul
-
-
-class Node(NamedTuple):
-    """A peer, or another host for which a client has registered services."""
-
-    name: str
-    address: str
-    document: Document
-    checks: Sequence[Document] = ()
-    distance: float = float("inf")
-    """The round trip from this peer in seconds, if it has measured one."""
-    own_checks: Sequence[Document] = ()
-    """The checks that clients have registered for it; `checks` are those that every peer has."""
-
-
-def show_peer(member: MemberInfo, *, is_self: bool, region: str) -> Node:
-    """Return a peer as a node."""
-    host, since = member.address[0], _moment(member.since)
-    places = {"lan": host, "wan": host}
-    places |= {f"{name}_ipv{6 if ':' in host else 4}": host for name in ("lan", "wan")}
-    document = {
-        "ID": node_id(member.name),
-        "Node": member.name,
-        "Address": host,
-        "Datacenter": region,
-        "TaggedAddresses": places,
-        "Meta": {} if member.zone is None else {"zone": member.zone},
-        "CreateIndex": since,
-        "ModifyIndex": since,
-    }
-    is_alive = member.status in {"alive", "suspect"}
-    said = "Agent alive and reachable" if is_alive else "Agent not live or unreachable"
-    checks = [
-        _show_check(
-            member.name,
-            "serfHealth",
-            "Serf Health Status",
-            "critical" if member.status == "dead" else "passing",
-            output=said,
-            since=since,
-        )
-    ]
-    if member.maintenance is not None:
-        checks.append(
-            _show_check(
-                member.name,
-                "_node_maintenance",
-                "Node Maintenance Mode",
-                "critical",
-                notes=member.maintenance.reason or "Maintenance mode is enabled for this node.",
-                kind="maintenance",
-                since=_moment(member.maintenance.since),
-            )
-        )
-    distance = 0.0 if is_self else float("inf") if member.rtt is None else member.rtt
-    return Node(member.name, host, document, checks, distance)
-
-
-def show_host(kept: Document, since: int, region: str) -> Node:
-    """Return the host of a service that a client has registered in the catalog."""
-    document = {
-        "ID": kept.get("ID", ""),
-        "Node": kept["Node"],
-        "Address": kept["Address"],
-        "Datacenter": region,
-        "TaggedAddresses": kept.get("TaggedAddresses", {}),
-        "Meta": kept.get("Meta", {}),
-        "CreateIndex": since,
-        "ModifyIndex": since,
-    }
-    return Node(kept["Node"], kept["Address"], document)
-
-
-def node_id(name: str) -> str:
-    """Return the id of a peer, in the form of Consul's random ones."""
-    return str(UUID(bytes=sha256(name.encode()).digest()[:16]))
-
-
-def service_id(instance: Instance) -> str:
-    """Return the id by which Consul's clients know an instance."""
-    return str(unpack(instance.foreign).get("id", instance.id))
-
-
-def tags_of(instance: Instance) -> list[str]:
-    """Return the tags of an instance, with those that are too long for the registry."""
-    return [*instance.tags, *unpack(instance.foreign).get("tags", ())]
-
-
-def show_service(instance: Instance, node: Node) -> dict[str, Any]:
-    """Return an instance as a service of a node."""
-    kept = unpack(instance.foreign)
-    metadata = dict(instance.metadata)
-    address = shown_address(instance.address, kept.get("address"))
-    if "home" in kept and address == node.address:
-        address = ""
-    tagged = {
-        name: {"Address": instance.address, "Port": port} for name, port in instance.ports.items()
-    }
-    if "id" not in kept:
-        if instance.zone is not None:
-            metadata.setdefault("zone", instance.zone)
-        if instance.scheme == "https":
-            metadata.setdefault("secure", "true")
-    if address and (host := numeric(address)) is not None:
-        version = 6 if ":" in host else 4
-        own = {"Address": address, "Port": instance.port}
-        tagged |= {f"lan_ipv{version}": own, f"wan_ipv{version}": own}
-    tagged |= kept.get("tagged", {})
-    return {
-        **kept.get("more", {}),
-        "ID": service_id(instance),
-        "Service": split_name(instance.service)[1],
-        "Tags": tags_of(instance),
-        "Address": address,
-        **({"TaggedAddresses": tagged} if tagged else {}),
-        "Meta": metadata,
-        "Port": instance.port,
-        "Weights": {"Passing": instance.weight, "Warning": kept.get("warning", 1)},
-        "EnableTagOverride": kept.get("override", False),
-        "CreateIndex": _moment(instance.registered_at),
-        "ModifyIndex": _moment(instance.updated_at),
-    }
-
-
-def show_own(instance: Instance, node: Node) -> dict[str, Any]:
-    """Return an instance as its agent shows it."""
-    shown = show_service(instance, node)
-    del shown["CreateIndex"], shown["ModifyIndex"]
-    return {**shown, "Datacenter": node.document["Datacenter"]}
-
-
-def show_in_catalog(instance: Instance, node: Node) -> dict[str, Any]:
-    """Return an instance with its node, in the flat form of the catalog."""
-    service, host = show_service(instance, node), node.document
-    return {
-        **{name: host[name] for name in ("ID", "Node", "Address", "Datacenter", "TaggedAddresses")},
-        "NodeMeta": host["Meta"],
-        "ServiceKind": service.get("Kind", ""),
-        "ServiceID": service["ID"],
-        "ServiceName": service["Service"],
-        **{
-            f"Service{name}": service[name]
-            for name in (
-                "Tags",
-                "Address",
-                "TaggedAddresses",
-                "Weights",
-                "Meta",
-                "Port",
-                "Ports",
-                "Proxy",
-            )
-            if name in service
-        },
-        "ServiceEnableTagOverride": service["EnableTagOverride"],
-        "CreateIndex": service["CreateIndex"],
-        "ModifyIndex": service["ModifyIndex"],
-    }
-
-
-def show_checks(instance: Instance, node: str) -> list[Document]:
-    """Return the checks of an instance, of which one is critical exactly if it is not `UP`.
-
-    Routers need at least one, so an instance without checks gets one that shows its status.
-    """
-    kept = unpack(instance.foreign)
-    known, own_id = kept.get("checks", {}), service_id(instance)
-    service = split_name(instance.service)[1]
-    own = {"ServiceID": own_id, "ServiceName": service, "ServiceTags": tags_of(instance)}
-
-    def show(check: str, name: str, status: str, **others: Any) -> Document:
-        return {**_show_check(node, check, name, status, **others), **own}
-
-    usual = f"Service '{service}' check"
-    override, since = instance.override, _moment(instance.updated_at)
-    effective = instance.status
-    if is_down_with_node(instance):  # the check of the node says so
-        override, effective = None, instance.own_status
-    found = []
-    for state in instance.checks:
-        said = known.get(state.name, {"name": state.name})
-        found.append(
-            show(
-                check_id(state.name, instance),
-                said.get("name", usual),
-                _status_of(state, instance, said.get("status")),
-                notes=said.get("notes", ""),
-                output=state.output,
-                kind=said.get("type", ""),
-                since=_moment(state.since),
-            )
-        )
-    for said in kept.get("stated", ()):
-        own_words = {name: said[name] for name in ("notes", "output") if name in said}
-        name = said.get("name", usual)
-        found.append(show(said["id"], name, said["status"], since=since, **own_words))
-    if override is not None and override.status != "UP":
-        found.append(
-            show(
-                f"_service_maintenance:{own_id}",
-                "Service Maintenance Mode",
-                "critical",
-                notes=override.reason or f"{override.by} set the status to {override.status}.",
-                kind="maintenance",
-                since=since,
-            )
-        )
-    elif not found or (effective != "UP" and all(each["Status"] != "critical" for each in found)):
-        status = "passing" if effective == "UP" else "critical"
-        check = f"service:{own_id}" if not found else f"_service_status:{own_id}"
-        found.append(show(check, usual, status, output=instance.output, since=since))
-    return sorted(found, key=lambda each: str(each["CheckID"]))
-
-
-def is_down_with_node(instance: Instance) -> bool:
-    """Whether an instance has an override because a check of its node is critical."""
-    return instance.override is not None and instance.override.by == BY_NODE_CHECK
-
-
-def check_id(name: str, instance: Instance) -> str:
-    """Return the id of a check; those of other interfaces are unique only within the instance."""
-    said = unpack(instance.foreign).get("checks", {}).get(name)
-    return f"{service_id(instance)}:{name}" if said is None else str(said.get("id", name))
-
-
-def check_of(instance: Instance, id: str) -> str | None:
-    """Return the name of the check that has this id for Consul's clients; None without one."""
-    names = (each.name for each in instance.checks)
-    return next((name for name in names if check_id(name, instance) == id), None)
-
-
-def _status_of(state: CheckState, instance: Instance, first: str | None) -> str:
-    if state.status == "warning":
-        return "warning"
-    if instance.override is not None and instance.override.status == "UP":
-        return "passing"
-    if state.status == "starting":
-        return first or ("passing" if instance.own_status == "UP" else "critical")
-    return state.status
-
-
-def _show_check(
-    node: str,
-    id: str,
-    name: str,
-    status: str,
-    *,
-    notes: str = "",
-    output: str = "",
-    kind: str = "",
-    since: int = 1,
-) -> dict[str, Any]:
-    return {
-        "Node": node,
-        "CheckID": id,
-        "Name": name,
-        "Status": status,
-        "Notes": notes,
-        "Output": output,
-        "ServiceID": "",
-        "ServiceName": "",
-        "ServiceTags": [],
-        "Type": kind,
-        "Definition": {},
-        "CreateIndex": since,
-        "ModifyIndex": since,
-    }
-
-
-def sum_up(checks: Sequence[Document]) -> str:
-    """Return the status of a service with these checks."""
-    if any(each["Type"] == "maintenance" for each in checks):
-        return "maintenance"
-    found = {each["Status"] for each in checks}
-    return next((each for each in ("critical", "warning") if each in found), "passing")
-
-
-def _moment(seconds: float | None) -> int:
-    return max(round((seconds or 0.0) * 1000), 1)

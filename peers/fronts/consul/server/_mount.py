@@ -47,13 +47,14 @@ from ._agent import Agent, Maintenance
 from ._catalog import CatalogHandlers, show_index
 from ._catalog_json import ListCache
 from ._catalog_writes import CatalogWrites
+from ._datacenters import Datacenters, datacenter_of
 from ._kv import WHY_NO_LOCKS, DeleteUnseen, KvHandlers
 from ._local_id_index import IdIndex
-from ._mapping import DATACENTER
 from ._node_checks import NodeChecks
 from ._nodes import Nodes, OwnRegistry
 from ._own_services import OwnServices
-from ._requests import Steps, in_region, in_slices, read_namespaces
+from ._queries import execute
+from ._requests import Steps, in_slices, read_namespaces
 from ._self import SelfHandlers, refuse_monitor
 from ._upkeep import keep_up
 
@@ -93,6 +94,11 @@ _OF_MESH = (
 _NO_ACL = "ACL support disabled: this peer has tokens in a file"
 _NO_LEAVING = "Clients of Consul cannot change the mesh: use 'gossamer join' or 'gossamer leave'"
 _NO_CONNECT = "Consul's service mesh is not here: use 'gossamer traffic' and Envoy with --xds"
+_EXECUTE = "/query/{name}/execute"
+_NO_QUERIES = (
+    "Queries are not stored here: each service has /v1/query/SERVICE/execute, which follows"
+    " 'gossamer traffic SERVICE --failover'"
+)
 _REFUSED = {
     "/session/{rest...}": (501, f"There are no sessions here. {WHY_NO_LOCKS}"),
     "/txn": (
@@ -100,8 +106,8 @@ _REFUSED = {
         "There are no transactions here: POST /v1/kv at the port of --http writes several keys",
     ),
     "/event/{rest...}": (501, "There are no events here: write a key, and wait for its change"),
-    "/query/{rest...}": (501, "There are no prepared queries here: use /v1/health/service"),
-    "/query": (501, "There are no prepared queries here: use /v1/health/service"),
+    "/query/{rest...}": (501, _NO_QUERIES),
+    "/query": (501, _NO_QUERIES),
     "/acl/{rest...}": (401, _NO_ACL),
     "/agent/token/{rest...}": (401, _NO_ACL),
     "/connect/{rest...}": (501, _NO_CONNECT),
@@ -137,6 +143,7 @@ _NAMES_BY_PATH = {
     "/health/ingress/{name}": _OF_SERVICE,
     "/health/checks/{name}": _OF_SERVICE,
     "/agent/health/service/name/{name}": _OF_SERVICE,
+    _EXECUTE: _OF_SERVICE,
     "/agent/maintenance": _OF_MAINTENANCE,
     "/kv/{key...}": _OF_KEYS,
     **dict.fromkeys(_REFUSED, replace(_NAMES, body=None)),
@@ -164,7 +171,6 @@ class ConsulMount:
         peer: str,
         registry: OwnRegistry,
         delete_unseen: DeleteUnseen | None = None,
-        region: str | None = None,
         reload: Callable[[], object] = lambda: None,
     ) -> None:
         """`peer` is the name of this peer, and `registry` is used without a caller's rights."""
@@ -173,12 +179,13 @@ class ConsulMount:
         self._maintenance = maintenance
         self._peer = peer
         self._registry = registry
-        self._nodes = Nodes(registry, peer, region or DATACENTER)
+        self._nodes = Nodes(registry, peer)
         self._self = SelfHandlers(registry, self._nodes, reload)
         self._ids = IdIndex(registry, self._nodes)
         self._own = OwnServices(registry, self._nodes, self._ids)
         self._node_checks = NodeChecks(registry, self._nodes)
         self._lists = ListCache(registry, self._nodes, self._ids)
+        self._others = Datacenters(registry, kv, self._ids)
 
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
@@ -192,13 +199,20 @@ class ConsulMount:
             own=self._own,
             node_checks=self._node_checks,
         )
-        writes = CatalogWrites(catalog, self._registry, self._nodes, self._node_checks)
+        writes = CatalogWrites(
+            catalog, self._registry, self._nodes, self._node_checks, self._others
+        )
         found: list[tuple[str, str, Handler]] = [
-            ("GET", path, partial(reads.answer, path[1:].removesuffix("/{name}")))
+            ("GET", path, partial(self._list, reads, path[1:].removesuffix("/{name}")))
             for path in _LISTS
         ]
         found += [
-            ("GET", "/catalog/datacenters", _always([self._nodes.region])),
+            ("GET", "/catalog/datacenters", self._others.show),
+            (
+                "GET",
+                _EXECUTE,
+                in_slices(partial(execute, self._registry, self._nodes, self._others)),
+            ),
             # Peers measure round trips, but have no coordinates.
             ("GET", "/coordinate/nodes", _always([], show_index(1))),
             ("GET", "/coordinate/datacenters", _always([])),
@@ -231,18 +245,33 @@ class ConsulMount:
         for path, (status, why) in _REFUSED.items():
             found += [(each, path, _refusal(status, why)) for each in ("GET", "PUT", "POST")]
             found.append(("DELETE", path, _refusal(status, why)))
-        region = self._nodes.region
         keys = KvHandlers(catalog, self._kv, self._delete_unseen)
-        of_keys = {"GET": keys.read, "PUT": keys.write, "DELETE": keys.delete}
-        return [Route("GET", "/", _greet), *(_route(region, *each) for each in found)] + [
-            _route(region, method, "/kv/{key...}", handler)._replace(scope=_key_scope)
+        of_keys: dict[str, Handler] = {
+            "GET": partial(self._read_keys, keys),
+            "PUT": keys.write,
+            "DELETE": keys.delete,
+        }
+        return [Route("GET", "/", _greet), *(_route(self._others, *each) for each in found)] + [
+            _route(self._others, method, "/kv/{key...}", handler)._replace(scope=_key_scope)
             for method, handler in of_keys.items()
         ]
+
+    def _list(self, own: CatalogHandlers, kind: str, request: Request) -> Answer:
+        other = None if kind.startswith("agent") else self._others.find(datacenter_of(request))
+        if other is None:
+            return own.answer(kind, request)
+        return other.with_age(other.lists.answer(kind, request))
+
+    def _read_keys(self, own: KvHandlers, request: Request) -> Answer:
+        other = self._others.find(datacenter_of(request))
+        return own.read(request) if other is None else other.with_age(other.keys.read(request))
 
     async def follow(self) -> None:
         """Wake requests that wait for a change, and look after this peer's services."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(keep_up, self._registry, self._nodes, self._own, self._node_checks)
+            nursery.start_soon(self._others.follow)
+            nursery.start_soon(self._lists.follow_name)
             await self._lists.follow()
 
     def metrics(self) -> Iterator[Metric]:
@@ -256,13 +285,21 @@ class ConsulMount:
         )
 
 
-def _route(region: str, method: str, path: str, handler: Handler) -> Route:
-    if not path.startswith(("/agent/", "/catalog/datacenters")):  # an agent answers these itself
-        handler = partial(in_region, region, handler)
+def _route(others: Datacenters, method: str, path: str, handler: Handler) -> Route:
+    # An agent answers for itself, whatever `dc` says; the other handlers find the region.
+    is_told = method == "GET" and path in (*_LISTS, _EXECUTE, "/kv/{key...}")
+    if not is_told and not path.startswith(("/agent/", "/catalog/datacenters")):
+        check = others.other if method == "GET" or path in _REFUSED else others.check_writable
+        handler = partial(_in_region, check, handler)
     answer = translating(handler, GossamerError, _as_http)
     scope = reading_named if path.startswith(_OF_MESH) else reading
     names = _NAMES_BY_PATH.get(path, _NAMES)
     return Route(method, f"/v1{path}", answer, scope=scope, namespace=names)
+
+
+def _in_region(check: Callable[[object], object], handler: Handler, request: Request) -> Answer:
+    check(datacenter_of(request))
+    return handler(request)
 
 
 def _change(handler: Handler, request: Request) -> Answer:

@@ -12,7 +12,8 @@ from gossamer.peers.model import IMPORT, CheckStatus, Instance, NotFound
 from gossamer.peers.model.api import Catalog
 from gossamer.peers.system.http import current_caller, shorten
 
-from ._mapping import BY_NODE_CHECK, SentCheck, SentService, is_down_with_node, unpack
+from ._documents import is_down_with_node
+from ._mapping import BY_NODE_CHECK, SentCheck, SentService, unpack
 from ._node_index import CHECKS, check_record
 from ._nodes import Nodes
 

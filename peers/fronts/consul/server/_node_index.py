@@ -14,7 +14,8 @@ from gossamer.peers.fronts.consul.codec import NODES_NAMESPACE, pack_foreign, re
 from gossamer.peers.model import BadInput, Instance, Registration, clean_address, split_name
 from gossamer.peers.model.api import Reading
 
-from ._mapping import Document, show_checks, unpack
+from ._documents import show_checks
+from ._mapping import Document, unpack
 
 NODES = f"{NODES_NAMESPACE}/node"
 CHECKS = f"{NODES_NAMESPACE}/check"

@@ -20,16 +20,8 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import Catalog
 
-from ._mapping import (
-    DATACENTER,
-    Document,
-    Node,
-    check_id,
-    is_from_client,
-    show_host,
-    show_peer,
-    unpack,
-)
+from ._documents import Node, check_id, show_host, show_peer
+from ._mapping import DATACENTER, Document, is_from_client, unpack
 from ._node_index import CHECKS, NodeIndex, NodeKey, show_node_checks
 
 # Looking at these takes some milliseconds.
@@ -58,11 +50,11 @@ class Nodes:
     A change of a member costs the same in a mesh of any size: its node is made on demand.
     """
 
-    def __init__(self, registry: OwnRegistry, own: str, region: str = DATACENTER) -> None:
+    def __init__(self, registry: OwnRegistry, own: str) -> None:
         """`own` is the name of this peer."""
         self._registry = registry
         self.own = own
-        self.region = region
+        self._named = self.region
         self.index = NodeIndex(registry)
         self.failing: set[NodeKey] = set()
         """The nodes that have a critical check of their own."""
@@ -79,6 +71,11 @@ class Nodes:
         self._version = self._shared_version = 0
         self.reports = 0
         """The number of reports for checks with a TTL; most of them change no record."""
+
+    @property
+    def region(self) -> str:
+        """The name of their datacenter; a peer may learn it from its bridges at any time."""
+        return self._registry.region or DATACENTER
 
     @property
     def version(self) -> int:
@@ -100,6 +97,9 @@ class Nodes:
     def refresh(self, most: int | None = None) -> bool:
         """Read the changes of members and of `most` services; return whether some may be left."""
         is_all, names = not self._version, set()
+        if self._named != self.region:
+            self._named, is_all = self.region, True
+            self._shared_version += 1
         while (event := self._changes.take()) is not None:
             if event.member is None:  # events were missed
                 is_all = True

@@ -20,8 +20,6 @@ from gossamer.peers.system.http import (
     shorten,
 )
 
-from ._mapping import DATACENTER
-
 _PARAMETERS_MOST = 64
 # For bodies in JSON. The output of a check may be longer, but is no work: it is cut off.
 _BODY_BYTES = 64 * 1024
@@ -51,19 +49,6 @@ def read_query(request: Request) -> Query:
     if "stale" in query and "consistent" in query:
         raise HttpError(400, "Cannot specify ?stale with ?consistent, conflicting semantics.")
     return query
-
-
-def in_region(region: str, handler: Handler, request: Request) -> Answer:
-    """Call a handler, unless the request is for another datacenter."""
-    if "dc" in request.query or "%" in request.query:
-        check_datacenter(read_query(request).get("dc"), region)
-    return handler(request)
-
-
-def check_datacenter(name: object, region: str) -> None:
-    """Raise 500 for the name of another datacenter."""
-    if name not in (None, "", DATACENTER, region):
-        raise HttpError(500, "No path to datacenter", "dc")
 
 
 def done() -> Response:

@@ -15,7 +15,8 @@ from gossamer.peers.system.http import (
     json_response,
 )
 
-from ._mapping import Document, node_id
+from ._documents import node_id
+from ._mapping import Document
 from ._nodes import Nodes
 from ._requests import Steps, done, read_flag, read_query
 
@@ -54,7 +55,7 @@ class SelfHandlers:
         stats = {
             "build": {"prerelease": "", "revision": "", "version": own.version or ""},
             "consul": {
-                "known_datacenters": "1",
+                "known_datacenters": str(len(self._registry.regions()) or 1),
                 "leader": str(leads).lower(),
                 "leader_addr": format_address(own.address) if leads else "",
                 "server": "true",

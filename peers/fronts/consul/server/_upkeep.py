@@ -10,7 +10,8 @@ import trio
 from gossamer.peers.model import ALL_NAMESPACES, IMPORT, GossamerError, Instance, split_name
 from gossamer.peers.model.api import InstanceOutline
 
-from ._mapping import service_id, unpack
+from ._documents import service_id
+from ._mapping import unpack
 from ._node_checks import NodeChecks
 from ._nodes import Nodes, OwnRegistry
 from ._own_services import OwnServices

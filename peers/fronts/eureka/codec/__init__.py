@@ -14,5 +14,6 @@ from ._instances import (
     read_known as read_known,
     read_status as read_status,
     sent_ip as sent_ip,
+    show_instance as show_instance,
     vip_addresses as vip_addresses,
 )

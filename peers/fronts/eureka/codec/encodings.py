@@ -161,7 +161,10 @@ class Form:
 
     def encode(self, instance: Instance, action: Action, ended_at: float = 0.0) -> bytes:
         """Return an instance with its last change; an error concerns only this instance."""
-        shown = show_instance(instance, ended_at)
+        return self.write(show_instance(instance, ended_at), action)
+
+    def write(self, shown: dict[str, Any], action: Action) -> bytes:
+        """As `encode`, for the document of an instance, which it changes."""
         shown["actionType"] = action
         if self.compact:
             shown = {name: value for name, value in shown.items() if name in COMPACT}

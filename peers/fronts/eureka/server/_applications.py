@@ -14,7 +14,7 @@ has the ones that ended before.
 import secrets
 import time
 from collections import Counter, OrderedDict, deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -56,15 +56,21 @@ class CachedInstance:
         """Return it in the form of a client; an error concerns only this instance."""
         piece = self.pieces.get(form)
         if piece is None:
-            piece = form.encode(self.instance, self.action, self.ended_at)
-            self.pieces[form] = piece
+            piece = self.pieces[form] = self._write(form)
         return piece
+
+    def _write(self, form: Form) -> bytes:
+        return form.encode(self.instance, self.action, self.ended_at)
 
     def vips(self, *, secure: bool) -> list[str]:
         """Return the virtual addresses by which clients find it."""
         if self._vips is None:
             self._vips = vip_addresses(self.instance)
         return self._vips[secure]
+
+
+Groups = list[tuple[str, list[CachedInstance]]]
+"""Applications with their instances."""
 
 
 class Change(NamedTuple):
@@ -81,7 +87,7 @@ class Applications:
         self._guarded = catalog
         self._catalog = catalog = unguarded(catalog)
         self._clock = clock
-        self._watch = catalog.watch()
+        self._watches = [catalog.watch()]
         # The update in progress, which all callers of `refresh` continue.
         self._work: Iterator[None] | None = None
         self._names: dict[str, set[str]] = {}
@@ -139,8 +145,10 @@ class Applications:
                 seen = self.updates
                 yield
             if self._work is None:
-                found = self._watch.take()
-                if found is None:
+                for watch in self._watches:
+                    if (found := watch.take()) is not None:
+                        break
+                else:
                     break
                 self._work = self._update(found.service)
             if next(self._work, True) is None:
@@ -151,7 +159,17 @@ class Applications:
 
     def close(self) -> None:
         """Stop following the registry."""
-        self._watch.close()
+        for watch in self._watches:
+            watch.close()
+
+    def group_changes(self) -> Generator[None, None, Groups]:
+        """Return the recent changes by application; yield after each slice."""
+        groups: dict[str, list[CachedInstance]] = {}
+        for number, ((app, _), change) in enumerate(list(self.changes.items()), 1):
+            groups.setdefault(app, []).append(change.shown)
+            if number % (4 * SLICE) == 0:
+                yield
+        return list(groups.items())
 
     def notice(self) -> None:
         """Process changes, but only one slice."""
@@ -186,7 +204,7 @@ class Applications:
         """Leave an instance that cannot be encoded out of all answers, until it changes."""
         instance = shown.instance
         self._aside.setdefault(app, {})[instance.id] = instance
-        self.changes.pop((app, instance.id), None)
+        self.changes.pop(self._change_of((app, instance.id), shown), None)
         if self.by_name.get(app, {}).get(instance.id) is shown:
             self._statuses[instance.status] -= 1
             del self.by_name[app][instance.id]
@@ -210,9 +228,9 @@ class Applications:
         ]
         for number, (key, instance) in enumerate(changed, 1):
             old = known.get(key)
-            action = _compare(old, instance)
+            action = self._compare(old, instance)
             if action is not None:
-                known[key] = shown = CachedInstance(instance, action)
+                known[key] = shown = self._cache(instance, action)
                 self._statuses[instance.status] += 1
                 self._note((app, key), shown, old)
             elif old is not None:
@@ -222,7 +240,7 @@ class Applications:
         gone = [key for key in known if key not in found]
         for number, key in enumerate(gone, 1):
             old = known.pop(key)
-            self._note((app, key), CachedInstance(old.instance, "DELETED", time.time()), old)
+            self._note((app, key), self._cache(old.instance, "DELETED", time.time()), old)
             if number % SLICE == 0:
                 yield
         if not known:
@@ -243,6 +261,19 @@ class Applications:
             del self._names[app]
         return found
 
+    def _cache(self, instance: Instance, action: Action, ended_at: float = 0.0) -> CachedInstance:
+        return CachedInstance(instance, action, ended_at)
+
+    def _compare(self, old: CachedInstance | None, instance: Instance) -> Action | None:
+        """Return the action for clients; None if they see no difference, as with another owner."""
+        if old is None or _registration_fields(old.instance) != _registration_fields(instance):
+            return "ADDED"  # also for a repeated registration, as on Eureka's server
+        return None if _status_fields(old.instance) == _status_fields(instance) else "MODIFIED"
+
+    def _change_of(self, subject: Subject, shown: CachedInstance) -> Subject:
+        """Return the key in `changes`; a change replaces the earlier one with its key."""
+        return subject
+
     def _note(self, subject: Subject, shown: CachedInstance, old: CachedInstance | None) -> None:
         if old is not None:
             self._statuses[old.instance.status] -= 1
@@ -250,8 +281,9 @@ class Applications:
         self._keep(subject, shown, self._clock())
 
     def _keep(self, subject: Subject, shown: CachedInstance, at: float) -> None:
-        self.changes.pop(subject, None)
-        self.changes[subject] = Change(at, shown)
+        key = self._change_of(subject, shown)
+        self.changes.pop(key, None)
+        self.changes[key] = Change(at, shown)
         if len(self.changes) > CHANGES:
             self.changes.popitem(last=False)
         if shown.action == "ADDED":
@@ -269,13 +301,6 @@ class Applications:
 def write_hashcode(statuses: Mapping[str, int]) -> str:
     """Return how many instances have each status, in Eureka's form."""
     return "".join(f"{name}_{count}_" for name, count in sorted(statuses.items()) if count)
-
-
-def _compare(old: CachedInstance | None, instance: Instance) -> Action | None:
-    """Return the action for clients; None if they see no difference, as with another owner."""
-    if old is None or _registration_fields(old.instance) != _registration_fields(instance):
-        return "ADDED"  # also for a repeated registration, as on Eureka's server
-    return None if _status_fields(old.instance) == _status_fields(instance) else "MODIFIED"
 
 
 def _registration_fields(instance: Instance) -> tuple[object, ...]:

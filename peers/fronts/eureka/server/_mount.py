@@ -121,7 +121,7 @@ class EurekaMount:
             assert self._catalog is not None, "the mount has no routes yet"
             found = Handlers(within(self._catalog, namespace))
         if (dropped := self._others.keep(namespace, found)) is not None:
-            dropped[1].applications.close()
+            dropped[1].reads.close()
         return found
 
     def other_names(self, wanted: Registration) -> Iterable[str]:

@@ -13,9 +13,16 @@ from typing import Literal, NamedTuple
 
 import trio
 
-from gossamer.peers.fronts.eureka.codec.encodings import FORMS, Form, Frame, read_form, takes_gzip
+from gossamer.peers.fronts.eureka.codec.encodings import (
+    FORMS,
+    Form,
+    Frame,
+    read_form,
+    read_query,
+    takes_gzip,
+)
 from gossamer.peers.model import Instance, NotFound
-from gossamer.peers.model.api import Catalog
+from gossamer.peers.model.api import BoundedMap, Catalog, RegionWatch, unguarded
 from gossamer.peers.system.http import (
     Answer,
     HttpError,
@@ -26,7 +33,7 @@ from gossamer.peers.system.http import (
     shorten,
 )
 
-from ._applications import Applications, CachedInstance, Change, Subject, write_hashcode
+from ._applications import Applications, CachedInstance, Groups, write_hashcode
 
 Kind = Literal["apps", "delta", "app", "vip", "svip"]
 
@@ -36,6 +43,8 @@ ANSWERS = 256
 SLICE = 60.0
 # Encoded instances that are compressed, or only copied, in one slice.
 COMPRESSED, COPIED = 250, 2000
+# Different values of `regions` whose applications are kept.
+_REGION_SETS = 16
 # Fast, and good enough for a tenth of the size, since instances are alike.
 _LEVEL = 3
 
@@ -62,10 +71,6 @@ class Body(NamedTuple):
         return len(self.data)
 
 
-Groups = dict[str, list[CachedInstance]]
-"""Instances by application."""
-
-
 class BodyCache:
     """A cache of answers."""
 
@@ -75,30 +80,30 @@ class BodyCache:
         set_aside: Callable[[Instance, Exception], object],
     ) -> None:
         """`set_aside` is called for each instance that cannot be encoded and so is left out."""
-        self._applications = applications
+        self.applications = applications
         self._set_aside = set_aside
         self._shared = ResponseCache[EurekaQuery, Body](answers=ANSWERS)
 
     def at_once(self, question: EurekaQuery) -> Body | None:
         """Return the answer if it is cached or small; None if the caller must wait for it."""
-        for _ in self._applications.refresh():
+        for _ in self.applications.refresh():
             return None
-        state = self._applications.state
+        state = self.applications.state
         kept = self._shared.find(question, lambda body: body.state >= state)
         return kept or self._shared.make_at_once(question, self._make(question))
 
     async def wait(self, question: EurekaQuery) -> Body:
         """Return an answer with the present state, or a later one."""
-        for _ in self._applications.refresh():
+        for _ in self.applications.refresh():
             await trio.lowlevel.checkpoint()
-        state = self._applications.state
+        state = self.applications.state
         return await self._shared.wait(
             question, lambda body: body.state >= state, lambda: self._make(question)
         )
 
     def _make(self, question: EurekaQuery) -> Generator[None, None, Body]:
         """Return an answer; yield after each slice."""
-        form, known = question.form, self._applications
+        form, known = question.form, self.applications
         if question.kind in {"vip", "svip"}:
             yield from self._read_vips()
         while True:
@@ -106,7 +111,7 @@ class BodyCache:
             state = known.state
             if question.kind == "delta":
                 frame = form.around_applications(known.version, known.hashcode)
-                groups = yield from _group(list(known.changes.items()))
+                groups = yield from known.group_changes()
             else:
                 frame, groups = self._select(question)
             # Instances that cannot be encoded must not count in the hash code: then start again.
@@ -118,25 +123,25 @@ class BodyCache:
     def _select(self, question: EurekaQuery) -> tuple[Frame, Groups]:
         """Return the frame and the instances of an answer, as of one moment."""
         kind, name, form, _ = question
-        known = self._applications
+        known = self.applications
         if kind == "app":
             found = known.by_name.get(name)
-            return form.around_application(), {name: list(found.values())} if found else {}
+            return form.around_application(), [(name, list(found.values()))] if found else []
         if kind == "apps":
-            groups = {app: list(found.values()) for app, found in known.by_name.items() if found}
+            groups = [(app, list(found.values())) for app, found in known.by_name.items() if found]
             return form.around_applications(known.version, known.hashcode), groups
         secure = kind == "svip"
-        groups = {
-            app: chosen
+        groups = [
+            (app, chosen)
             for app, found in known.by_name.items()
             if (chosen := [each for each in found.values() if name in each.vips(secure=secure)])
-        }
-        statuses = Counter[str](each.instance.status for found in groups.values() for each in found)
+        ]
+        statuses = Counter[str](each.instance.status for _, found in groups for each in found)
         return form.around_applications(known.version, write_hashcode(statuses)), groups
 
     def _read_vips(self) -> Iterator[None]:
         """Read the virtual addresses of all instances in slices; each instance caches them."""
-        every = [each for found in self._applications.by_name.values() for each in found.values()]
+        every = [each for found in self.applications.by_name.values() for each in found.values()]
         for number, shown in enumerate(every, 1):
             shown.vips(secure=False)
             if number % COMPRESSED == 0:
@@ -145,14 +150,14 @@ class BodyCache:
     def _encode(self, groups: Groups, form: Form) -> Generator[None, None, bool]:
         """Encode the instances that are not encoded yet; return whether all succeeded."""
         is_complete, effort = True, 0.0
-        for app, members in groups.items():
+        for app, members in groups:
             for shown in members:
                 if form in shown.pieces:
                     continue
                 try:
                     shown.encode(form)
                 except Exception as error:  # noqa: BLE001 - it must not hide the others
-                    self._applications.leave_out(app, shown)
+                    self.applications.leave_out(app, shown)
                     is_complete = False
                     self._set_aside(shown.instance, error)
                 effort += form.effort
@@ -162,23 +167,13 @@ class BodyCache:
         return is_complete
 
 
-def _group(changes: list[tuple[Subject, Change]]) -> Generator[None, None, Groups]:
-    """Return changes by application; yield after each slice."""
-    groups: Groups = {}
-    for number, ((app, _), change) in enumerate(changes, 1):
-        groups.setdefault(app, []).append(change.shown)
-        if number % COPIED == 0:
-            yield
-    return groups
-
-
 def _join(frame: Frame, groups: Groups, form: Form, gzip: bool) -> Generator[None, None, bytes]:
     """Return the bytes of an answer whose instances are encoded; yield after each slice."""
     packer = zlib.compressobj(_LEVEL, wbits=31) if gzip else None
     size = COPIED if packer is None else COMPRESSED
     written: list[bytes] = []
     parts, count = [frame[0]], 0
-    for number, (name, members) in enumerate(groups.items()):
+    for number, (name, members) in enumerate(groups):
         head, tail = form.around_instances(name)
         parts += (form.comma, head) if number else (head,)
         for start in range(0, len(members), size):
@@ -214,6 +209,9 @@ class ReadHandlers:
         self._catalog = catalog
         self._applications = applications
         self._bodies = BodyCache(applications, self._set_aside)
+        self._with_regions = BoundedMap[tuple[str, ...], BodyCache](_REGION_SETS)
+        self._region_watch: RegionWatch | None = None
+        self._regions: set[str] = set()
 
     def answer(self, kind: Kind, request: Request) -> Answer:
         """Return applications, their changes, or the instances of a virtual address."""
@@ -226,12 +224,44 @@ class ReadHandlers:
         if kind == "app":
             name = name.upper()
         question = EurekaQuery(kind, name, read_form(request), takes_gzip(request))
+        bodies = self._bodies
+        if request.query and kind in {"apps", "delta"}:
+            bodies = self._of_regions(read_query(request).get("regions", ""))
 
         async def wait() -> Response:
-            return _respond(question, await self._bodies.wait(question))
+            return _respond(question, await bodies.wait(question))
 
-        body = self._bodies.at_once(question)
+        body = bodies.at_once(question)
         return Pending(wait, abandoned=False) if body is None else _respond(question, body)
+
+    def _of_regions(self, asked: str) -> BodyCache:
+        """Return the answers that include some regions; Eureka's server ignores unknown ones."""
+        if not asked:
+            return self._bodies
+        # `regions` would count all services for each request.
+        self._region_watch = self._region_watch or unguarded(self._catalog).watch_regions()
+        if (known := self._region_watch.take()) is not None:
+            self._regions = {each.name for each in known if not each.own}
+        regions = tuple(
+            sorted(self._regions.intersection(map(str.strip, asked.lower().split(","))))
+        )
+        if not regions:
+            return self._bodies
+        found = self._with_regions.get(regions)
+        if found is None:
+            from ._regions import WithRegions
+
+            found = BodyCache(WithRegions(self._catalog, regions), self._set_aside)
+        if (dropped := self._with_regions.keep(regions, found)) is not None:
+            dropped[1].applications.close()
+        return found
+
+    def close(self) -> None:
+        """Stop following the registry."""
+        for each in (self._bodies, *self._with_regions.values()):
+            each.applications.close()
+        if self._region_watch is not None:
+            self._region_watch.close()
 
     def show(self, request: Request) -> Response:
         """Return one instance of an application."""

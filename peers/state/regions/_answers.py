@@ -7,10 +7,12 @@ Answers without filters are made once, since balancers recognise an unchanged on
 
 from __future__ import annotations
 
+import heapq
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import chain
+from functools import reduce
+from itertools import chain, groupby
 from operator import attrgetter
 from typing import Any, Protocol, Unpack
 
@@ -92,11 +94,25 @@ def rows_in(packs: Iterable[bytes], read: Callable[[bytes], Pack] = read_pack) -
 class ImportedService:
     """One service of another region at one moment, or its keys."""
 
-    __slots__ = ("_made", "_objects", "_region", "index", "name", "packs", "reasons", "verified")
+    __slots__ = (
+        "_made",
+        "_objects",
+        "_region",
+        "index",
+        "name",
+        "packs",
+        "reasons",
+        "size",
+        "verified",
+    )
 
-    def __init__(self, region: OtherRegion, name: str, packs: frozenset[bytes], index: int) -> None:
+    def __init__(
+        self, region: OtherRegion, name: str, packs: frozenset[bytes], size: int, index: int
+    ) -> None:
         self._region, self.reasons, self.verified = region.name, region.reasons, region.verified
         self.name, self.packs, self.index = name, packs, index
+        self.size = size
+        """The number of its rows, so that metrics need not decode them."""
         # Threads that make something together all take the first result, by `setdefault`.
         self._made: dict[object, Any] = {}
         # Most instances are as in the last answer.
@@ -188,15 +204,15 @@ class OtherRegion:
         """Return the same region with other reasons."""
         other = OtherRegion(self.name, reasons, index, verified=verified)
         for name, each in list(self.services.items()):
-            other.show(name, each.packs, index)
+            other.show(name, each.packs, each.size, index)
         return other
 
-    def show(self, service: str, packs: frozenset[bytes], index: int) -> None:
+    def show(self, service: str, packs: frozenset[bytes], size: int, index: int) -> None:
         """Replace a service; it ends without packs."""
         if packs:
             if service != KEYS and service not in self.services:
                 self._spellings.add(service)
-            self.services[service] = ImportedService(self, service, packs, index)
+            self.services[service] = ImportedService(self, service, packs, size, index)
             self._emptied.pop(service, None)
         else:
             if (forgotten := self._emptied.keep(service, index)) is not None:
@@ -205,6 +221,10 @@ class OtherRegion:
             self._spellings.remove(service)
         if service != KEYS:
             self.index = max(self.index, index)
+
+    def sizes(self) -> list[int]:
+        """Return the number of instances of each service."""
+        return [x.size for name, x in self.services.copy().items() if x.size and name != KEYS]
 
     @property
     def values(self) -> Mapping[str, KeyValue]:
@@ -389,16 +409,9 @@ class AllRegions:
         return any(each.knows(service) for each in self._parts)
 
     def each_service(self, namespace: str | None = None) -> Iterator[ServiceSummary]:
-        found: dict[str, ServiceSummary] = {}
-        for each in chain(*(part.each_service(namespace) for part in self._parts)):
-            other = found.get(each.name)
-            found[each.name] = each if other is None else each._replace(
-                instances=each.instances + other.instances,
-                up=each.up + other.up,
-                statuses=dict(Counter(other.statuses) + Counter(each.statuses)),
-                unverified=each.unverified + other.unverified,
-            )  # fmt: skip
-        return (found[name] for name in sorted(found))
+        name = attrgetter("name")
+        found = heapq.merge(*(each.each_service(namespace) for each in self._parts), key=name)
+        return (reduce(_add, alike) for _, alike in groupby(found, name))
 
     def names(self) -> Iterable[str]:
         return dict.fromkeys(chain(*(each.names() for each in self._parts)))
@@ -413,3 +426,9 @@ class AllRegions:
 
 def _once(reasons: Iterable[Iterable[Reason]]) -> tuple[Reason, ...]:
     return tuple(dict.fromkeys(chain.from_iterable(reasons)))
+
+
+def _add(one: ServiceSummary, two: ServiceSummary) -> ServiceSummary:
+    statuses = Counter(one.statuses) + Counter(two.statuses)
+    instances, unverified = one.instances + two.instances, one.unverified + two.unverified
+    return ServiceSummary(one.name, instances, one.up + two.up, statuses, unverified)

@@ -37,6 +37,7 @@ from ._answers import AllRegions, Answers, OtherRegion, OwnRegion, rows_in
 from ._format import (
     BRIDGE,
     GIVEN_UP,
+    GONE,
     KEYS,
     REGION,
     BridgeState,
@@ -78,8 +79,8 @@ class _Copy:
     state: RegionState | None = None
     service_of: dict[str, str] = field(default_factory=dict)
     """By the key of each pack."""
-    packs: dict[str, dict[str, bytes]] = field(default_factory=dict)
-    """By service and key."""
+    packs: dict[str, dict[str, tuple[bytes, int]]] = field(default_factory=dict)
+    """By service and key, each with the number of its rows that are not gone."""
 
 
 @slotted
@@ -181,7 +182,8 @@ class Directory:
         every, time = self._all, self._mesh.clock.time(now)
         if every.own.name is None:
             return []
-        counts, bridges = _count(every.own), self._own_bridges
+        sizes = [each.instances for each in every.own.each_service(ALL_NAMESPACES)]
+        counts, bridges = (len(sizes), sum(sizes)), self._own_bridges
         found = [RegionInfo(every.own.name, "up", 0.0, 0.0, *counts, bridges, True, self._problems)]
         for each in every.others:
             known = self._known.get(each.name) or _Known()
@@ -192,7 +194,8 @@ class Directory:
                     "lost" if lost else "up",
                     None if state.rtt is None or lost else state.rtt / 1000,
                     max(0, time - lost) / 1000 if lost else 0.0,
-                    *_count(each),
+                    len(sizes := each.sizes()),
+                    sum(sizes),
                     bridges=() if lost else state.bridges,
                     reasons=each.reasons,
                     left_out=state.left_out,
@@ -232,7 +235,7 @@ class Directory:
         moment = max(known.lost, self._mesh.clock.time(now))
         with raising_unavailable():
             self._mesh.publish(region_key(GIVEN_UP, name), encode_given_up(moment), now)
-        return _count(known.shown)[1]
+        return sum(known.shown.sizes())
 
     # As a family, and as a follower
 
@@ -263,8 +266,10 @@ class Directory:
             if not copy.packs[service]:
                 del copy.packs[service]
         if value is not None:
-            service = copy.service_of[key] = read_pack(value).service
-            copy.packs.setdefault(service, {})[key] = value
+            service, rows = read_pack(value)
+            copy.service_of[key] = service
+            size = sum(each.state != GONE for each in rows)
+            copy.packs.setdefault(service, {})[key] = value, size
             known.stale[service] = None
 
     @property
@@ -437,7 +442,10 @@ class Directory:
         is_sliced = region in self.others
         copies = [known.copies[each].packs for each in known.sources]
         for service in known.stale if copies else ():
-            packs = frozenset(x for each in copies for x in each.get(service, {}).values())
+            found = [each[service].values() for each in copies if service in each]
+            packs = frozenset(value for each in found for value, _ in each)
+            # Right if the copies agree; else one of them changes soon, and the rows are counted.
+            size = max((sum(rows for _, rows in each) for each in found), default=0)
             before = region.services.get(service)
             old = frozenset[bytes]() if before is None else before.packs
             if packs == old:
@@ -448,14 +456,15 @@ class Directory:
                     continue
                 room -= sum(map(len, packs | old))
                 read = cache(read_pack)
-                if _contents(packs, read) == _contents(old, read):
+                size = len(contents := _contents(packs, read))
+                if contents == _contents(old, read):
                     if before is not None and packs:
-                        before.packs = packs
+                        before.packs, before.size = packs, size
                     elif before is not None:
-                        region.show(service, packs, before.index)
+                        region.show(service, packs, 0, before.index)
                     continue
             self._index += 1
-            region.show(service, packs, self._index)
+            region.show(service, packs, size, self._index)
             changed.append(service)
         known.stale = dict.fromkeys(later)
         self._is_due = self._is_due or bool(later)
@@ -543,9 +552,3 @@ def _namespace_key(service: str) -> str | None:
 def _contents(packs: Iterable[bytes], read: Callable[[bytes], Pack]) -> Mapping[str, object]:
     """Return what answers show of packs: not the versions."""
     return {name: (row.state, row.body) for name, row in rows_in(packs, read).items()}
-
-
-def _count(region: Answers) -> tuple[int, int]:
-    """Return the numbers of services and of instances."""
-    found = [each.instances for each in region.each_service(ALL_NAMESPACES)]
-    return len(found), sum(found)

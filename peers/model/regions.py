@@ -2,7 +2,7 @@
 
 from typing import Self
 
-from gossamer.gossip import Reason, late_dataclass
+from gossamer.gossip import Reason, late_dataclass, set_module
 
 from ._documents import RegionJson, RegionStatus
 
@@ -62,3 +62,6 @@ class RegionInfo:
         if self.left_out or self.left_out_count:
             shown["left_out"], shown["left_out_count"] = list(self.left_out), self.left_out_count
         return shown
+
+
+set_module("gossamer", RegionInfo)

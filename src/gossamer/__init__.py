@@ -40,6 +40,7 @@ if TYPE_CHECKING:
         PeerInfo as PeerInfo,
         ProcessCheck as ProcessCheck,
         Reason as Reason,
+        RegionInfo as RegionInfo,
         RoundRobin as RoundRobin,
         TcpCheck as TcpCheck,
         ThreadedPeer as ThreadedPeer,
@@ -64,7 +65,7 @@ else:
         "HistoryEvent", "HttpCheck", "Instance", "InstanceStatus", "KeyValue", "KeyValues",
         "KeyWatch", "KnownStatus", "Lookup", "MemberInfo", "NoInstanceError", "NotFound",
         "Override", "PartedMember", "Peer", "PeerConfig", "PeerInfo", "ProcessCheck", "Reason",
-        "RoundRobin", "TcpCheck", "ThreadedPeer", "TooLarge", "Traffic", "UdpCheck",
+        "RegionInfo", "RoundRobin", "TcpCheck", "ThreadedPeer", "TooLarge", "Traffic", "UdpCheck",
         "Unavailable", "ValueKeys", "WaitTimeout", "Watch", "WeightedRandom", "open_peer",
         "run_in_thread", "start_peer",
     )  # fmt: skip

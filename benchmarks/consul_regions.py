@@ -111,7 +111,7 @@ def ask_http(port: int, path: str) -> str:
 
 
 def ask_dns(host: Host, port: int, name: str) -> str:
-    """Return the status of an answer, the number of its records, and its time without dig's start."""
+    """Return the status of an answer, its number of records, and the time that dig measures."""
     said = host.run("dig", "@127.0.0.1", "-p", str(port), f"+time={PATIENCE}", "+tries=1", name)
     found = re.search(r"status: (\w+).*?ANSWER: (\d+).*?Query time: (\d+)", said.stdout, re.DOTALL)
     if found is None:

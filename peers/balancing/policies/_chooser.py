@@ -115,7 +115,7 @@ class Chooser:
         """`peer` knows the name of the own region."""
         self._rng = rng or Random()
         self._peer = peer
-        self._prepared: dict[str, dict[object, _Prepared]] = {}
+        self._prepared: dict[object, dict[object, _Prepared]] = {}
 
     def choose(
         self, found: Lookup, policy: PolicyName | Policy, region: str | None = None
@@ -125,8 +125,6 @@ class Chooser:
         `region` is what the lookup has asked for.
         Raises `NoInstanceError` if there is none, `BadInput` for an unknown policy.
         """
-        if not isinstance(policy, str):
-            return self._prepare(found, policy, region).pick(0.0, None).instance
         key = (
             found.service
             if region is None and found.filter is UNFILTERED
@@ -134,12 +132,14 @@ class Chooser:
         )
         try:
             known, pick = self._prepared[policy][key]
-        except KeyError:
+        except (KeyError, TypeError):  # a user's policy may have no hash
             pass
         else:
             if known is found or known == found:
                 return pick(0.0, None).instance
         pick = self._prepare(found, policy, region).pick
+        if not isinstance(policy, str):
+            return pick(0.0, None).instance
         prepared = self._prepared.setdefault(policy, {})
         if len(prepared) >= _LIMIT:
             prepared.clear()

@@ -290,7 +290,7 @@ class Lookups(Reading):
             found, region = self.lookup(service, **filters), filters.get("region")
         else:
             found, region = self.lookup(service), None
-        if self._rules and not region:
+        if found.service in self._rules and not region:
             rules = self._rules.get(found.service)
             if rules is not None and rules.failover:
                 filters["region"] = FAILOVER

@@ -89,6 +89,10 @@ class DnsRegions:
     def checker(self, asked: AskedService, place: Place, found: Lookup) -> Callable[[], bool]:
         """Return a function that says whether a name still leads to this place and lookup."""
         service, region, is_query = found.service, place.region, asked.is_query
+        if place is _SERVING and not self._fails_over(service):  # most questions
+            look_up, traffic = self._catalog.lookup, self._catalog.traffic
+            rules = traffic(service)
+            return lambda: look_up(service, portless=True) is found and traffic(service) is rules
         if not (place.mesh or place.is_whole):
             return lambda: self.look_up(service, region, is_query) is found
         own, others = self._catalog.region, self.others()

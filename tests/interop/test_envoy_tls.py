@@ -12,6 +12,7 @@ from socketserver import StreamRequestHandler, ThreadingTCPServer
 import pytest
 from real.needed import only_all
 from real.processes import GOSSAMER, Peers, eventually
+from real.two_regions import start_regions
 from samples.certificates import identity
 from samples.service_certificates import issue
 from vendors.eureka_programs import Program, ends, later_port
@@ -57,10 +58,10 @@ class Sidecar:
         mesh.stack.callback(server.shutdown)
         self.got, self.port = server.got, server.server_address[1]
         self.inbound, self.outbound = later_port(), later_port()
-        command = [*GOSSAMER, "sidecar", service, "--port", str(self.port), *flags]
+        command = [*GOSSAMER, "sidecar", service, "--port", str(self.port)]
         command += ["--bind", "127.0.0.1:0", "--join", mesh.hub.gossip, "--envoy", str(ENVOY)]
         command += ["--inbound", f"127.0.0.1:{self.inbound}", "--log-level", "info"]
-        command += ["--outbound", f"127.0.0.1:{self.outbound}", "--", "sleep", "600"]
+        command += ["--outbound", f"127.0.0.1:{self.outbound}", *flags, "--", "sleep", "600"]
         self.program = ends(mesh.stack, Program(mesh.folder, service, command))
 
     def call(self, service: str) -> tuple[int, str]:
@@ -128,7 +129,8 @@ def test_only_the_right_caller_reaches_only_the_right_service(mesh: Mesh) -> Non
     assert post(connection, "orders")[0] == 0
     eventually(lambda: "connect error" in web.call("bills")[1], LIMIT)
     eventually(lambda: "connect error" in web.call("plain")[1], LIMIT)
-    assert "by its plain name" in web.call(f"plain.service.gossamer:{orders.port}")[1]
+    for kind in ("service", "query"):
+        assert "by its plain name" in web.call(f"plain.{kind}.gossamer:{orders.port}")[1]
     assert not orders.got
 
 
@@ -192,3 +194,17 @@ def test_optional_accepts_and_calls_both_kinds(mesh: Mesh) -> None:
         assert ("DNS=" in caller.call(service)[1]) is has_tls
     for port in ports:
         eventually(lambda at=port: converse(at) == b"hello\nping\n", LIMIT)
+
+
+@only_all
+@pytest.mark.parametrize("mode", ["required", "optional"])
+def test_a_call_fails_over_to_a_region_address(peers: Peers, mesh: Mesh, mode: str) -> None:
+    """Only the region address is routed, and it is a host name."""
+    eu, mesh.hub = start_regions(peers, mesh.folder)
+    port = later_port()
+    there = "--region-address", f"localhost:{port}"
+    mesh.secure("orders", "--tls", mode, *there, "--inbound", f"127.0.0.1:{port}")
+    mesh.hub = eu
+    web = mesh.secure("web", "--tls", mode)
+    eu.ask("POST", "/v1/kv", {"values": {"gossamer/failover/orders": 'failover = "us"'}})
+    eventually(lambda: "DNS=web.service.gossamer" in web.call("orders")[1], LIMIT)

@@ -7,15 +7,15 @@ All bridges of a region must give one change the same version, whenever they see
 - A change with a new stamp has that stamp as its version.
 - Any other, such as a removal, has the next version after the state that it ends.
 - An owner's silence is only this bridge's view. It lowers the row's state and keeps the version,
-  so a bridge that still hears the owner wins. A bridge that has lost all members removes nothing.
+  so a bridge that still hears the owner wins. A bridge that hears no member removes nothing.
 
 A row that is gone stays for `GONE_FOR`, and as long as another bridge of the region still shows it.
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from fnmatch import translate
-from itertools import islice
 from re import compile as compile_pattern
 from typing import NamedTuple
 from zlib import crc32
@@ -30,9 +30,10 @@ from gossamer.peers.model import (
     parse_address,
 )
 from gossamer.peers.state.kv import KeyValueStore
+from gossamer.peers.state.records import RecordRefused
 from gossamer.peers.state.registry import Registry, Shown
 
-from ._format import GONE, KEYS, UNVERIFIED, VERIFIED, Row, instance_body, key_body
+from ._format import GONE, KEYS, UNVERIFIED, VERIFIED, Row, instance_body, key_body, read_instance
 from ._packs import Copies, Packer, Subject, take
 
 GONE_FOR = 60.0
@@ -122,53 +123,56 @@ class Exports:
         self._keys[one_name(key)] = None
         self._wake()
 
-    def work(self, allowance: int, now: float, *, is_cut_off: bool) -> int:
-        """Export changes; return the rest of the allowance, which is positive if all is done."""
+    def work(self, allowance: int, now: float, *, is_cut_off: bool, is_new: bool) -> bool:
+        """Export a slice of the changes; return whether none is left.
+
+        `is_new` says that this bridge has just joined, and was not complete yet.
+        """
         self._is_cut_off = is_cut_off
-        allowance = self.siblings.read(allowance)
-        self.siblings.changed.clear()
-        for key in take(self._keys, allowance // 2 + 1):
-            allowance -= 2
+        self.siblings.read(allowance)
+        for key in take(self._keys, allowance // 2):
             self._export_key(key, now)
-        for service in [*islice(self._services, max(allowance, 0))]:
-            if allowance <= 0:
-                break
-            del self._services[service]
-            allowance = self._export_service(service, allowance, now) - 1
-            if allowance <= 0:
-                self._services[service] = None  # behind the others
+        left = allowance
+        while left > 0 and self._services:
+            left = self._export_service(take(self._services, 1)[0], left, now)
         for subject in take(self._held, 0 if is_cut_off else allowance):
-            allowance -= 1
             self._end(subject, now)
-        return self.packer.fit(self._drop_gone(allowance, now))
+        is_read = not (self._services or self._keys or (is_new and self.siblings.unread))
+        if not is_new:
+            self.siblings.changed.clear()
+        for subject in take(self.siblings.changed, allowance if is_read else 0):
+            self._end_missed(subject, now)
+        is_done = self._drop_gone(allowance, now) & self.packer.fit(allowance)
+        waits = self.siblings.unread or self.siblings.changed or (self._held and not is_cut_off)
+        return is_read and is_done and not waits
 
     def _export_service(self, service: str, allowance: int, now: float) -> int:
+        """Export the changes of a service; return the rest of the allowance."""
         seen = self._seen.setdefault(service, {})
         present: set[str] = set()
-        changed: list[Shown] = []
 
-        def is_new(each: Shown) -> bool:
+        def is_changed(each: Shown) -> bool:
             present.add(each.id)
-            if seen.get(each.id) is each or len(changed) >= allowance:
+            if allowance <= 0 or seen.get(each.id) is each:
                 return False
-            changed.append(each)
+            seen[each.id] = each
             return True
 
-        for each in self._registry.peek(service, is_new):
+        for each in self._registry.peek(service, is_changed):
             version = max(int(part or "0", 16) for part in each.stamp.split("-"))
             state = VERIFIED if each.verified else UNVERIFIED
             row = Row(each.id, version, state, instance_body(self._abroad(each)))
             self._write((service, each.id), row, each.owner)
-        seen.update((each.id, each) for each in changed)
-        ended = sorted(seen.keys() - present)[: allowance - len(changed)]
-        for name in ended:
+            allowance -= 1 + len(row.body) // 512
+        for name in sorted(seen.keys() - present)[: max(allowance, 0)]:
             del seen[name]
             self._end((service, name), now)
+            allowance -= 1
         if not seen:
             del self._seen[service]
-        left = allowance - len(changed) - len(ended)
-        # Glances alone must not make the service wait for another turn, or it would never be done.
-        return max(left - len(present) // _GLANCES, min(left, 2))
+        if allowance <= 0:
+            self._services[service] = None  # behind the others
+        return allowance - 1 - len(present) // _GLANCES
 
     def _abroad(self, each: Instance) -> Instance:
         """Return an instance as other regions see it."""
@@ -219,9 +223,20 @@ class Exports:
         self._gone[subject] = now + GONE_FOR
         self.packer.put(subject, Row(row.id, row.version, GONE))
 
+    def _end_missed(self, subject: Subject, now: float) -> None:
+        """End an instance that ended before this bridge began, if one that is cut off shows it."""
+        row = self.siblings.best(subject)
+        if row is None or row.state != UNVERIFIED or subject in self._last:
+            return
+        with suppress(RecordRefused):
+            owner = read_instance(self._settings.region, subject[0], row).owner
+            if not self._is_silent(owner):
+                self._last[subject] = _Last(row, owner)
+                self._end(subject, now)
+
     def _is_silent(self, owner: str) -> bool:
         member = self._inner.members.get(owner)
-        if member is None:
+        if member is None or self._inner.isolated:
             return owner != self._inner.name
         return member.status in (Status.SUSPECT, Status.DEAD) and not member.definite
 
@@ -231,11 +246,11 @@ class Exports:
         same = (each for each in self.siblings.of(subject) if each.body and each.body == last.body)
         return 1 + max(each.version for each in (last, *same))
 
-    def _drop_gone(self, allowance: int, now: float) -> int:
-        while allowance > 0 and self._gone:
+    def _drop_gone(self, allowance: int, now: float) -> bool:
+        while self._gone:
             subject, until = next(iter(self._gone.items()))
-            if until > now:
-                break
+            if until > now or not allowance:
+                return until > now
             allowance -= 1
             del self._gone[subject]
             if any(each.state != GONE for each in self.siblings.of(subject)):
@@ -243,4 +258,4 @@ class Exports:
             else:
                 del self._last[subject]
                 self.packer.put(subject, None)
-        return allowance
+        return True

@@ -20,6 +20,11 @@ from ._format import NAMED_MOST, PACK, REGION, Header, RegionState, counted, reg
 from ._packs import Copies, Packer, Source, take, unpack
 
 REGIONS_MOST = 256
+# One in so many of the part's records and bytes stays free for a burst of local changes.
+_SPARE = 10
+_STEPS = 32
+# The usual size of a state that names what was left out.
+_STATE_BYTES = 1024
 
 # In seconds.
 _GRACE = 10.0
@@ -54,8 +59,8 @@ class ImportedRegion:
         self.copies = Copies(name)
         self.packer = Packer(name)
         self.state = RegionState()
-        """What is published; `_next` replaces it when the packs are as it says."""
-        self._next = self.state
+        # Replaces `state` as soon as the packs are as it says.
+        self._next: RegionState | None = None
         self.inherited: dict[str, None] = {}
         """The keys of an earlier life's packs that the packer does not know yet."""
         self.given_up_at = inf
@@ -68,7 +73,7 @@ class ImportedRegion:
 
     def inherit(self, state: RegionState, keys: Sequence[str]) -> None:
         """Go on with the state and the packs of an earlier life."""
-        self.state = self._next = state
+        self.state = state
         self.inherited = dict.fromkeys(keys)
 
     def review(
@@ -87,23 +92,26 @@ class ImportedRegion:
         if usable:
             self._follow_exporters(usable, exporters, now)
             return
-        state = self._next
-        if not state.lost:
+        if not self.state.lost:
             heard = max((each.member.heard for each in exporters), default=now)
-            state = state._replace(lost=self._moment(max(heard, self._up_since), now))
-        self._next = state._replace(bridges=())
-        self._up_since = -inf
-        self._counts_until = {}
+            lost = self._moment(max(heard, self._up_since), now)
+            self.state = self.state._replace(lost=lost, bridges=())
+        self._next, self._up_since, self._counts_until = None, -inf, {}
         sources = self._follow_sibling(siblings, now)
-        lost = self._next.lost
-        is_direct = any(lives and not each.lost for each, lives in siblings.values())
-        by_sibling = any(x.given_up and x.lost + _TOGETHER >= lost for x, _ in siblings.values())
-        if not is_direct and (self._next.given_up or given_up >= lost or by_sibling):
+        state = self._next or self.state
+        is_given_up = (
+            state.given_up
+            or given_up >= state.lost
+            or any(
+                each.given_up and (lives or each.lost + _TOGETHER >= state.lost)
+                for each, lives in siblings.values()
+            )
+        )
+        if is_given_up and self._copied_at == -inf:
             if self.given_up_at == inf:
                 self.given_up_at = now
                 self.copies.changed.update(dict.fromkeys(self.packer.subjects()))
-            self.state = self._next = RegionState(True, lost, given_up=True)
-            sources = {}
+            self.state, self._next, sources = RegionState(True, state.lost, True), None, {}
         self._use(sources)
 
     def _moment(self, when: float, now: float) -> int:
@@ -163,7 +171,7 @@ class ImportedRegion:
 
     def _round_trip(self, usable: Sequence[Exporter]) -> int | None:
         """Return the milliseconds to publish, which change only if the round trip changes much."""
-        shown = self._next.rtt
+        shown = (self._next or self.state).rtt
         last = min((x.member.rtt for x in usable if x.member.rtt is not None), default=None)
         if last is None:
             return shown
@@ -184,12 +192,11 @@ class ImportedRegion:
         """Return the bridge of this mesh that has newer imports, if there is one."""
         name = next(iter(counted(siblings)), None)
         other, lives = siblings[name] if name else (RegionState(), False)
-        lost = self._next.lost
+        lost = self.state.lost
+        is_newer = not self.state.complete or (lives and other.lost > lost + _TOGETHER)
         if lives and other.complete and not other.lost:
-            self._copied_at = now
+            self._copied_at, is_newer = now, True
         else:
-            is_newer = lives and other.lost > lost + _TOGETHER
-            is_copying = name in self.copies.sources and self.state != self._next
             if not self.state.complete:
                 lost = other.lost or lost
             elif lives and other.lost:
@@ -197,47 +204,51 @@ class ImportedRegion:
             elif self._copied_at > -inf:
                 lost = self._moment(self._copied_at, now)
             self._copied_at = -inf
-            self._next = self._next._replace(lost=lost)
-            if not (other.complete and (is_newer or is_copying or not self.state.complete)):
-                return {}
-        assert name is not None
-        self._next = other._replace(lost=lost, bridges=(), rtt=self._next.rtt or other.rtt)
-        # No bridge of the other mesh has a line feed in its name.
-        return {f"\n{name}": Source(self._inner.parts[name].records, is_living=True)}
+        if name is None or not (other.complete and is_newer):
+            self.state = self.state._replace(lost=lost)
+            return {}
+        self._next = other._replace(lost=lost, bridges=(), rtt=self.state.rtt)
+        return {sibling_source(name): Source(self._inner.parts[name].records, is_living=True)}
 
     def _use(self, sources: Mapping[str, Source]) -> None:
-        if sources and self.given_up_at < inf:
+        if sources:
             self.given_up_at = inf
         self.copies.follow(sources)
 
-    def work(self, allowance: int, changes: dict[str, bytes | None]) -> int:
-        """Add records to `changes`; the rest of the allowance is positive if all is done."""
+    def work(self, allowance: int) -> int:
+        """Pack a slice of the changes; the rest of the allowance is positive if none is left."""
         copies, packer = self.copies, self.packer
         own = self._inner.parts[self._inner.name].records
-        for key in take(self.inherited, allowance // 4 + 1):
+        for key in take(self.inherited, allowance // 4):
             pack = unpack(own.get(key))
             packer.adopt(key, pack)
             copies.changed.update(((pack.service, row.id), None) for row in pack.rows)
-            allowance -= 4
         if self.inherited:
             return 0
-        allowance = copies.read(allowance)
-        if not copies.unread and (copies.sources or self.state.given_up):
-            for subject in take(copies.changed, 2 * allowance):
+        left = copies.read(allowance)
+        if copies.unread:
+            return 0
+        if copies.sources or self.state.given_up:
+            for subject in take(copies.changed, 4 * allowance):
                 packer.put(subject, copies.best(subject))
-            allowance = 0 if copies.changed else allowance
-        allowance = packer.fit(allowance)
-        changes.update(packer.take_changes())
-        if allowance > 0 or self._next.lost >= self.state.lost > 0 == len(copies.sources):
-            self.state = self._next
-        elif self._next.lost and not self.state.lost:
-            self.state = self.state._replace(lost=self._next.lost, bridges=())
-        names, count = packer.left_out
-        further = [each for each in self.state.left_out if each not in names]
-        count += self.state.left_out_count - (len(self.state.left_out) - len(further))
+            if copies.changed:
+                return 0
+        return max(left, 1)
+
+    def take_changes(self, *, is_done: bool) -> dict[str, bytes | None]:
+        """Return the records to publish; `is_done` says that the packer has no work left."""
+        state = self.state = (is_done and self._next) or self.state
+        names, count = self.packer.left_out
+        further = [each for each in state.left_out if each not in names]
+        count += state.left_out_count - (len(state.left_out) - len(further))
         left_out = (*sorted((*names, *further))[:NAMED_MOST],)
-        changes[self.key] = self.state._replace(left_out=left_out, left_out_count=count).encode()
-        return allowance
+        record = state._replace(left_out=left_out, left_out_count=count).encode()
+        return {**self.packer.take_changes(), self.key: record}
+
+
+def sibling_source(name: str) -> str:
+    """Return the source for a bridge of the own mesh; no member of the other has such a name."""
+    return f"\n{name}"
 
 
 def share_room(regions: Sequence[ImportedRegion], inner: Gossip, bridges: int) -> None:
@@ -245,23 +256,26 @@ def share_room(regions: Sequence[ImportedRegion], inner: Gossip, bridges: int) -
     part = inner.parts[inner.name]
     # Imports count as this kind. They yield before local records would be refused.
     allowed, used = quota_limit(part, "interventions"), used_quota(part)["interventions"]
+    most = (
+        part.limit.records // 2,
+        min(part.limit.size // 2, inner.config.store_bytes // 4 // bridges),
+    )
+    states, packs = part.taken(REGION), part.taken(PACK)
     rooms = []
-    for at, (limit, packs) in enumerate(zip(part.limit, part.taken(PACK), strict=True)):
-        room = min(limit // 2, allowed[at] - (used[at] - packs) - limit // 20)
-        if at:
-            room = min(room, inner.config.store_bytes // 4 // bridges)
-        room -= part.taken(REGION)[at] + 1 + at * 100
-        rooms.append(_shares(max(room, 0), [each.packer.used[at] for each in regions],
-                             [each.packer.is_full for each in regions]))  # fmt: skip
+    for at, reserve in enumerate((1, _STATE_BYTES)):
+        free = allowed[at] - (used[at] - packs[at]) - part.limit[at] // _SPARE
+        room = min(most[at] - max(states[at], reserve * len(regions)) - reserve, free)
+        rooms.append(_shares(max(room, 0), [each.packer.wanted[at] for each in regions]))
     for each, records, size in zip(regions, *rooms, strict=True):
         each.packer.room = Capacity(records, size)
 
 
-def _shares(room: int, used: Sequence[int], lacks: Sequence[bool]) -> list[int]:
+def _shares(room: int, wanted: Sequence[int]) -> list[int]:
     """Return max-min fair shares; what nobody needs is spread evenly."""
-    wanted = [room if more else each for each, more in zip(used, lacks, strict=True)]
+    # In steps, so that a small change of one region takes nothing from another.
+    step = max(room // _STEPS // max(len(wanted), 1), 1)
     shares = [0] * len(wanted)
     for done, at in enumerate(sorted(range(len(wanted)), key=wanted.__getitem__)):
-        shares[at] = min(wanted[at], room // (len(wanted) - done))
+        shares[at] = min((wanted[at] // step + 2) * step, room // (len(wanted) - done))
         room -= shares[at]
     return [each + room // len(shares) for each in shares]

@@ -1,6 +1,6 @@
 """A bridge's packs of one region: `Copies` reads those of other bridges, `Packer` writes its own.
 
-Both work in slices: each call takes an allowance of rows, and returns what is left of it.
+Both work in slices, each with an allowance of rows.
 """
 
 from collections import Counter
@@ -24,7 +24,7 @@ _PACK_COST, _ROW_COST = 28, 18
 # How many packs of a service are tried for a new row, and how many rows that did not fit.
 _TRIED = 16
 # The names of what was left out must fit into a record.
-_NAME_LENGTH = 200
+_NAME_LENGTH = 128
 _T = TypeVar("_T")
 
 
@@ -74,15 +74,13 @@ class Copies:
 
     def touch(self, name: str, key: str) -> None:
         """Note that a record of a bridge has changed."""
-        is_known = key in self._packs.get(name, ())
-        source = self.sources.get(name)
-        if is_known or (source and key in source.records and key.startswith(self._prefix)):
+        if key in self._packs.get(name, ()) or (
+            name in self.sources and key.startswith(self._prefix)
+        ):
             self.unread[name, key] = None
-        else:
-            self.unread.pop((name, key), None)
 
     def read(self, allowance: int) -> int:
-        """Read the records that have changed."""
+        """Read the records that have changed; return the rest of the allowance."""
         for place in [*islice(self.unread, max(allowance, 0))]:
             if allowance <= 0:
                 break
@@ -90,7 +88,8 @@ class Copies:
             name, key = place
             packs, source = self._packs.setdefault(name, {}), self.sources.get(name)
             old = packs.pop(key, None) or unpack(None)
-            new = unpack(source.records.get(key) if source else None)
+            value = source.records.get(key) if source else None
+            new = unpack(value)
             for row in old.rows:
                 subject = old.service, row.id
                 self.changed[subject] = None
@@ -104,7 +103,7 @@ class Copies:
                 packs[key] = new
             elif not packs:
                 del self._packs[name]
-            allowance -= 1 + len(new.rows or old.rows) // 2
+            allowance -= 1 + len(new.rows or old.rows) // 2 + len(value or b"") // 8192
         return allowance
 
     def of(self, subject: Subject) -> list[Row]:
@@ -144,18 +143,18 @@ class Packer:
         # By service: the packs that may have room for a further row.
         self._roomy: dict[str, dict[str, _OpenPack]] = {}
         self._waiting: dict[Subject, Row] = {}
+        self._waiting_size = 0
         self._left_out = Counter[str]()
-        self._unwritten: dict[str, None] = {}
+        # The packs that have changed, and whether a row has moved into each.
+        self._unwritten: dict[str, bool] = {}
 
     @property
-    def used(self) -> Capacity:
-        """The room that its packs take, at most."""
-        return Capacity(len(self._packs), self._size)
-
-    @property
-    def is_full(self) -> bool:
-        """Whether rows wait for room."""
-        return bool(self._waiting)
+    def wanted(self) -> Capacity:
+        """About the room that all its rows need."""
+        further = min(
+            len(self._waiting), len(self._left_out) + 2 * self._waiting_size // _PACK_BYTES
+        )
+        return Capacity(len(self._packs) + further, self._size + self._waiting_size + 100 * further)
 
     @property
     def left_out(self) -> tuple[tuple[str, ...], int]:
@@ -184,51 +183,57 @@ class Packer:
             if home.rows[subject[1]] == row:
                 return
             self._remove(home, subject[1])
-        elif self._waiting.pop(subject, None) is not None:
-            self._name(subject, -1)
-        if row is not None and not self._place(subject[0], row, home) and row.state != GONE:
-            self._waiting[subject] = row
-            self._name(subject, 1)
+        else:
+            self._wait(subject, None)
+        if row is not None and not self._place(subject[0], row, home):
+            self._wait(subject, row)
+        elif row is not None and home is not None and self._homes[subject] is not home:
+            self._unwritten[self._homes[subject].key] = True
         if home is not None and not home.rows:
             self._close(home)
 
-    def fit(self, allowance: int) -> int:
-        """Give up the latest packs while the room is too small, or use room that is free again."""
-        while allowance > 0 and self._packs and not self._has_room(0, 0):
+    def fit(self, allowance: int) -> bool:
+        """Give up the latest packs for a smaller room, or use a larger one; True when done."""
+        while self._packs and not self._has_room(0, 0):
+            if allowance <= 0:
+                return False
             home = self._packs[next(reversed(self._packs))]
             allowance -= len(home.rows)
             for row in [*home.rows.values()]:
                 self._remove(home, row.id)
-                if row.state != GONE:
-                    self._waiting[home.service, row.id] = row
-                    self._name((home.service, row.id), 1)
+                self._wait((home.service, row.id), row)
             self._close(home)
-        failures = 0
-        for subject, row in [*islice(self._waiting.items(), max(allowance, 0))]:
-            del self._waiting[subject]
+        failures, tried = 0, [*islice(self._waiting.items(), allowance + _TRIED)]
+        for subject, row in tried:
             if self._place(subject[0], row, None):
-                self._name(subject, -1)
-                allowance -= 1
-            else:
-                self._waiting[subject] = row  # behind the others, which may be smaller
-                if (failures := failures + 1) == _TRIED:
-                    break
-        return allowance
+                self._wait(subject, None)
+                continue
+            self._waiting[subject] = self._waiting.pop(subject)  # behind others, maybe smaller
+            if (failures := failures + 1) == _TRIED:
+                return True
+        return len(self._waiting) == failures
 
     def take_changes(self) -> dict[str, bytes | None]:
         """Return the records to publish; a row that moves is in its new pack first."""
         changes: dict[str, bytes | None] = {}
-        for key in reversed(self._unwritten):
+        for key in sorted(self._unwritten, key=lambda each: not self._unwritten[each]):
             home = self._packs.get(key)
             changes[key] = home and Pack(home.service, (*home.rows.values(),)).encode()
         self._unwritten = {}
         return changes
 
-    def _name(self, subject: Subject, step: int) -> None:
+    def _wait(self, subject: Subject, row: Row | None) -> None:
+        """Let a row wait for room; None ends that."""
         name = (subject[0] or f"key:{subject[1]}")[:_NAME_LENGTH]
-        self._left_out[name] += step
-        if not self._left_out[name]:
-            del self._left_out[name]
+        if row is not None and row.state != GONE:
+            self._waiting[subject] = row
+            self._waiting_size += _size(row)
+            self._left_out[name] += 1
+        elif (row := self._waiting.pop(subject, None)) is not None:
+            self._waiting_size -= _size(row)
+            self._left_out[name] -= 1
+            if not self._left_out[name]:
+                del self._left_out[name]
 
     def _has_room(self, records: int, size: int) -> bool:
         room = self.room
@@ -267,7 +272,7 @@ class Packer:
     def _close(self, home: _OpenPack) -> None:
         del self._packs[home.key]
         self._size -= home.size
-        self._unwritten[home.key] = None
+        self._unwritten[home.key] = False
         roomy = self._roomy.get(home.service, {})
         roomy.pop(home.key, None)
         if not roomy:
@@ -286,4 +291,4 @@ class Packer:
     def _grow(self, home: _OpenPack, size: int) -> None:
         home.size += size
         self._size += size
-        self._unwritten[home.key] = None
+        self._unwritten.setdefault(home.key, False)

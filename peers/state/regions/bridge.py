@@ -49,7 +49,7 @@ from ._format import (
     read_region,
     region_in,
 )
-from ._imports import REGIONS_MOST, Exporter, ImportedRegion, share_room
+from ._imports import REGIONS_MOST, Exporter, ImportedRegion, share_room, sibling_source
 from ._packs import Source
 
 __all__ = ["Bridge", "BridgeSettings", "bridge_config"]
@@ -202,7 +202,7 @@ class Bridge:
                 self._notices.setdefault(owner, {})[key] = None
                 self._wake()
             elif not is_own and key.startswith(PACK):
-                self._touch(f"\n{owner}", key)
+                self._touch(sibling_source(owner), key)
 
     def _on_outer(self, events: Sequence[Event], _now: float) -> None:
         for event in events:
@@ -358,14 +358,19 @@ class Bridge:
         is_done = True
         if codes is None or refusal is not None or not self._mesh.since:
             self._is_complete = False
+            exports.siblings.follow({})
         else:
             parts = self._outer.parts
-            allies = (x.member.name for x in exporters if x.header.region == region)
+            allies = (x.member.name for x in exporters if self._is_ally(x.header))
             exports.siblings.follow({x: Source(parts[x].records, is_living=True) for x in allies})
             if doubts := not codes.isdisjoint(_DOUBTS):
                 text = f"the bridges of region {region} may be cut off from some of its peers"
                 reasons = (Reason("loss", text),)
-            is_done = exports.work(_ALLOWANCE, now, is_cut_off=doubts and inner.is_alone) > 0
+            heard = (each.status is Status.ALIVE for each in inner.members.values())
+            is_cut_off = inner.isolated or (doubts and not any(heard))
+            is_done = exports.work(
+                _ALLOWANCE, now, is_cut_off=is_cut_off, is_new=not self._is_complete
+            )
             self._is_complete |= is_done and codes.isdisjoint(_BEHIND)
         header = Header(
             region, inner.name, inner.mesh_ids, self._mesh.since, self._is_complete,
@@ -442,16 +447,21 @@ class Bridge:
         for name, region in self._regions.items():
             region.review(offered.get(name, ()), states.get(name, {}), given_up.get(name, 0), now)
         regions = [*self._regions.values()]
-        was_full = [each.packer.is_full for each in regions]
         share_room(regions, inner, bridges)
-        changes: dict[str, bytes | None] = {}
-        allowance, is_done = _ALLOWANCE, True
+        allowance, are_packed = _ALLOWANCE, []
         for region in regions:
             # A region with much to do does not make the small changes of the others wait.
-            allowance = region.work(max(allowance, _ALLOWANCE // len(regions) + 4), changes)
-            is_done &= allowance > 0
+            allowance = region.work(max(allowance, _ALLOWANCE // len(regions) + 4))
+            are_packed.append(allowance > 0)
+        share_room(regions, inner, bridges)  # for what the slice has added
+        changes: dict[str, bytes | None] = {}
+        is_done = True
+        for region, is_packed in zip(regions, are_packed, strict=True):
+            fits = not region.inherited and region.packer.fit(4 * _ALLOWANCE)
+            changes |= region.take_changes(is_done=is_packed and fits)
+            is_done &= is_packed and fits
         self._publish(inner, changes, now)
-        return is_done and was_full == [each.packer.is_full for each in regions]
+        return is_done
 
     def _forget(self, names: Sequence[str], now: float) -> None:
         for name in names:
@@ -462,4 +472,10 @@ class Bridge:
     @staticmethod
     def _publish(core: Gossip, records: Mapping[str, bytes | None], now: float) -> None:
         own = core.parts[core.name].records
-        core.publish_all({key: x for key, x in records.items() if own.get(key) != x}, now)
+        changes = {key: value for key, value in records.items() if own.get(key) != value}
+        # Removals come first in one change, but a row that moves must not be missing meanwhile.
+        values = {key: value for key, value in changes.items() if value is not None}
+        if len(values) < len(changes) and core.parts[core.name].admits([*values.items()]):
+            core.publish_all(values, now)
+            changes = {key: None for key in changes if key not in values}
+        core.publish_all(changes, now)

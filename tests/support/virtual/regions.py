@@ -4,6 +4,7 @@ from gossamer.gossip import GossipConfig
 from gossamer.peers import Instance
 from gossamer.peers.state.regions import _format as records
 from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
+from gossamer.peers.state.regions.directory import Directory
 from gossamer.simulations import Mesh, SimulatedPeer
 from virtual.registries import Registries
 
@@ -106,7 +107,7 @@ class Regions(Registries):
 
         self.mesh.run_until(is_settled, limit, step=0.1)
 
-    # What a peer's replicas say, by the rules of the records alone.
+    # What a peer's replicas say.
 
     def states(self, peer: SimulatedPeer, region: str):
         """Return each bridge's state of a region, and whether the bridge lives."""
@@ -126,18 +127,39 @@ class Regions(Registries):
         states = self.states(peer, region)
         return next((states[name][0] for name in records.counted(states)), None)
 
-    def rows(self, peer: SimulatedPeer, region: str, service: str) -> dict[str, records.Row]:
-        """Return the rows of a service of another region."""
-        states = self.states(peer, region)
-        packs = (
-            (records.read_pack(value), states[name][1])
-            for name in records.counted(states)
-            for key, value in peer.gossip.parts[name].records.items()
-            if key.startswith(f"{records.PACK}\n{region}\n")
-        )
-        return records.merge(each for each in packs if each[0].service == service)
+    # What a peer answers.
+
+    def directory(self, peer: SimulatedPeer) -> Directory:
+        """Return what a peer knows of all regions."""
+        return self._of[peer].regions.start()
 
     def imported(self, peer: SimulatedPeer, region: str, service: str) -> dict[str, Instance]:
         """Return the instances of a service of another region, by id."""
-        rows = self.rows(peer, region, service)
-        return {name: records.read_instance(region, service, row) for name, row in rows.items()}
+        return {each.id: each for each in self.directory(peer).other(region).peek(service)}
+
+    def codes(self, peer: SimulatedPeer, region: str) -> set[str]:
+        """Return the codes of the reasons that answers about another region have."""
+        return {each.code for each in self.directory(peer).other(region).reasons}
+
+    def record(self, peer: SimulatedPeer, region: str, service: str) -> list[dict[str, str]]:
+        """Return a list that gets each new answer: the statuses by id, with `?` if unverified."""
+        answers: list[dict[str, str]] = []
+
+        def note(_: str) -> None:
+            found = self.imported(peer, region, service).values()
+            answer = {each.id: each.status + ("" if each.verified else "?") for each in found}
+            if [answer] != answers[-1:]:
+                answers.append(answer)
+
+        note(service)
+        self.directory(peer).subscribe(region, service, note)
+        return answers
+
+    def deregister(self, peer: SimulatedPeer, service: str, id: str) -> None:
+        """End an instance."""
+        self.act(peer, lambda registry, now: registry.deregister(service, id, now))
+
+    def put(self, peer: SimulatedPeer, key: str, value: bytes | str, **options) -> None:
+        """Write a key."""
+        self.store(peer).put(key, value, now=peer.now, **options)
+        peer.drain()

@@ -1,14 +1,14 @@
 """The records of regions, and how the copies of several bridges give one answer.
 
     in the own mesh
-    gb                   [1, region, since, accepted, problems]      a bridge about itself
+    gb                   [1, region, since, accepted, problems, incarnation]
     gr \\n REGION         [1, complete, lost, given up, rtt, bridges, left out, count, reasons]
     gp \\n REGION \\n N    [1, service, rows]                          a pack of imports
     gg \\n REGION         [1, moment]                                 any peer gives a region up
 
     in the mesh of bridges
     gh                   [1, region, peer, mesh ids, since, complete, settings, left out, count,
-                          reasons, alone]
+                          reasons, alone, incarnation]
     gp \\n REGION \\n N    as above: a pack of exports
 
 These items are frozen, as are those of a row and of its body; add new ones behind them.
@@ -21,6 +21,9 @@ Every bridge has a copy of each row. The highest `rank` wins: the version, then 
 then the state. So a slow bridge changes nothing, and no bridge is waited for.
 Versions come from the stamps of the region that has the row; clocks of regions are never compared.
 A row that is `GONE` only hides older copies, and is dropped after a while.
+
+A member that returns from the dead has a new incarnation, and at first an old replica. So a bridge
+that was absent counts again only when its record has that incarnation.
 
 Moments are Unix milliseconds in the time of the mesh that has the record.
 """
@@ -83,10 +86,11 @@ class BridgeState(NamedTuple):
     """False if another name, or another mesh with this name, was first."""
     problems: tuple[Reason, ...] = ()
     """Mistakes of the settings, for operators; they degrade no answer."""
+    incarnation: int = 0
 
     def encode(self) -> bytes:
         """Return its record."""
-        return encode([FORM, *self[:3], _pairs(self.problems)])
+        return encode([FORM, *self[:3], _pairs(self.problems), self.incarnation])
 
 
 class RegionState(NamedTuple):
@@ -129,11 +133,12 @@ class Header(NamedTuple):
     reasons: tuple[Reason, ...] = ()
     """Why it doubts its view of the region, or why it is refused."""
     alone: bool = False
-    """Whether its mesh has no other living member."""
+    """Whether its mesh has no other living member, or had none a moment ago."""
+    incarnation: int = 0
 
     def encode(self) -> bytes:
         """Return its record."""
-        return encode([FORM, *self[:8], _pairs(self.reasons), self.alone])
+        return encode([FORM, *self[:8], _pairs(self.reasons), *self[9:]])
 
 
 # One answer from several copies
@@ -213,8 +218,11 @@ def read_pack(value: bytes) -> Pack:
 
 def read_bridge(value: bytes) -> BridgeState:
     """Return the record of the family `BRIDGE`."""
-    region, since, accepted, problems = _items(value, 4)
-    return BridgeState(_region(region), _moment(since), _typed(accepted, bool), _reasons(problems))
+    region, since, accepted, problems, incarnation = _items(value, 5)
+    return BridgeState(
+        _region(region), _moment(since), _typed(accepted, bool), _reasons(problems),
+        _typed(incarnation, int),
+    )  # fmt: skip
 
 
 def read_region(value: bytes) -> RegionState:
@@ -229,13 +237,13 @@ def read_region(value: bytes) -> RegionState:
 
 def read_header(value: bytes) -> Header:
     """Return the record of the family `HEADER`."""
-    *items, alone = _items(value, 10)
+    *items, alone, incarnation = _items(value, 11)
     region, peer, ids, since, complete, settings, left_out, count, reasons = items
     return Header(
         _region(region), _typed(peer, str),
         tuple(read_whole(each, _WHOLE_MOST) for each in read_list(ids)), _moment(since),
         _typed(complete, bool), _moment(settings), _texts(left_out), _moment(count),
-        _reasons(reasons), _typed(alone, bool),
+        _reasons(reasons), _typed(alone, bool), _typed(incarnation, int),
     )  # fmt: skip
 
 

@@ -30,8 +30,6 @@ _STATE_BYTES = 1024
 _GRACE = 10.0
 # A living bridge refutes a suspicion in a few round trips.
 _SUSPECT_FOR = 3.0
-# After a cut, the replicas of a region's bridges are old until an exchange has ended.
-_SYNCED_AFTER = 3.0
 # A bridge that restarts without seeds and disk is a mesh of its own, until its members find it.
 _FOUND_AFTER = 45.0
 # In milliseconds: two bridges that lost a region within this time have lost it together.
@@ -43,11 +41,21 @@ class Exporter(NamedTuple):
 
     header: Header
     member: Member
+    is_current: bool
+    """Whether the header is of the member's present life."""
+
+    @property
+    def is_fresh(self) -> bool:
+        """Whether it lives, and its replica is not from before an absence."""
+        header, member, is_current = self
+        is_alive = is_current and member.status is Status.ALIVE
+        return is_alive and header.incarnation >= member.incarnation
 
     def is_reached(self, now: float) -> bool:
-        """Whether news of it still arrive."""
+        """Whether news of it still arrive, if they did a moment ago."""
         status, since = self.member.status, self.member.since
-        return status is Status.ALIVE or (status is Status.SUSPECT and now < since + _SUSPECT_FOR)
+        is_doubted = status is Status.SUSPECT and now < since + _SUSPECT_FOR
+        return self.is_current and (status is Status.ALIVE or is_doubted)
 
 
 class ImportedRegion:
@@ -66,8 +74,8 @@ class ImportedRegion:
         self.given_up_at = inf
         self._counts_until: dict[str, float] = {}
         self._mesh: Header | None = None
-        self._stranger_since = self._back_since = inf
-        self._was_cut = False
+        self._stranger_since = inf
+        self._reached: set[str] = set()
         self._up_since = self._copied_at = -inf
         self._rtt: float | None = None
 
@@ -118,28 +126,23 @@ class ImportedRegion:
         return self._inner.clock.time(min(when, now) if when > -inf else now)
 
     def _usable(self, exporters: Sequence[Exporter], now: float) -> list[Exporter]:
-        found = [each for each in exporters if each.header.complete and each.is_reached(now)]
+        self._reached = {
+            each.member.name
+            for each in exporters
+            if each.is_fresh or (each.member.name in self._reached and each.is_reached(now))
+        }
+        found = [x for x in exporters if x.header.complete and x.member.name in self._reached]
         if not found:
-            self._was_cut = bool(exporters) and not any(x.is_reached(now) for x in exporters)
-            self._stranger_since = self._back_since = inf
+            self._stranger_since = inf
             return []
         first = min((x.header for x in found), key=lambda x: (x.since, x.mesh_ids))
         found = [each for each in found if not {*first.mesh_ids}.isdisjoint(each.header.mesh_ids)]
         known = self._mesh
-        if (
-            known
-            and first.alone
-            and not known.alone
-            and {*first.mesh_ids}.isdisjoint(known.mesh_ids)
-        ):
+        if known and first.alone and not known.alone and first.mesh_ids != known.mesh_ids:
             self._stranger_since = min(self._stranger_since, now)
             if now < self._stranger_since + _FOUND_AFTER:
                 return []
-        if self._was_cut and all(each.member.digest != self._outer.root for each in found):
-            self._back_since = min(self._back_since, now)
-            if now < self._back_since + _SYNCED_AFTER:
-                return []
-        self._mesh, self._was_cut = first, False
+        self._mesh, self._stranger_since = first, inf
         return found
 
     def _follow_exporters(

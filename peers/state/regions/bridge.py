@@ -60,6 +60,10 @@ _ALLOWANCE = 200
 _REVIEW_EVERY = 1.0
 _NEXT_SLICE = 0.001
 _FREE_AFTER = 20.0
+# A bridge that was alone has its members' records by then, or knows that it lacks them.
+_MET_FOR = 1.5
+# A process that was stopped for so long has old imports, until its outer core has caught up.
+_STOPPED, _SYNCED_AFTER = 10.0, 5.0
 _PROBLEMS_MOST = 8
 # The codes of reasons. With the first, a peer shows no mesh; with the second, not all of it yet.
 _UNJOINED = frozenset({"not-joined", "alone", "from-disk"})
@@ -170,7 +174,9 @@ class Bridge:
         store: KeyValueStore | None = stores[1].start() if settings.key_prefixes else None
         self._exports = Exports(settings, inner, self._registry, store, self._wake)
         self._exports.packer.room = Capacity(*(x // 2 for x in outer.parts[outer.name].limit))
-        self._is_complete = False
+        self._is_complete = self._is_undecided = False
+        self._incarnation = 0
+        self._resumed_at = self._alone_at = -inf
         self._name, self._mesh = _Claim(), _Claim()
         self._mesh_ids: tuple[int, ...] = ()
         self._regions: dict[str, ImportedRegion] = {}
@@ -236,7 +242,7 @@ class Bridge:
         if records and BRIDGE not in self._inner.parts[self._inner.name].records:
             before = _read(read_bridge, life.records.get(BRIDGE))
             if before is not None and before.region == self._settings.region:
-                records[BRIDGE] = before._replace(problems=()).encode()
+                records[BRIDGE] = before._replace(problems=(), incarnation=0).encode()
         self._publish(self._inner, records, now)
         self._wake()
 
@@ -250,11 +256,15 @@ class Bridge:
         """Do the next slice of work, if it is due."""
         if now < self.deadline:
             return
+        if now > self._rested + _STOPPED > _STOPPED:
+            self._resumed_at = now
+        if now > self._resumed_at + _SYNCED_AFTER:
+            self._incarnation = self._inner.incarnation
         self.deadline, self._rested = now + _REVIEW_EVERY, now + _NEXT_SLICE
         codes = {each.code for each in self._registry.reasons}
         is_joined = self._registry.readiness.joined and not self._inner.aside
         is_ready = is_joined and codes.isdisjoint(_UNJOINED)
-        exporters = self._exporters()
+        exporters = self._exporters() if self._outer.joined else []
         siblings = dict(self._siblings())
         if is_ready:
             self._review_claims(exporters, siblings, now)
@@ -262,6 +272,7 @@ class Bridge:
         is_done = self._export(exporters, refusal, codes if is_ready else None, now)
         if is_joined:
             self._publish_state(exporters, siblings, refusal, now)
+        if is_joined and not self._is_undecided:
             is_done &= self._import(exporters, refusal, 1 + len(siblings), now)
         if not is_done:
             self._wake()
@@ -272,8 +283,8 @@ class Bridge:
         for name, part in sorted(self._outer.parts.items()):
             member = self._outer.members.get(name)
             header = _read(read_header, part.records.get(HEADER))
-            if header is not None and member is not None and part.epoch >= member.born:
-                found.append(Exporter(header, member))
+            if header is not None and member is not None:
+                found.append(Exporter(header, member, part.epoch >= member.epoch))
         return found
 
     def _siblings(self) -> Iterator[tuple[str, BridgeState]]:
@@ -317,26 +328,33 @@ class Bridge:
         ids = self._inner.mesh_ids
         if not self._name.since or {*ids}.isdisjoint(self._mesh_ids):
             self._mesh = _Claim()
-        self._mesh_ids = ids
+        self._mesh_ids, self._is_undecided = ids, False
         if not self._name.since or not self._outer.joined:
             return
         claims = [x for x in exporters if x.header.region == region and x.header.since]
         claims.sort(key=lambda each: (each.header.since, each.header.mesh_ids), reverse=True)
+        allies = [x.header.since for x in claims if self._is_ally(x.header)]
         rival = None
-        for header, member in claims:
+        for header, member, is_current in claims:
+            has_ended = not is_current or member.status is Status.LEFT or member.definite
+            if has_ended or self._is_ally(header):
+                continue
             # One that this process has heard is no earlier life of this region, even if it is cut
             # off now. One that it has not heard may be dead without anybody knowing yet.
-            is_there = member.status is not Status.LEFT and not member.definite
-            if not self._is_ally(header) and is_there and member.heard > -inf:
+            if member.heard == -inf:
+                if member.status.living and not (self._mesh.since or self._mesh.refusal or allies):
+                    self._is_undecided = True
+            else:
                 text = (
                     f"bridge {self._inner.name} is refused: another mesh, with the bridge"
                     f" {header.peer} at {format_address(member.address)}, was first with the name"
                     f" {region}; give each mesh its own --region"
                 )
                 rival = header.since, header.mesh_ids < ids, Reason(_CONFLICT, text)
-        allies = [x.header.since for x in claims if self._is_ally(x.header)]
-        moment = max([self._outer.clock.time(now), *(x.header.since + 1 for x in claims)])
-        self._mesh.review(allies, rival, moment, now)
+        self._is_undecided &= rival is None
+        moment = max([self._outer.clock.time(now), *(x.header.since + 1 for x in exporters)])
+        if not self._is_undecided:
+            self._mesh.review(allies, rival, moment, now)
 
     def _name_taken(self) -> Reason | None:
         if not self._outer.aside:
@@ -372,9 +390,19 @@ class Bridge:
                 _ALLOWANCE, now, is_cut_off=is_cut_off, is_new=not self._is_complete
             )
             self._is_complete |= is_done and codes.isdisjoint(_BEHIND)
+        if inner.is_alone:
+            self._alone_at = now
+        elif (
+            is_done
+            and codes is not None
+            and codes.isdisjoint(_BEHIND)
+            and now >= self._alone_at + _MET_FOR
+        ):
+            self._alone_at = -inf
         header = Header(
             region, inner.name, inner.mesh_ids, self._mesh.since, self._is_complete,
-            self._settings.checksum, *exports.packer.left_out, reasons, inner.is_alone,
+            self._settings.checksum, *exports.packer.left_out, reasons, self._alone_at > -inf,
+            self._outer.incarnation,
         )  # fmt: skip
         self._publish(self._outer, {**exports.packer.take_changes(), HEADER: header.encode()}, now)
         return is_done
@@ -385,8 +413,8 @@ class Bridge:
     ) -> None:  # fmt: skip
         found = [] if refusal is None else [refusal]
         region, name = self._settings.region, self._inner.name
-        for header, member in exporters:
-            if not member.status.living:
+        for header, member, is_current in exporters:
+            if not (is_current and member.status.living):
                 continue
             found += (
                 Reason(_CONFLICT, f"in region {header.region}, {each.text}")
@@ -409,7 +437,9 @@ class Bridge:
         for each in self.problems:
             if each not in before:
                 self._report(each)
-        state = BridgeState(region, self._name.since, refusal is None, self.problems)
+        state = BridgeState(
+            region, self._name.since, refusal is None, self.problems, self._incarnation
+        )
         if state.since or refusal is not None or not siblings:
             self._publish(self._inner, {BRIDGE: state.encode()}, now)
 
@@ -433,7 +463,7 @@ class Bridge:
                     states.setdefault(name, {})[owner] = state, self._lives(owner)
             for name, key in _regions_in([*keys], GIVEN_UP):
                 given_up[name] = max(given_up.get(name, 0), _read(read_given_up, records[key]) or 0)
-        wanted = {x.header.region for x in exporters if x.header.complete and x.is_reached(now)}
+        wanted = {x.header.region for x in exporters if x.header.complete and x.is_fresh}
         for name, found in states.items():
             if any(each.complete and not each.given_up for each, _ in found.values()):
                 wanted.add(name)
@@ -474,8 +504,9 @@ class Bridge:
         own = core.parts[core.name].records
         changes = {key: value for key, value in records.items() if own.get(key) != value}
         # Removals come first in one change, but a row that moves must not be missing meanwhile.
-        values = {key: value for key, value in changes.items() if value is not None}
-        if len(values) < len(changes) and core.parts[core.name].admits([*values.items()]):
-            core.publish_all(values, now)
-            changes = {key: None for key in changes if key not in values}
-        core.publish_all(changes, now)
+        # A state comes last, since it speaks of the packs.
+        packs = {key: x for key, x in changes.items() if x is not None and key.startswith(PACK)}
+        if None in changes.values() and core.parts[core.name].admits([*packs.items()]):
+            core.publish_all(packs, now)
+            changes = {key: value for key, value in changes.items() if key not in packs}
+        core.publish_all(dict(sorted(changes.items(), key=lambda x: x[0] not in packs)), now)

@@ -133,6 +133,7 @@ class Directory:
         # Below those of the registry, so that the index grows when a name becomes the own one.
         self._first = self._index = index = index // 2
         self._bridges: dict[str, BridgeState] = {}
+        self._absent: set[str] = set()
         self._known: dict[str, _Known] = {}
         self._is_named = False
         self._own_bridges: tuple[str, ...] = ()
@@ -248,6 +249,8 @@ class Directory:
             self._bridges.pop(owner, None)
             if value is not None:
                 self._bridges[owner] = read_bridge(value)
+            else:
+                self._absent.discard(owner)
             return
         known = self._known.setdefault(region_in(key), _Known())
         if family == GIVEN_UP:
@@ -322,7 +325,13 @@ class Directory:
         if not member.status.living:
             since = member.since
         elif part.epoch >= member.epoch and not self._gossip.isolated:  # it would accuse nobody
-            return 0
+            state = self._bridges.get(bridge)
+            if not (bridge in self._absent and state and state.incarnation < member.incarnation):
+                self._absent.discard(bridge)
+                return 0
+            since = member.since  # it is back, but its copy is still the old one
+        if bridge in self._bridges:
+            self._absent.add(bridge)
         return int(max(_LONG_AGO, self._mesh.clock.time(now) - (now - since) * 1000))
 
     def _read_name(self, ended: Callable[[str], int]) -> None:

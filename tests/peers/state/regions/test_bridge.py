@@ -1,6 +1,7 @@
 """Bridges copy what a region exports, and the copies of several bridges give one answer."""
 
 from contextlib import suppress
+from itertools import pairwise
 
 import pytest
 from virtual.regions import Regions
@@ -17,7 +18,7 @@ UP = {"a": "UP"}
 
 
 def two_regions(peers=3, bridges=2, **settings):
-    """Return `eu` and `us`; the last peer of `us` has the instance `a`, and the settings are its."""
+    """Return `eu` and `us`, which has the settings, and the instance `a` at its last peer."""
     world = Regions()
     eu, us = world.add("eu"), world.add("us", peers, bridges, **settings)
     world.settle()
@@ -58,12 +59,12 @@ def names(world, peer, region):
 # One answer
 
 
-@pytest.mark.parametrize("killed", [None, 0, 1])
+@pytest.mark.parametrize("killed", [None, "us0", "us1", "eu0", "eu1"])
 def test_a_change_arrives_after_the_delay_of_the_link_also_just_after_a_bridge_died(killed):
     world, eu, us = two_regions()
     world.mesh.fabric.add(Lag(0.1, [world.outer[each].address[0] for each in eu[:2]]))
     if killed is not None:
-        world.crash(us[killed], eu[killed], host=True)
+        world.crash(world.mesh[killed], host=True)
     world.deregister(us[2], "orders", "a")
     world.register(us[2], "orders", "b")
     world.mesh.run_until(lambda: [*world.imported(eu[2], "us", "orders")] == ["b"], 0.2)
@@ -108,7 +109,7 @@ def test_instances_that_many_peers_register_under_loss_never_disappear(seed):
         world.register(us[number % 5], "orders", f"i{number}")
         world.mesh.run_for(0.004)
     world.mesh.run_until(lambda: len(answers[-1]) == 60, 10)
-    assert all(one.keys() < two.keys() for one, two in zip(answers, answers[1:], strict=False))
+    assert all(one.keys() < two.keys() for one, two in pairwise(answers))
 
 
 @long
@@ -157,6 +158,29 @@ def test_a_bridge_on_the_small_side_of_a_partition_neither_removes_nor_keeps(cut
 
 
 @long
+@pytest.mark.parametrize("fault", ["inside", "outside", "paused"])
+@pytest.mark.parametrize("side", ["eu", "us"])
+def test_a_bridge_that_returns_after_long_brings_nothing_back(side, fault):
+    world, eu, us = two_regions()
+    answers = world.record(eu[2], "us", "orders")
+    cores = world.both(world.peers[side][0])
+    if fault == "paused":
+        for each in cores:
+            each.pause()
+    else:
+        alone = cores[fault == "outside"]
+        world.mesh.cut([alone], [each for each in world.mesh if each is not alone])
+    world.mesh.run_for(1)
+    world.deregister(us[2], "orders", "a")
+    world.mesh.run_for(GONE_FOR + 10)
+    world.mesh.heal()
+    for each in cores if fault == "paused" else ():
+        each.resume()
+    world.mesh.run_for(15)
+    assert answers == [UP, {}]
+
+
+@long
 def test_a_new_bridge_ends_what_one_beyond_a_partition_still_shows():
     world, eu, us = two_regions(5)
     world.mesh.cut([us[0], us[2]], [us[1], us[3], us[4]])
@@ -171,6 +195,7 @@ def test_a_new_bridge_ends_what_one_beyond_a_partition_still_shows():
 @pytest.mark.parametrize("peers", [2, 5])
 def test_the_only_bridge_withdraws_nothing_while_it_is_isolated(peers):
     world, eu, us = two_regions(peers, 1)
+    object.__setattr__(world[us[0]].config, "preserve_for", 60.0)
     register(world, us[-1], "orders", "b", ttl=20)
     world.mesh.run_for(1)
     answers = world.record(eu[2], "us", "orders")
@@ -186,6 +211,7 @@ def test_the_only_bridge_withdraws_nothing_while_it_is_isolated(peers):
 @pytest.mark.parametrize("has_seeds", [True, False])
 def test_the_only_bridge_withdraws_nothing_while_it_has_not_joined(has_seeds):
     world, eu, us = two_regions(3, 1)
+    world.mesh.run_for(3)
     answers = world.record(eu[2], "us", "orders")
     world.mesh.cut(us[:1], us[1:])
     world.restart(us[0], seeds=[us[1].address] * has_seeds)
@@ -250,7 +276,7 @@ def test_what_was_removed_leaves_no_record():
     world.store(us[2]).delete("shop/a", now=us[2].now)
     us[2].drain()
     world.mesh.run_for(0.1)
-    assert not world.directory(eu[2]).other("us").values()
+    assert not world.directory(eu[2]).other("us").values
     world.mesh.run_for(GONE_FOR + 2)
     assert not any(map(packs, [*world.outer.values(), *eu]))
 
@@ -273,16 +299,16 @@ def test_a_row_that_outgrows_its_pack_is_never_missing():
 
 def test_only_the_named_services_and_keys_cross_and_no_import_is_passed_on():
     world, eu, us = two_regions(exports=("shop-*", "staging/*"), key_prefixes=("shop/",))
-    for service in ("shop-cart", "staging/orders", "test/shop-cart"):
-        world.register(us[2], service, "a")
-    world.register(eu[2], "test/billing", "a")
+    for namespace, service in (("", "shop-cart"), ("staging", "orders"), ("test", "shop-cart")):
+        register(world, us[2], service, "a", namespace=namespace)
+    register(world, eu[2], "billing", "a", namespace="test")
     for peer, key in ((us[2], "shop/a"), (us[2], "secret"), (eu[2], "shop/b")):
         world.put(peer, key, "1")
     world.mesh.run_for(1)
     assert names(world, eu[2], "us") == ["shop-cart", "staging/orders"]
     assert names(world, us[2], "eu") == ["test/billing"]
-    assert [*world.directory(eu[2]).other("us").values()] == ["shop/a"]
-    assert not world.directory(us[2]).other("eu").values()
+    assert [*world.directory(eu[2]).other("us").values] == ["shop/a"]
+    assert not world.directory(us[2]).other("eu").values
 
 
 @long
@@ -375,16 +401,15 @@ def test_the_copies_of_all_bridges_take_a_quarter_of_the_store():
 
 @long
 def test_imports_give_way_to_local_registrations():
-    def count(world, peer):
+    def count(peer):
         with suppress(Unavailable):
-            for number in range(400):
+            for number in range(100):
                 world.register(peer, "local", str(number))
                 world.mesh.run_for(0.002)
         return number
 
-    world, eu, *_ = small_bridge(part_records=400)
-    plain = world.add_peer("other", config={"part_records": 400})
-    assert count(world, eu) == count(world, plain)
+    world, eu, *_ = small_bridge(part_records=100)
+    assert count(eu) == count(world.add_peer("other", config={"part_records": 100}))
 
 
 # Names

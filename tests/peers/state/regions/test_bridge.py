@@ -403,13 +403,13 @@ def test_the_copies_of_all_bridges_take_a_quarter_of_the_store():
 def test_imports_give_way_to_local_registrations():
     def count(peer):
         with suppress(Unavailable):
-            for number in range(100):
+            for number in range(160):
                 world.register(peer, "local", str(number))
                 world.mesh.run_for(0.002)
         return number
 
-    world, eu, *_ = small_bridge(part_records=100)
-    assert count(eu) == count(world.add_peer("other", config={"part_records": 100}))
+    world, eu, *_ = small_bridge(part_records=160)
+    assert count(eu) == count(world.add_peer("other", config={"part_records": 160}))
 
 
 # Names

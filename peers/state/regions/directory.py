@@ -217,7 +217,7 @@ class Directory:
     def subscribe(
         self, region: str, service: str | None, changed: Callable[[str], None]
     ) -> RegionSubscription:
-        """As `Registry.subscribe`, for a name or for `ALL_REGIONS`."""
+        """As `Registry.subscribe`, for a name or `ALL_REGIONS`; `KEYS` follows exported keys."""
         return RegionSubscription(self, region, service and one_name(service), changed)
 
     def give_up(self, name: str, now: float) -> int:
@@ -477,7 +477,7 @@ class Directory:
             changed.append(service)
         known.stale = dict.fromkeys(later)
         self._is_due = self._is_due or bool(later)
-        return [each for each in changed if each != KEYS]
+        return changed
 
     def _list_regions(self, *, is_changed: bool) -> None:
         """Let readers see the regions, if their names, reasons or order have changed."""
@@ -501,7 +501,8 @@ class Directory:
 
     def _notify(self, region: str, services: Iterable[str]) -> None:
         for service in services if self._subscriptions else ():
-            for key in service, _namespace_key(service), f"{ALL_NAMESPACES}/":
+            wider = () if service == KEYS else (_namespace_key(service), f"{ALL_NAMESPACES}/")
+            for key in service, *wider:
                 for each in list(self._subscriptions.get(key, ())):
                     if each.region in (region, ALL_REGIONS):
                         self._quarantine.attempt("watch", each.changed, service)
@@ -513,7 +514,7 @@ class Directory:
         for key, subscriptions in list(self._subscriptions.items()):
             for each in list(subscriptions):
                 old, new = earlier.get(each.region), self.answers(each.region)
-                services = [key] if key and not key.endswith("/") else [
+                services = [key] if key is not None and not key.endswith("/") else [
                     name
                     for name in sorted({*(old.names() if old else ()), *new.names()})
                     if key in (_namespace_key(name), f"{ALL_NAMESPACES}/")

@@ -1,9 +1,9 @@
 """The peers of the mesh as Consul's nodes, and other hosts for which clients register services."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
-from typing import Protocol
+from typing import Any, Protocol
 
 import trio
 
@@ -35,6 +35,9 @@ class OwnRegistry(Catalog, Protocol):
 
     def _check_definitions(self, service: str, id: str) -> Sequence[CheckDefinition]:
         """Return the definitions of an instance's checks, if they have come from the disk."""
+
+    def _subscribe(self, service: str, region: str, changed: Callable[[str], None]) -> Any:
+        """Call `changed` for changes in a region, until `close` of the result; "" is its keys."""
 
     def _withdraw(self, service: str, id: str) -> None:
         """End only this peer's record of an instance."""

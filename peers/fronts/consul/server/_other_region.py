@@ -8,7 +8,6 @@ passing, as in a partition, and the output of `serfHealth` says that their peer 
 from collections.abc import Generator, Iterator
 from dataclasses import replace
 from functools import partial
-from itertools import count
 from typing import Any, cast
 
 import trio
@@ -26,8 +25,9 @@ from ._mapping import unpack
 from ._nodes import Nodes, OwnRegistry
 
 _NOT_ROUTED = "This datacenter cannot call it: it needs --region-address, or its bridges --routed"
-# Instances that are read in one slice.
+# Instances and services that are read in one slice.
 _SLICE = 100
+_SERVICES = 10
 
 
 class OtherRegion:
@@ -39,7 +39,8 @@ class OtherRegion:
         self.nodes = _Owners(exports)
         self._cache = _Lists(exports, self.nodes, ids)
         self.lists = CatalogHandlers(exports, self._cache, "")
-        self.keys = KvHandlers(exports, cast(KeyValueAccess, _ExportedKeys(kv, name)), None)
+        self._keys = _ExportedKeys(registry, kv, name)
+        self.keys = KvHandlers(exports, cast(KeyValueAccess, self._keys), None)
         self._following = trio.CancelScope()
         self._states = registry.watch_regions()
         self._lost_at: float | None = None
@@ -72,6 +73,7 @@ class OtherRegion:
         """Stop following the region."""
         self._following.cancel()
         self._states.close()
+        self._keys.close()
         for each in self._exports.watches:
             each.close()
 
@@ -86,6 +88,7 @@ class _Exports:
         self.condition = registry.condition
         self.set_aside = registry.set_aside
         self.changed = partial(registry.changed, region=region)
+        self.each_service = partial(registry.each_service, region=region)
         self.index = partial(registry.index, region=region)
         self.knows = partial(registry.knows, region=region)
         self.peek = partial(registry.peek, region=region)
@@ -121,22 +124,27 @@ class _NoEvents:
 
 
 class _ExportedKeys:
-    """What `KvHandlers.read` needs of a store."""
+    """What `KvHandlers.read` needs of a store; any change wakes all who wait, to look again."""
 
-    def __init__(self, kv: KeyValueAccess, region: str) -> None:
+    def __init__(self, registry: OwnRegistry, kv: KeyValueAccess, region: str) -> None:
         self.get = partial(kv.get, region=region)
         self.each = partial(kv.each, region=region)
-        self._reads = count()
+        self.index = 0
+        self._changed = trio.Event()
+        self.close = registry._subscribe("", region, self._note).close
+
+    def _note(self, _: str) -> None:
+        self.index += 1
+        self._changed.set()
+        self._changed = trio.Event()
 
     def history(self, _: str) -> tuple[KeyValue, ...]:
         return ()
 
-    @property
-    def index(self) -> int:
-        return next(self._reads)
-
-    async def changed(self, *_: object, **__: object) -> None:
-        await trio.sleep(0.5)
+    async def changed(self, _: str, index: int, **__: object) -> None:
+        await trio.lowlevel.checkpoint()
+        if index == self.index:
+            await self._changed.wait()
 
 
 class _Owners(Nodes):
@@ -206,11 +214,22 @@ def _owner(instance: Instance) -> str | None:
 
 
 class _Lists(ListCache):
-    """Reads all instances of the region only for the lists that need all its nodes."""
+    """Decodes the region in slices before a list needs it; the first request finds only bytes."""
 
     _nodes: _Owners
 
+    def at_once(self, question: ListQuery) -> EncodedList | None:
+        return None if self._nodes.refresh(_SERVICES) else super().at_once(question)
+
+    async def wait(self, question: ListQuery) -> EncodedList:
+        await self._nodes.catch_up()
+        return await super().wait(question)
+
     def _encode(self, question: ListQuery) -> Generator[None, None, EncodedList]:
+        if question.service is None:
+            for number, _ in enumerate(self._registry.each_service(question.namespace), 1):
+                if number % _SERVICES == 0:
+                    yield
         if question.kind in OF_NODES:
             yield from self._nodes.read()
         return (yield from super()._encode(question))

@@ -32,6 +32,8 @@ def execute(registry: OwnRegistry, own: Nodes, others: Datacenters, request: Req
             break
     used = others.find(asked or (found[0].region if found else None))
     nodes = own if used is None else used.nodes
+    while nodes.refresh(1):
+        yield
     nodes.renew()
     found = sample(found, len(found))
     if query.get("near") in {"_agent", own.own}:

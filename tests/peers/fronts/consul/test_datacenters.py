@@ -49,7 +49,7 @@ async def after_change(client: Client, path: str, change: Any) -> Reply:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(later)
         reply = await client.get(f"{path}&index={index}&wait=9s")
-        assert 2 <= trio.current_time() - began < 3
+        assert 2 <= trio.current_time() - began < 2.3
     return reply
 
 

@@ -277,8 +277,9 @@ class Seeds(Component):
                 seed.invitation = _Invitation.AT_START
 
     def due(self) -> list[Address]:
-        """Return the seeds that can be tried at the moment."""
-        return [seed.address for seed in self._seeds.values() if not seed.waits]
+        """Return the seeds that can be tried at the moment; those that failed least come first."""
+        seeds = sorted(self._seeds.values(), key=lambda seed: seed.retry)
+        return [seed.address for seed in seeds if not seed.waits]
 
     def remembered(self) -> list[Address]:
         """Return the addresses of former members that can be tried at the moment."""

@@ -2,6 +2,7 @@
 
 The first line of the log comes soon, and each later one after twice the time.
 Before a line, the seeds that do not answer over TCP are pinged: a firewall may drop only TCP.
+So are those that wait for their turn behind silent ones; one that answers is tried at once.
 
 One seed is enough for a join, but each seed of a bridge may be its only way to a region.
 So a driver can also have the other seeds tried, and ask what is wrong with them.
@@ -21,6 +22,7 @@ _FIRST_LINE = 2.0
 _RAREST_LINE = 3600.0
 _PING_BEFORE = 1.0
 _PINGED_AT_ONCE = 16
+_TRIED_AT_ONCE = 4
 # A reason is part of every lookup, so it lists few seeds; a line of the log lists more.
 _IN_REASON = 3
 _IN_LINE = 16
@@ -71,9 +73,13 @@ class JoinDiagnosis(Component):
         if self._joining.exchanged:
             known = {row.address for row in self._table}
             seeds = [each for each in self._seeds.others if each not in known]
-            self._rng.shuffle(seeds)  # only a few exchanges run at once
+            self._rng.shuffle(seeds)
+            under_way = self._exchanges.under_way
             for address in seeds:
-                if self._exchanges.start_sync("heal", address, now):
+                # A silent seed keeps its place for long, and members need places too.
+                if address not in under_way and len(under_way) < _TRIED_AT_ONCE:
+                    self._exchanges.start_sync("heal", address, now)
+                if address in under_way:
                     self._unmet[address] = SILENCE
 
     @property
@@ -100,14 +106,18 @@ class JoinDiagnosis(Component):
     def _ping_silent_seeds(self, _now: float) -> None:
         if self._joining.exchanged:
             return
-        silent = [address for _, address, why in self._failures() if address and why == SILENCE]
+        failures = [(address, why) for _, address, why in self._failures() if address]
+        silent = [address for address, why in failures if why == SILENCE]
+        if silent:
+            silent += [address for address, why in failures if why == _UNTRIED]
         self._pinged = dict.fromkeys(silent[:_PINGED_AT_ONCE], False)
         for address in self._pinged:
             self._contacts.ping_address(address)
 
-    def _ping_answered(self, _source: str, address: Address, _now: float) -> None:
+    def _ping_answered(self, _source: str, address: Address, now: float) -> None:
         if address in self._pinged:
             self._pinged[address] = True
+            self._joining.try_at_once(address, now)
 
     def _report(self, now: float) -> None:
         if self._joining.exchanged or self._began_at is None or not self._is_awaited:

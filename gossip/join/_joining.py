@@ -124,6 +124,12 @@ class Joining(Component):
         self._events.append(Joined(self._table.living, lost))
         self._signals.joined(now)
 
+    def try_at_once(self, address: Address, now: float) -> None:
+        """Join through a seed that has answered a ping, while silent ones have all the turns."""
+        is_busy = self._first_copy.running is not None or self.near_member.is_searching
+        if not (self.exchanged or self._me.aside or is_busy) and address in self._seeds.due():
+            self._exchanges.start_sync("join", address, now)
+
     def _join_more(self, now: float) -> None:
         """Try seeds until one has answered."""
         if self.exchanged or self._me.aside:

@@ -120,6 +120,15 @@ async def test_both_meshes_log_a_name_that_they_claim(autojump_clock, caplog):
             await until(lambda name=name: logged(caplog, name, "was first with the name eu"), 10)
 
 
+async def test_the_seeds_of_regions_that_are_down_do_not_hold_a_bridge_up(autojump_clock):
+    down = [f"10.9.0.{each}" for each in range(1, 9)]
+    async with open_regions(eu=1) as world:
+        for host in down:
+            world.network.fabric.power_off(host)
+        await world.start("us", is_bridge=True, bridge_join=[f"{x}:7950" for x in (*down, EU)])
+        await until(world.is_connected, 3)
+
+
 async def test_a_seed_is_looked_up_again(autojump_clock):
     async with open_regions(eu=1) as world:
         await world.start("us", is_bridge=True, bridge_join=["eu.example:7950"])

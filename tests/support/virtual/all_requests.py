@@ -181,7 +181,7 @@ def _native(port: str, route: Route, naming: Naming) -> Iterator[Http]:
     """Fill in a route by its contract: each flag and filter alone, and a body of known fields."""
     service, said = naming.full("orders"), dict(naming.at(".namespace"))
     names = {"service": [service], "id": ["orders-1"], "check": ["beat"], "key": _keys(naming)}
-    names |= {"name": ["nobody"], "file": ["index.html"]}
+    names |= {"name": ["nobody"], "file": ["index.html"], "region": ["us"]}
     contract = route.contract
     assert contract is not None, f"{route.pattern} needs a contract, or a function in _MOUNTS"
     named = naming.at("?namespace") * any(each.name == "namespace" for each in contract.query)
@@ -189,6 +189,8 @@ def _native(port: str, route: Route, naming: Naming) -> Iterator[Http]:
     for each in contract.query:
         if each.name in {"service", "key"}:
             queries += [[(each.name, value)] for value in names[each.name]]
+        elif each.name == "region" and route.method == "GET" and len(naming) < 2:
+            queries.append([(each.name, "*")])
         elif each.kind is bool and each.name != "durable" and len(naming) < 2:
             queries.append([(each.name, "true")])
     one = {"service": service, "id": "orders-1", **said}
@@ -201,6 +203,7 @@ def _native(port: str, route: Route, naming: Naming) -> Iterator[Http]:
         "plain": [True],
         "add": [
             [f"service:{service}", f"namespace:{service.rpartition('/')[0]}", "namespace:*"]
+            + [f"service:{service}\n*", "namespace:*\n*", "regions:"]
             + [f"{kind}:{key}" for kind in ("key", "prefix") for key in _keys(naming)]
         ],
         "id": [1] * route.pattern.startswith("/v1/keys"),

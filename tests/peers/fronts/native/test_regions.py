@@ -159,6 +159,7 @@ async def test_a_token_reads_of_other_regions_what_it_reads_here(
             ("/v1/kv/app/?recurse=1&", 403),
         ):
             assert (await ask("GET", f"{path}region=us")).status == status, path
+        assert (await at.get("/v1/regions")).status == 401
         assert b"secret" not in (await ask("GET", "/v1/services?namespace=*&region=*")).body
         assert (await ask("POST", "/v1/regions/us/accept-loss")).status == 403
         names = "orders", "staging/secret", "key:app/mode", "key:db"

@@ -71,6 +71,7 @@ _CONSTANT = re.compile(
     | .*/(peerreplication/.*|datacenters|coordinate/nodes|openapi.json|convergence|interfaces)
     | nacos\ GET\ .*/(namespaces|namespace/list)  # no markers; see test_catalog_routes.py
     | http\ GET\ /v1/(summary|counts)/.*  # no markers; see test_service_page.py
+    | http\ GET\ /v1/regions  # no markers; see test_regions.py
     | nacos\ HealthCheckRequest | .*(:listeners|\ Listener)
     """,
     re.VERBOSE,

@@ -3,6 +3,7 @@
 Each change is tried: the scenario runs again with it, and with the same seed.
 
 - If calls reached nothing for some time, an instance in the calling zone can help.
+- With regions, so can the rule `failover`, if the other regions may call the instances.
 - If processes of peers ended, but not their hosts, a lease can keep the services on these hosts.
 - If that time is shorter than a call with all its retries, or if only some calls failed, there was
   probably an instance to call. Then other ways to choose and to retry can help. They are tried
@@ -67,6 +68,8 @@ def advise(
     trials = _Trials(failed, progress)
     if out := [each for each in failed if each.outage >= SHORTEST_OUTAGE]:
         trials.run(*_more_instances(scenario, out))
+        if failover := _with_failover(scenario, out):
+            trials.run(*failover)
     leases = _with_leases(scenario, failed)
     if leases is not None and not trials.run(*leases):
         trials.found.pop()  # a lease needs another kind of service, so only its success matters
@@ -136,6 +139,22 @@ def _more_instances(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, S
         places = [f"{listed(names)} in each zone where its calls failed"]
     changed = replace(scenario, services=(*scenario.services, *more))
     return f"one more instance of {', and of '.join(places)}", changed
+
+
+def _with_failover(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Scenario] | None:
+    wanted = {each.service for each in failed}
+    lacking = {each.name for each in scenario.services if not each.failover} & wanted
+    closed = [each.name for each in scenario.regions if not each.routed]
+    changes = [f'failover = "nearest" for {listed(sorted(lacking))}'] if lacking else []
+    changes += [f"routed = true in {listed(closed)}"] if closed else []
+    if not (scenario.regions and changes):
+        return None
+    services = [
+        replace(each, failover=("nearest",)) if each.name in lacking else each
+        for each in scenario.services
+    ]
+    regions = tuple(replace(each, routed=True) for each in scenario.regions)
+    return ", and ".join(changes), replace(scenario, services=tuple(services), regions=regions)
 
 
 def _with_leases(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Scenario] | None:

@@ -35,7 +35,7 @@ from gossamer.simulations.report import (
     size,
     speed_findings,
 )
-from gossamer.simulations.scenario import SHARES, is_time
+from gossamer.simulations.scenario import OF_REGIONS, SHARES, is_time
 
 from ._charts import convergence_curve, over_time
 
@@ -140,6 +140,10 @@ def _verdict(report: SimulationReport) -> None:
     ]
     if len(findings) > SHOWN_FINDINGS:
         said.append((f"and {many(len(findings) - SHOWN_FINDINGS, 'more outcome')}, below", ""))
+    if report.regions is not None:
+        from gossamer.simulations.report.regions import failover_findings
+
+        said += [(each, "") for each in failover_findings(report.regions, SHOWN_FINDINGS)]
     if report.left_out:
         said.append((left_out_finding(report.left_out), "yellow"))
     said += [(each, "green" if each.startswith("With") else "") for each in advice_findings(report)]
@@ -252,9 +256,10 @@ def _paragraph(text: str, style: str = "") -> None:
 
 
 def _head(report: SimulationReport) -> None:
+    where = f" in {len(report.regions.peers)} regions" if report.regions else ""
     _paragraph(
-        f"{report.scenario}: {many(report.peers, 'peer')}, {report.duration:g} s of virtual time,"
-        f" seed {report.seed}",
+        f"{report.scenario}: {many(report.peers, 'peer')}{where},"
+        f" {report.duration:g} s of virtual time, seed {report.seed}",
         "bold",
     )
     if report.summary:
@@ -357,6 +362,10 @@ def _quantity(value: float | None, unit: str) -> str:
 
 def _answers(report: SimulationReport) -> list[tuple[str, str]]:
     pairs = speed_findings(report)
+    if report.regions is not None:
+        from gossamer.simulations.report.regions import region_findings
+
+        pairs = region_findings(report.regions, SHOWN_FINDINGS) + pairs
     pairs += [
         ("expected" if each.met else "MISSED", _expectation(each)) for each in report.expectations
     ]
@@ -373,6 +382,10 @@ def _answers(report: SimulationReport) -> list[tuple[str, str]]:
 
 def _background(report: SimulationReport, *, verbose: bool) -> list[tuple[str, str]]:
     pairs = _traffic(report.traffic, streams=report.model == "faithful")
+    if report.regions is not None:
+        if report.regions.peers.keys() == report.zones.keys():
+            pairs = [pair for pair in pairs if pair[0] != "zones"]
+        pairs.append(("long links", f"{size(report.regions.bytes_per_second)} a second, on all"))
     pairs.append(("model", f"{report.model} ({report.model_reason})"))
     if not verbose:
         return pairs
@@ -387,6 +400,8 @@ def _expectation(found: Checked) -> str:
     where += f" after {found.event}" if found.event else ""
     if found.measured is not None:
         measured = _with_unit(found.measured, found.measure)
+    elif found.measure in OF_REGIONS:
+        measured = "did not happen before the end"
     else:
         measured = "no calls" if found.measure in ("outage", "unreached") else "not over at the end"
     limit = _with_unit(found.at_most, found.measure)

@@ -5,6 +5,7 @@ reaches its instance if that runs, and packets pass both ways at that moment. Ot
 once if the host refuses the connection. If there is no answer, the caller's system asks for the
 connection again each second, as Linux does, until the time-out; this counts as a retry too. After a
 failure the caller tries another instance, as long as it has retries and its budget allows them.
+With regions, it chooses among the instances that the rule `failover` gives it.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ FIRST, RETRIED, UNREACHED = range(3)
 class _Row:
     """The calls of one service from one zone; all times are those of the mesh's clock."""
 
-    __slots__ = ("began", "callers", "doubted", "outcomes", "reached")
+    __slots__ = ("began", "callers", "doubted", "failed_over", "outcomes", "reached")
 
     def __init__(self) -> None:
         # One item for each call that is over.
@@ -45,6 +46,7 @@ class _Row:
         self.outcomes = bytearray()
         self.reached = array("d")
         self.doubted = array("d")
+        self.failed_over = array("d")
         self.callers: set[int] = set()
 
     def end(self, began: float, outcome: int, now: float) -> None:
@@ -113,13 +115,15 @@ class Calls:
         row.callers.add(peer)
         pool = self._pool(peer, registry, service, caller.policy)
         now = self._world.now
-        if answer.sound and not pool.failures and not self._world.reach.streamless:
+        own, found = found, self._world.to_call(peer, found)
+        if answer.sound and found is own and not (pool.failures or self._world.reach.streamless):
             # Any choice reaches its instance, and the pool has no failures to forget. Most calls of
             # a run end here, since a choice takes longer than all the rest.
             pool.budget.call(now)
             if found.reasons:
                 row.doubted.append(now)
             row.end(now, FIRST, now)
+            self._world.called(peer, service, peer)
             return
         self._attempt(_Call(caller, peer, registry, pool, row, now), found)
 
@@ -145,6 +149,9 @@ class Calls:
                     reaches.append(self._reach(service, zone, row, calls, zero))
                     idle = [n for n, ran in enumerate(self._running) if ran.isdisjoint(row.callers)]
                     series.append(replace(_series(service, zone, calls, zero, seconds), idle=idle))
+                    if row.failed_over:
+                        far = [(began, FIRST) for began in row.failed_over]
+                        series[-1].failed_over.extend(_series("", "", far, zero, seconds).first)
         return reaches, series
 
     def _attempt(self, call: _Call, found: Lookup) -> None:
@@ -169,13 +176,18 @@ class Calls:
             call.pool.give(target, now, now - began, True)
             is_first = len(call.tried) == 1 and now == began
             call.row.end(call.began, FIRST if is_first else RETRIED, now)
+            owner = world.number[target.instance.owner]
+            world.called(peer, target.instance.service, owner)
+            if world.reach.meshes[owner] != world.reach.meshes[peer] and is_first:
+                call.row.failed_over.append(call.began)
         elif now < ends_at and not self._refuses(peer, target.instance):
             self._waiting[call] = None
             world.mesh.clock.call_at(min(now + _AGAIN, ends_at), self._connect, attempt)
         else:
             call.pool.give(target, now, now - began, False)
             if self._may_retry(call, now):
-                self._attempt(call, call.registry.lookup(target.instance.service))
+                own = call.registry.lookup(target.instance.service)
+                self._attempt(call, world.to_call(peer, own))
             else:
                 call.row.end(call.began, UNREACHED, now)
 

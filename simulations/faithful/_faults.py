@@ -106,7 +106,7 @@ def pause(world: World, peers: Sequence[int]) -> Undo:
 
 def slow(world: World, peers: Sequence[int], seconds: float) -> Undo:
     """Let the peers need `seconds` for each packet."""
-    slowed = [world.peers[peer] for peer in peers]
+    slowed = world.cores(peers)
     for peer in slowed:
         peer.slow_down(seconds)
 
@@ -119,11 +119,11 @@ def slow(world: World, peers: Sequence[int], seconds: float) -> Undo:
 
 def skew(world: World, peers: Sequence[int], seconds: float) -> Undo:
     """Set the hosts' wall clocks ahead by `seconds`."""
-    for peer in peers:
-        world.peers[peer].skew += seconds
+    for core in world.cores(peers):
+        core.skew += seconds
 
     def undo() -> None:
-        for peer in peers:
-            world.peers[peer].skew -= seconds
+        for core in world.cores(peers):
+            core.skew -= seconds
 
     return undo

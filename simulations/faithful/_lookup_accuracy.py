@@ -5,6 +5,8 @@ would return an instance that has ended, or miss one that runs and that the peer
 pair is checked when the peer's view of the service changes, when the instance changes, and when
 reachability changes. So the exact time of each error is known, and no sample has to scan all
 pairs.
+
+These are plain lookups, so an instance of another region is never missing.
 """
 
 from __future__ import annotations
@@ -331,7 +333,7 @@ class AnswerChecks:
                 if name not in shown:
                     if self._serves(peer, owner, (service, name)):
                         wrong[name] = WrongKind.MISSING
-                    else:
+                    elif self._reach.meshes[peer] == self._reach.meshes[owner]:
                         behind_partition = True
         return wrong, behind_partition
 
@@ -349,7 +351,9 @@ class AnswerChecks:
         return WrongKind.DEAD_VERIFIED if shown.verified else WrongKind.DEAD_MARKED
 
     def _serves(self, peer: int, owner: int, subject: Subject) -> bool:
-        return self._reach.direct(peer, owner, beside=subject in self._truth.leased)
+        reach = self._reach
+        is_near = reach.meshes[peer] == reach.meshes[owner]
+        return is_near and reach.direct(peer, owner, beside=subject in self._truth.leased)
 
     def _record_errors(self, peer: int, service: str, wrong: dict[str, WrongKind]) -> None:
         services = self._open[peer]

@@ -48,8 +48,8 @@ class Measures:
         self.joins = Propagation(reach, present)
         self.crashes = CrashTracker(reach, present)
         self.accusations = AccusationCounter(reach, present, touched)
-        self.heals = HealingTimer(mesh, peers, present)
-        self.returns = HealingTimer(mesh, peers, present)
+        self.heals = HealingTimer(mesh, peers, present, reach.meshes)
+        self.returns = HealingTimer(mesh, peers, present, reach.meshes)
         """As `heals`, from the latest start of a peer."""
         self.starts = 0
         self.answers = AnswerChecks(truth, reach, registries, active, number, self._clock, callers)

@@ -2,7 +2,7 @@
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from math import ceil
 
 from gossamer.simulations import Mesh, SimulatedPeer
@@ -15,9 +15,20 @@ _CHECK_INTERVAL = 0.01
 
 
 class HealingTimer:
-    """Measures the time from the end of the last partition until all digests are equal."""
+    """Measures the time from the end of the last partition until all digests are equal.
 
-    def __init__(self, mesh: Mesh, peers: Sequence[SimulatedPeer], present: Sequence[bool]) -> None:
+    With regions, only the digests of one mesh are compared, and `bridges_agree` must be true.
+    """
+
+    def __init__(
+        self,
+        mesh: Mesh,
+        peers: Sequence[SimulatedPeer],
+        present: Sequence[bool],
+        meshes: Sequence[int] = (),
+    ) -> None:
+        self.bridges_agree: Callable[[], bool] = lambda: True
+        self._meshes = meshes or [0] * len(present)
         self._mesh = mesh
         self._peers = peers
         self._present = present
@@ -46,14 +57,14 @@ class HealingTimer:
         one, other = self._last_different
         if one != other and self._differ(one, other):
             return False
-        first = None
+        firsts: dict[int, int] = {}
         for peer, present in enumerate(self._present):
             if present:
-                first = peer if first is None else first
+                first = firsts.setdefault(self._meshes[peer], peer)
                 if self._differ(first, peer):
                     self._last_different = first, peer
                     return False
-        return True
+        return self.bridges_agree()
 
     def _differ(self, one: int, other: int) -> bool:
         if not (self._present[one] and self._present[other]):

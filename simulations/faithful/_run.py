@@ -50,7 +50,12 @@ def run_faithful(
         # The mesh of the last run is garbage among old objects, which are collected too rarely.
         gc.collect()
     latency, rules = network_rules(scenario.network, _zones(scenario))
-    world = World(scenario, latency)
+    if scenario.regions:
+        from ._regions import RegionWorld
+
+        world: World = RegionWorld(scenario, latency)
+    else:
+        world = World(scenario, latency)
     for rule in rules:
         world.mesh.fabric.add(rule)
     workload = Workload(world, scenario)
@@ -63,7 +68,7 @@ def run_faithful(
     chapters = EventPeriods(
         measures.answers, measures.accusations, world.mesh.fabric, lambda: world.now, zero
     )
-    timeline = Timeline(world, scenario, zero, chapters)
+    timeline = Timeline(world, scenario, zero, chapters, workload)
     workload.schedule_until(zero + scenario.duration)
     writers.schedule_until(workload.quiet_from)
     if progress is not None:
@@ -213,6 +218,7 @@ def _report(
                 agreed=measures.returns.result().equal_roots,
             ),
             left_out=scenario.left_out,
+            regions=world.region_totals(),
         )
         return replace(report, expectations=check_expectations(scenario.expectations, report))
 

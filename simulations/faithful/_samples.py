@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from operator import add, sub
@@ -237,12 +238,12 @@ class Sampler:
         series.suspect.append(views.totals[SUSPECT])
         series.dead.append(views.totals[DEAD])
         series.left.append(views.totals[LEFT])
-        digests = {
-            peer.gossip.root
-            for peer, is_present in zip(world.peers, world.present, strict=False)
-            if is_present
-        }
-        series.roots.append(len(digests))
+        meshes = world.reach.meshes
+        running = [number for number, is_present in enumerate(world.present) if is_present]
+        sizes = Counter(meshes[number] for number in running)
+        digests = {(meshes[number], world.peers[number].gossip.root) for number in running}
+        # Regions that agree count as one digest together.
+        series.roots.append(len(digests) - len(sizes) + bool(sizes))
         answers = self._measures.answers
         series.wrong.append(answers.wrong_pairs)
         series.wrong_missing.append(answers.wrong[WrongKind.MISSING])
@@ -253,7 +254,7 @@ class Sampler:
             self._bands.append([])
         for peer, band in enumerate(self._bands):
             runs = world.present[peer]
-            letter = views.letter(peer, present - runs)
+            letter = views.letter(peer, sizes[meshes[peer]] - runs)
             band.append((_RUNS if runs else _GONE).get(letter, letter))
         self._calls.sample()
         self._count += 1

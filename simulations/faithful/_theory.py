@@ -21,7 +21,7 @@ def theory(
 ) -> list[Theory]:
     """Return all quantities that theory predicts for this scenario."""
     n = scenario.peers
-    if n < 2:
+    if n < 2 or scenario.regions:  # the formulas are about one mesh
         return []
     hop = mean_latency(scenario.network.latency) + config.gather
     depth = tree_depth(n, config.tree_arity)

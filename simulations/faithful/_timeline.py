@@ -10,7 +10,7 @@ from typing import assert_never
 
 from gossamer.simulations.mesh import ProcessState
 from gossamer.simulations.network import Hold
-from gossamer.simulations.report import Happening, listed
+from gossamer.simulations.report import Happening, listed, many
 from gossamer.simulations.scenario import (
     BlockAction,
     CrashAction,
@@ -28,6 +28,7 @@ from gossamer.simulations.scenario import (
     ScenarioError,
     SkewAction,
     SlowAction,
+    StopAction,
     event_name,
     is_group_word,
     resolve,
@@ -35,6 +36,7 @@ from gossamer.simulations.scenario import (
 
 from ._faults import Undo, add_rules, block, disturbance, partition, pause, silence, skew, slow
 from ._samples import HEAL, EventPeriods
+from ._workload import Workload
 from ._world import World
 
 # Longer lists of peers are shown as a number.
@@ -67,8 +69,14 @@ class Timeline:
     """
 
     def __init__(
-        self, world: World, scenario: Scenario, zero: float, chapters: EventPeriods
+        self,
+        world: World,
+        scenario: Scenario,
+        zero: float,
+        chapters: EventPeriods,
+        workload: Workload,
     ) -> None:
+        self._workload = workload
         self._world = world
         self._chapters = chapters
         self._scenario = scenario
@@ -162,6 +170,12 @@ class Timeline:
                 for turn in range(count):
                     self._after(turn * apart, self._world.join)
                 return None
+            case StopAction(service=service, who=who):
+                names = self._same(number, (who,))[0]
+                count, undo = self._workload.stop(service, [self._number(name) for name in names])
+                where = "" if who == ("all",) else f" in {', '.join(who)}"
+                entry.what = f"stopped {many(count, 'instance')} of {service}{where}"
+                return undo
             case _:
                 return self._lasting(number, action, entry)
 
@@ -292,7 +306,7 @@ class Timeline:
 
     def _resolve(self, groups: Sequence[Group], candidates: Sequence[str]) -> list[list[str]]:
         zones = {name: self._world.zone(self._number(name)) for name in candidates}
-        return resolve(groups, candidates, zones, self._rng, self._world.hosts)
+        return resolve(groups, candidates, zones, self._rng, self._world.hosts, self._world.groups)
 
     def _number(self, name: str) -> int:
         return self._world.number[name]

@@ -181,7 +181,8 @@ class MemberViews:
 # and a million queries are cheap.
 #
 # `direct` is about packets, in both directions. `path` is about updates, which can also travel
-# over other peers: two peers that a third one can still reach are not partitioned.
+# over other peers: two peers that a third one can still reach are not partitioned. With
+# regions, updates stay in their mesh, but packets, such as those of calls, do not.
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,8 +202,10 @@ class Partition:
 class Reachability:
     """Computes which peers, given by their numbers, can reach one another."""
 
-    def __init__(self, peers: int) -> None:
+    def __init__(self, peers: int, meshes: Sequence[int] = ()) -> None:
         self._peers = peers
+        self.meshes = meshes or [0] * peers
+        """The number of each peer's mesh; there is one for each region."""
         self._barriers: list[Partition] = []
         # The number of reasons why each peer is unreachable, and why its streams are blocked.
         self._silences = [0] * peers
@@ -214,6 +217,8 @@ class Reachability:
         self._class = [0] * peers
         self._direct = [[True]]
         self._path = [[True]]
+        if meshes:
+            self._classify()
 
     @property
     def is_partitioned(self) -> bool:
@@ -304,11 +309,14 @@ class Reachability:
         sides = [barrier.sides for barrier in self._barriers]
         known: dict[tuple[int, ...], int] = {}
         for peer in range(self._peers):
-            key = tuple([side.get(peer, -1) for side in sides])
+            key = (self.meshes[peer], *[side.get(peer, -1) for side in sides])
             self._class[peer] = known.setdefault(key, len(known))
         keys = list(known)
-        self._direct = [[self._passes(here, there) for there in keys] for here in keys]
-        self._path = [list(row) for row in self._direct]
+        self._direct = [[self._passes(here[1:], there[1:]) for there in keys] for here in keys]
+        self._path = [
+            [passes and here[0] == there[0] for passes, there in zip(row, keys, strict=True)]
+            for row, here in zip(self._direct, keys, strict=True)
+        ]
         count = range(len(keys))
         for via in count:
             for source in count:

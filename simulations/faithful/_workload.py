@@ -2,6 +2,7 @@
 
 from bisect import bisect_right
 from collections import Counter
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from hashlib import blake2b
@@ -28,6 +29,8 @@ _QUIET = 1.0
 _QUIET_SHARE = 0.05
 # The heartbeats in one lease.
 _HEARTBEATS = 3
+# The seconds after which a service tries again to register at a peer that does not answer.
+_RETRY = 1.0
 # The workload's callers call as those of a `[[caller]]` with defaults do.
 _ANY = ServiceCaller(service="")
 
@@ -48,7 +51,7 @@ class Workload:
     Each kind has its own random generator, so a change of one rate does not affect the others.
     When a process restarts, its services register their instances again. Services with a lease run
     on, and send heartbeats.
-    Named services of the scenario do not change otherwise.
+    Named services of the scenario change otherwise only by `stop`.
     """
 
     def __init__(self, world: World, scenario: Scenario) -> None:
@@ -62,8 +65,8 @@ class Workload:
         self._heartbeats = Random(f"{seed} heartbeats")
         self._owned: dict[int, dict[Subject, Provider]] = {}
         self._made = 0
-        # By service: the instances that their owners want to be called, also if their peers ended.
-        self._offered = Counter[str]()
+        # By `_offer`: the instances that their owners want to be called, also if their peers ended.
+        self._offered = Counter[tuple[str, int]]()
         self._ends_at = 0.0
         self.quiet_from = 0.0
         """The time at which changes stop; set by `begin`."""
@@ -112,6 +115,37 @@ class Workload:
             self._plan_next(stream)
         for caller in self._callers:
             self._plan_call(caller)
+
+    def stop(self, service: str, peers: Sequence[int]) -> tuple[int, Callable[[], None]]:
+        """End the instances of a service at running peers; callers go on calling it.
+
+        Returns their number, and a function that starts them again.
+        """
+        world = self._world
+        stopped = [
+            each
+            for peer in peers
+            if world.active[peer]
+            for each in world.truth.of(peer)
+            if each.service == service
+        ]
+        for provider in stopped:
+            # Another peer may have taken over its lease, which then runs out.
+            with suppress(NotFound):
+                self._deregister(provider)
+
+        def undo() -> None:
+            for provider in stopped:
+                self._start_when_possible(replace(provider))
+
+        return len(stopped), undo
+
+    def _start_when_possible(self, provider: Provider) -> None:
+        world = self._world
+        if world.active[provider.owner]:
+            self._start(provider)
+        else:
+            world.mesh.clock.call_at(world.now + _RETRY, self._start_when_possible, provider)
 
     def _plan_next(self, stream: Stream) -> None:
         rate = self._rate(stream)
@@ -164,7 +198,9 @@ class Workload:
         match choice:
             case 0:
                 provider.up = not provider.up
-                self._offered[provider.service] += 1 if provider.up else -1
+                self._offered[self._offer(provider.service, provider.owner)] += (
+                    1 if provider.up else -1
+                )
             case 1:
                 provider.weight = 1 + provider.weight % 10
             case _:
@@ -176,12 +212,15 @@ class Workload:
         provider = self._some_provider(rng)
         if provider is None:
             return
+        self._offered[self._offer(provider.service, provider.owner)] -= provider.up
+        self._deregister(provider)
+
+    def _deregister(self, provider: Provider) -> None:
         subject = provider.service, provider.id
         del self._owned[provider.owner][subject]
-        self._offered[provider.service] -= provider.up
         self._world.truth.remove(provider)
         self._note("deregister", provider.owner, *subject)
-        self._changed(provider)
+        self._world.instance_changed(provider)
         self._world.act(
             provider.owner, lambda registry, now: registry.deregister(*subject, now=now)
         )
@@ -207,7 +246,7 @@ class Workload:
         if world.active[peer] and world.measures is not None:
             answer = world.measures.answers.look_up(peer, service)
             self._note("lookup", peer, service, f"{len(answer.found)} {answer.wrong}")
-            if self._offered[service]:
+            if self._offered[self._offer(service, peer)]:
                 self.calls.call(peer, answer, caller)
 
     # Instances
@@ -216,7 +255,7 @@ class Workload:
         self._made += 1
         port = _FIRST_PORT + self._made % _PORTS
         provider = Provider(service, f"{service}-{self._made}", peer, port, lease)
-        self._offered[service] += 1
+        self._offered[self._offer(service, peer)] += 1
         self._start(provider)
 
     def _register_again(self, peer: int) -> None:
@@ -290,12 +329,12 @@ class Workload:
 
         self._world.truth.put(provider)
         self._note(action, at, provider.service, provider.id)
-        self._changed(provider)
+        self._world.instance_changed(provider)
         self._world.act(at, register)
 
-    def _changed(self, provider: Provider) -> None:
-        if self._world.measures is not None:
-            self._world.measures.answers.instance_changed(provider.service, provider.id)
+    # A service of the workload is called only in the regions that have it.
+    def _offer(self, service: str, peer: int) -> tuple[str, int]:
+        return service, 0 if service in self._named else self._world.reach.meshes[peer]
 
     def _some_provider(self, rng: Random) -> Provider | None:
         providers = [
@@ -316,7 +355,7 @@ class Workload:
         world = self._world
         numbers = {f"p{number}": number for number in range(self._scenario.peers)}
         zones = {name: world.zone(number) for name, number in numbers.items()}
-        [found] = resolve([who], list(numbers), zones, rng, world.hosts)
+        [found] = resolve([who], list(numbers), zones, rng, world.hosts, world.groups)
         return [numbers[name] for name in found]
 
     def _note(self, action: str, peer: int, service: str, detail: str) -> None:
@@ -346,22 +385,22 @@ class KeyWriters:
         self._plan_next()
 
     def result(self) -> KeyWrites | None:
-        """Compare the stores of all running peers; return None if there are no writes."""
+        """Compare the stores within each mesh; return None if there are no writes."""
         if not self._plan.writes:
             return None
         now = self._world.now
         stores = [
-            self._world.stores[number].start()
+            (self._world.reach.meshes[number], self._world.stores[number].start())
             for number, present in enumerate(self._world.present)
             if present
         ]
-        found = [([*store.items()], store.conflicts("", now)) for store in stores]
-        values, conflicts = found[0] if found else ([], [])
+        found = [(mesh, ([*store.items()], store.conflicts("", now))) for mesh, store in stores]
+        firsts = dict(reversed(found))
         return KeyWrites(
             writes=self._writes,
-            keys=len(values),
-            conflicts=len(conflicts),
-            equal=all(each == found[0] for each in found),
+            keys=sum(len(values) for values, _ in firsts.values()),
+            conflicts=sum(len(conflicts) for _, conflicts in firsts.values()),
+            equal=all(each == firsts[mesh] for mesh, each in found),
         )
 
     def _plan_next(self) -> None:

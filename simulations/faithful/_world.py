@@ -6,19 +6,22 @@ from random import Random
 from typing import Any, TypeVar
 
 from gossamer.gossip import Event, GossipConfig, LeaveCompleted, Observer, SettingError
+from gossamer.peers.model import Lookup
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.wiring import LazyStore, wire_stores
 from gossamer.simulations import Address, Mesh, Rule, SimulatedPeer
+from gossamer.simulations.report import RegionTotals
 from gossamer.simulations.scenario import (
     JoinAction,
     Scenario,
     ScenarioError,
     peer_hosts,
     peer_zones,
+    region_groups,
 )
 
 from ._measurement_dispatch import Measures
-from ._truth import GroundTruth, Reachability, peer_address
+from ._truth import GroundTruth, Provider, Reachability, peer_address
 
 T = TypeVar("T")
 
@@ -27,13 +30,15 @@ T = TypeVar("T")
 _SEEDS = 3
 # The limit for settling, in seconds; normally it takes a fraction of one.
 _SETTLE_LIMIT = 60.0
-_NO_CALLERS: Mapping[str, Collection[int]] = {}
+Callers = Mapping[str, Collection[int]]
+NO_CALLERS: Callers = {}
 
 
 class World:
     """The peers of a scenario, by number, with their registries.
 
     `measures` receives all events from the moment when it is set.
+    With regions, `RegionWorld` adds the bridges.
     """
 
     def __init__(self, scenario: Scenario, latency: Rule | None) -> None:
@@ -70,7 +75,16 @@ class World:
         self.stores: dict[int, LazyStore] = {}
         """The key-value store of each running peer."""
         self.touched = [False] * capacity
-        self.reach = Reachability(capacity)
+        self.groups = region_groups(scenario.peers, scenario.zones, scenario.regions)
+        """The peers of each region, and its bridges, by their words in groups."""
+        self._regions = [self.groups[region.name] for region in scenario.regions]
+        meshes = [mesh for mesh, peers in enumerate(self._regions) for _ in peers]
+        if meshes:
+            # Peers that join later go to the regions in turn.
+            meshes += [turn % len(self._regions) for turn in range(capacity - scenario.peers)]
+            for mesh, region in enumerate(scenario.regions):
+                self.groups[region.name] = [n for n, each in enumerate(meshes) if each == mesh]
+        self.reach = Reachability(capacity, meshes)
         self.truth = GroundTruth()
         self.measures: Measures | None = None
         self.restarted: Callable[[int], None] = lambda peer: None
@@ -90,11 +104,33 @@ class World:
         """Return the zone of a peer; peers that join later have none."""
         return self._zones[peer] if peer < len(self._zones) else ""
 
+    def cores(self, peers: Sequence[int]) -> list[SimulatedPeer]:
+        """Return the cores that run in the processes of these peers."""
+        return [self.peers[peer] for peer in peers]
+
+    def to_call(self, peer: int, own: Lookup) -> Lookup:
+        """Return the instances from which a caller chooses, given those of its own mesh."""
+        return own
+
+    def called(self, peer: int, service: str, owner: int) -> None:
+        """Note that a call has reached an instance at `owner`."""
+
+    def region_totals(self) -> RegionTotals | None:
+        """Return what happened between the regions; None for one mesh."""
+        return None
+
+    def instance_changed(self, provider: Provider) -> None:
+        """Update the measurements; call this after each change of the truth."""
+        if self.measures is not None:
+            self.measures.answers.instance_changed(provider.service, provider.id)
+
     # Setup
 
     def add_converged_peers(self, peers: int) -> None:
         """Add `peers` peers that list one another, as if they had joined long ago."""
-        self.peers = self.mesh.settle(peers, zone_of=self.zone, address_of=self._address)
+        self.peers = self.mesh.settle(
+            peers, zone_of=self.zone, address_of=self._address, apart=self._regions
+        )
         for number, peer in enumerate(self.peers):
             self.number[peer.name] = number
             self._on_start(peer)
@@ -110,14 +146,17 @@ class World:
         Raises `ScenarioError` if they do not, because of the scenario's network.
         """
         try:
-            self.mesh.run_until(self.mesh.converged, _SETTLE_LIMIT, 0.05)
+            self.mesh.run_until(self._is_settled, _SETTLE_LIMIT, 0.05)
         except TimeoutError as error:
             raise ScenarioError(
                 f"the mesh did not converge within {_SETTLE_LIMIT:g} s: "
                 "its network loses or delays too many packets, or it has too many instances"
             ) from error
 
-    def measure(self, callers: Mapping[str, Collection[int]] = _NO_CALLERS) -> Measures:
+    def _is_settled(self) -> bool:
+        return self.mesh.converged()
+
+    def measure(self, callers: Callers = NO_CALLERS) -> Measures:
         """Start all measurements; from now on, work takes processor time.
 
         Answers to the `callers` of each service also have totals of their own.
@@ -147,9 +186,9 @@ class World:
         """Add a peer that joins through running peers, or only the first; return its number."""
         number = len(self.peers)
         if through_first:
-            seeds = [peer.address for peer in self.peers[:1]]
+            seeds = [self.peers[peer].address for peer in self._mesh_of(number)[:1]]
         else:
-            seeds = self._some_seeds()
+            seeds = self._some_seeds(number)
         self.mesh.add(seeds=seeds, address=self._address(number), zone=self.zone(number))
         return number
 
@@ -176,7 +215,7 @@ class World:
 
     def start(self, peer: int, *, keep_epoch: bool = False) -> None:
         """Start a process that has ended."""
-        self.peers[peer].restart(seeds=self._some_seeds(), keep_epoch=keep_epoch)
+        self.peers[peer].restart(seeds=self._some_seeds(peer), keep_epoch=keep_epoch)
         self.restarted(peer)
 
     def pause(self, peer: int) -> None:
@@ -259,14 +298,13 @@ class World:
         if self.measures is not None and was_present:
             self.measures.stopped(number, crashed=crashed)
             for provider in owned:
-                self.measures.answers.instance_changed(provider.service, provider.id)
+                self.instance_changed(provider)
 
     def _end_leased(self, number: int) -> None:
         for provider in self.truth.of(number):
             if provider.lease is not None:
                 self.truth.remove(provider)
-                if self.measures is not None:
-                    self.measures.answers.instance_changed(provider.service, provider.id)
+                self.instance_changed(provider)
 
     def _view_changed(self, number: int, service: str) -> None:
         if self._costs is not None:
@@ -274,8 +312,14 @@ class World:
         if self.measures is not None:
             self.measures.answers.view_changed(number, service)
 
-    def _some_seeds(self) -> list[Address]:
-        running = [peer for peer, present in enumerate(self.present) if present]
+    # The peers so far in the mesh of a peer.
+    def _mesh_of(self, number: int) -> list[int]:
+        meshes = self.reach.meshes
+        return [peer for peer in range(len(self.peers)) if meshes[peer] == meshes[number]]
+
+    def _some_seeds(self, number: int) -> list[Address]:
+        members = self._mesh_of(number)
+        running = [peer for peer in members if self.present[peer]]
         drawn = self._rng.sample(running, min(_SEEDS, len(running)))
-        chosen = dict.fromkeys([*range(min(_SEEDS, len(self.peers))), *drawn])
+        chosen = dict.fromkeys([*members[:_SEEDS], *drawn])
         return [self.peers[peer].address for peer in chosen]

@@ -112,6 +112,8 @@ def read_situation(scenario: Scenario, config: GossipConfig) -> Situation:
 
 
 def _refuse(scenario: Scenario, config: GossipConfig) -> None:
+    if scenario.regions:
+        raise ScenarioError(f"the fast model does not cover regions: {_INSTEAD}")
     if scenario.start != "settled":
         raise ScenarioError(f"the fast model does not cover how a mesh starts: {_INSTEAD}")
     if scenario.network.bandwidth_mbit is not None:

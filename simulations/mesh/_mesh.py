@@ -86,6 +86,7 @@ class Mesh:
         self._costs: Costs | None = None
         self._cores = 1
         self._processors: dict[str, Processor] = {}
+        self._unlisted: list[SimulatedPeer] = []
         self._trace = Trace() if trace else None
         if trace:
             self.fabric.observer = self._trace_packet
@@ -151,6 +152,16 @@ class Mesh:
             peer.start(seeds)
         return peer
 
+    def add_unlisted(self, config: GossipConfig, address: Address) -> SimulatedPeer:
+        """Return a core that shares the clock and the network, but is not among `peers`.
+
+        It is not started yet. A bridge has such a core for the mesh of the bridges.
+        """
+        peer = SimulatedPeer(self, config, address, Random(self._rng.getrandbits(64)), skew=0.0)
+        self._unlisted.append(peer)
+        self._charge(peer)
+        return peer
+
     def add_peers(self, count: int, *, apart: float = 0.0) -> list[SimulatedPeer]:
         """Add `count` peers that join through the first one, `apart` seconds after one another."""
         added = []
@@ -167,12 +178,14 @@ class Mesh:
         *,
         zone_of: Callable[[int], str] | None = None,
         address_of: Callable[[int], Address] | None = None,
+        apart: Sequence[Sequence[int]] = (),
     ) -> list[SimulatedPeer]:
         """Add `count` peers to an empty mesh, in a state as if they had joined long ago.
 
         This takes no virtual time, and causes neither packets nor events.
         `zone_of` returns the zone for the number of a peer, and `address_of` its address; by
         default, each peer has its own host.
+        With `apart`, each of these groups of numbers is a mesh of its own.
         """
         if self.peers:
             raise RuntimeError("only an empty mesh can be settled: use add_peers")
@@ -183,17 +196,18 @@ class Mesh:
             )
             for number in range(count)
         ]
-        members = [peer.gossip.own_update for peer in added]
-        seeds = [peer.address for peer in added[:SEEDS]]
-        for peer in added:
-            peer.acquaint(members, [seed for seed in seeds if seed != peer.address])
+        for group in [[added[number] for number in each] for each in apart] or [added]:
+            members = [peer.gossip.own_update for peer in group]
+            seeds = [peer.address for peer in group[:SEEDS]]
+            for peer in group:
+                peer.acquaint(members, [seed for seed in seeds if seed != peer.address])
         return added
 
     def charge(self, costs: Costs, cores: int) -> None:
         """Let work take processor time from now on; the peers of a host share its cores."""
         self._costs, self._cores = costs, cores
         self._processors.clear()
-        for peer in self:
+        for peer in (*self, *self._unlisted):
             self._charge(peer)
 
     @property

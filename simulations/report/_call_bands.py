@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import nan
 from typing import TYPE_CHECKING, Final
 
@@ -27,9 +27,10 @@ _WIDEST: Final = 2.2
 # A pause of this many times the mean time between two calls is not by chance.
 _PAUSE: Final = 12
 
-# In the order of `CallBand.shares`.
+# In the order of `CallBand.layers`.
 _OUTCOMES: Final = (
     Sign("#bfe3cf", None, "reached"),
+    Sign("#a9cdee", "\\\\", "reached in another region", "white"),
     Sign(AMBER, "....", "reached on a retry", INK),
     Sign(RED, "////", "no instance reached", "white"),
 )
@@ -41,16 +42,24 @@ class CallBand:
     """The calls of one service from one zone."""
 
     reach: Reach
-    shares: list[tuple[float, float, float]]
+    shares: list[tuple[float, ...]]
     """For each sample, the shares of the calls that reached an instance at the first attempt, on a
     retry, and not at all; all are 0 if the callers made no calls."""
+    failed_over: Sequence[float] = ()
+    """For each sample, the part of the first share that went to another region; may be empty."""
+
+    @property
+    def layers(self) -> list[tuple[float, ...]]:
+        """The shares, with those that went to another region apart."""
+        far = self.failed_over or [0.0] * len(self.shares)
+        return [(one - n, n, *rest) for (one, *rest), n in zip(self.shares, far, strict=True)]
 
 
 def call_bands(report: SimulationReport) -> list[CallBand]:
     """Return the bands of the calls that `reach_findings` describes, the worst first."""
     judged = report.judged_reach()
     bands = [
-        CallBand(reach, _shares(calls))
+        CallBand(reach, _shares(calls), _failed_over(calls))
         for reach, calls in zip(report.reach, report.series.calls, strict=True)
         if reach in judged
     ]
@@ -68,7 +77,7 @@ def _outage(reach: Reach) -> int:
 
 # A sample without calls repeats the one before it, since most callers do not call all the time.
 # That ends when the callers do.
-def _shares(calls: CallSeries) -> list[tuple[float, float, float]]:
+def _shares(calls: CallSeries) -> list[tuple[float, ...]]:
     counts = list(zip(calls.first, calls.retried, calls.unreached, strict=True))
     longest = max(1, _PAUSE * len(counts) / max(1, sum(map(sum, counts))))
     idle = set(calls.idle)
@@ -85,7 +94,16 @@ def _shares(calls: CallSeries) -> list[tuple[float, float, float]]:
     return shares
 
 
-def _divided(counts: tuple[int, int, int]) -> tuple[float, float, float]:
+def _failed_over(calls: CallSeries) -> list[float]:
+    if not calls.failed_over:
+        return []
+    rows = zip(calls.first, calls.retried, calls.unreached, calls.failed_over, strict=True)
+    others = [first + retried + unreached - far for first, retried, unreached, far in rows]
+    apart = replace(calls, first=calls.failed_over, retried=others, unreached=[0] * len(others))
+    return [shares[0] for shares in _shares(apart)]
+
+
+def _divided(counts: tuple[int, int, int]) -> tuple[float, ...]:
     first, retried, unreached = (count / max(1, sum(counts)) for count in counts)
     return first, retried, unreached
 
@@ -141,7 +159,7 @@ def calls_panel(
     outcomes = [
         sign
         for place, sign in enumerate(_OUTCOMES)
-        if any(shares[place] for band in shown for shares in band.shares)
+        if any(shares[place] for band in shown for shares in band.layers)
     ]
     if not all(any(shares) for band in shown for shares in band.shares):
         outcomes.append(_NO_CALLS)
@@ -183,14 +201,14 @@ def calls_panel(
 
 # Each outcome also lies behind those before it, so that no background shows between them.
 def _draw_band(axes: Axes, band: CallBand, row: int, edges: Sequence[float]) -> None:
+    layers = band.layers
     floor, height = row + 1 - _MARGIN, 1 - 2 * _MARGIN
     axes.barh(row + 0.5, edges[-1], height, color=_NO_CALLS.colour)
     for place, sign in reversed(list(enumerate(_OUTCOMES))):
         tops = [
-            floor - height * sum(shares[: place + 1]) if shares[place] else nan
-            for shares in band.shares
+            floor - height * sum(shares[: place + 1]) if shares[place] else nan for shares in layers
         ]
-        if any(shares[place] for shares in band.shares):
+        if any(shares[place] for shares in layers):
             axes.stairs(
                 tops,
                 edges,

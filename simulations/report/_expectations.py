@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from math import ceil
 
-from gossamer.simulations.scenario import Expectation
+from gossamer.simulations.scenario import OF_REGIONS, Expectation
 
-from ._results import Checked, LookupTotals, ServiceLookups, SimulationReport
+from ._results import Checked, LookupTotals, RegionTotals, ServiceLookups, SimulationReport
 
 
 def check_expectations(wanted: Sequence[Expectation], report: SimulationReport) -> list[Checked]:
@@ -30,6 +30,9 @@ def check_expectations(wanted: Sequence[Expectation], report: SimulationReport) 
 
 
 def _of_the_run(wanted: Expectation, report: SimulationReport) -> list[float | None]:
+    if wanted.measure in OF_REGIONS and report.regions is not None:
+        # What never happened has not met its limit.
+        return _of_regions(wanted.measure, report.regions) or [None]
     alarms = report.false_accusations
     match wanted.measure:
         case "convergence_p99":
@@ -55,6 +58,22 @@ def _of_the_run(wanted: Expectation, report: SimulationReport) -> list[float | N
             ]
             return [max(called, default=None)]
     return [_of_lookups(wanted, report.lookups, report.services)]
+
+
+def _of_regions(measure: str, found: RegionTotals) -> list[float | None]:
+    match measure:
+        case "failover_max":
+            return [each.after for each in found.failovers if each.after is not None]
+        case "failback_max":
+            return [
+                each.back_after
+                for each in found.failovers
+                if each.back_after is not None or each.missed_return
+            ]
+        case "lost_max":
+            return [each.after for each in found.losses if each.after is not None]
+        case _:
+            return [None if found.crossing_open else found.crossing.max]
 
 
 # There are no totals for `start` if the first event is at 0 s.

@@ -208,6 +208,58 @@ class Reach:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class FailOver:
+    """A time in which the calls of a service from one region reached other regions."""
+
+    service: str
+    region: str
+    to: list[str]
+    """The regions that they reached, in the order of their first calls."""
+    calls: int
+    at: float
+    after: float | None
+    """The time since the region's last instance had ended; None if that was not the cause."""
+    until: float | None
+    """The last of these calls; None if no later call reached the own region."""
+    back_after: float | None
+    """The time from the start of an instance in the region until calls stayed there."""
+    missed_return: bool = False
+    """Whether the region had an instance again, and calls had not come back at the end."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegionLoss:
+    """A time in which a peer of one region showed another one as lost."""
+
+    region: str
+    seen_from: str
+    at: float
+    after: float | None
+    """The time since their bridges had lost contact; None if they had not."""
+    until: float | None
+    """None if it lasted as long as the run, or as the peers of `seen_from`."""
+    back_after: float | None
+    """The time from the moment when their bridges could reach each other again."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegionTotals:
+    """What happened between the regions."""
+
+    peers: Mapping[str, int]
+    """The number of peers of each region, at the beginning."""
+    failovers: list[FailOver]
+    losses: list[RegionLoss]
+    crossing: Spread
+    """Time until all peers of the other regions knew that an exported instance had started or
+    ended; only while all regions were in contact."""
+    crossing_open: int
+    """Such changes that some peer did not know at the end."""
+    bytes_per_second: float
+    """On all long links, with the headers of IP and UDP or TCP."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Advice:
     """A change of the scenario that was tried because calls of named services failed."""
 
@@ -326,6 +378,8 @@ class CallSeries:
     unreached: list[int] = field(default_factory=list)
     idle: list[int] = field(default_factory=list)
     """The numbers of the samples at which none of the callers ran."""
+    failed_over: list[int] = field(default_factory=list)
+    """Those of `first` that reached another region; empty if there were none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -343,7 +397,7 @@ class Series:
     dead: list[int] = field(default_factory=list)
     left: list[int] = field(default_factory=list)
     roots: list[int] = field(default_factory=list)
-    """The number of different digests among the running peers."""
+    """The number of different digests among the running peers; one for all regions that agree."""
     wrong: list[int] = field(default_factory=list)
     """(Peer, instance) pairs with a wrong answer at the sample."""
     wrong_missing: list[int] = field(default_factory=list)
@@ -440,6 +494,8 @@ class SimulationReport:
     starts: Starts = Starts()
     left_out: str = ""
     """The parts of a real mesh that the scenario lacks, in words; no result is about them."""
+    regions: RegionTotals | None = None
+    """None for one mesh."""
 
     def judged_reach(self) -> list[Reach]:
         """Return `reach`, without the workload's services if the scenario names services."""

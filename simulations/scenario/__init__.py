@@ -1,13 +1,16 @@
 """Scenarios: data that describes a mesh, its network, its services and its faults."""
 
-from ._expectations import SHARES as SHARES, is_time as is_time
+from ._expectations import OF_REGIONS as OF_REGIONS, SHARES as SHARES, is_time as is_time
 from ._groups import (
+    BRIDGE_LIMIT as BRIDGE_LIMIT,
+    BRIDGES as BRIDGES,
     ZONE_LIMIT as ZONE_LIMIT,
     can_name_zone as can_name_zone,
     is_group_word as is_group_word,
     peer_hosts as peer_hosts,
     peer_zones as peer_zones,
     place_on_host as place_on_host,
+    region_groups as region_groups,
     resolve as resolve,
 )
 from ._model import (
@@ -27,11 +30,14 @@ from ._model import (
     NamedService as NamedService,
     NetworkSettings as NetworkSettings,
     PauseAction as PauseAction,
+    Region as Region,
+    RegionLink as RegionLink,
     RestartAction as RestartAction,
     Scenario as Scenario,
     ServiceCaller as ServiceCaller,
     SkewAction as SkewAction,
     SlowAction as SlowAction,
+    StopAction as StopAction,
     Value as Value,
     WorkloadSettings as WorkloadSettings,
     Zone as Zone,

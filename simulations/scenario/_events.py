@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from math import floor
 from typing import Any, Final, Literal, cast
@@ -26,8 +26,9 @@ from ._model import (
     RestartAction,
     SkewAction,
     SlowAction,
+    StopAction,
 )
-from ._table import ScenarioError, Table, shown
+from ._table import ScenarioError, Table, shown, suggestion
 
 DAY: Final = 86_400.0
 MINUTE_MS: Final = 60_000.0
@@ -53,9 +54,10 @@ ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "block": ("transport", "above"),
     "disturb": ("loss", "duplication", "reordering", "lag_ms"),
     "skew": ("seconds",),
+    "stop": ("peers",),
 }
 _LASTING: Final = (
-    "cut", "cut_one_way", "crash", "pause", "slow", "hold", "block", "disturb", "skew",
+    "cut", "cut_one_way", "crash", "pause", "slow", "hold", "block", "disturb", "skew", "stop",
 )  # fmt: skip
 _INSTEAD: Final = {"restart": "down says how long the peers are away"}
 
@@ -66,8 +68,10 @@ class PlannedMesh:
 
     peers: int
     duration: float
-    blocks: Mapping[str, range]
-    """The numbers of the peers in each zone and on each shared host."""
+    blocks: Mapping[str, Sequence[int]]
+    """The numbers of the peers in each zone and region, on each shared host, and of bridges."""
+    regions: Sequence[str] = ()
+    services: Sequence[str] = ()
 
 
 def read_events(document: Table, mesh: PlannedMesh) -> tuple[Event, ...]:
@@ -119,7 +123,8 @@ def _event(table: Table, mesh: PlannedMesh) -> Event:
         )
     lasts = _lasts(table, key)
     times, every = _repetition(table, at, lasts, mesh.duration)
-    return Event(at=at, action=_action(table, key), lasts=lasts, times=times, every=every)
+    action = _stop(table, mesh) if key == "stop" else _action(table, key)
+    return Event(at=at, action=action, lasts=lasts, times=times, every=every)
 
 
 def _action_key(table: Table) -> str:
@@ -229,6 +234,14 @@ def _action(table: Table, key: str) -> Action:
             return _fault(table, key)
 
 
+def _stop(table: Table, mesh: PlannedMesh) -> StopAction:
+    name = table.text("stop", "", limit=200)
+    if name not in mesh.services:
+        near = suggestion(name, mesh.services) if mesh.services else "add one with this name"
+        raise table.error("stop", f"there is no [[service]] named {shown(name)}; {near}")
+    return StopAction(service=name, who=_who(table, "peers") if "peers" in table else ("all",))
+
+
 def _partition(table: Table, key: str) -> CutAction:
     value = table.values[key]
     if type(value) is not list or not all(type(each) in (str, int, list) for each in value):
@@ -299,7 +312,7 @@ def read_group(table: Table, path: TomlPath, value: Any) -> Group:
 
 
 def _check_groups(table: Table, event: Event, mesh: PlannedMesh, later: int) -> None:
-    key = _action_key(table)
+    key = "peers" if isinstance(event.action, StopAction) else _action_key(table)
     match event.action:
         case HealAction() | JoinAction():
             return

@@ -19,8 +19,11 @@ OF_CALLS: Final = ("outage", "unreached")
 ALARMS: Final = ("false_suspicions", "false_deaths")
 # Times of the whole run, in seconds; not by event, since they may end after the next one.
 TIMES: Final = ("convergence_p99", "detection_max", "healing_max")
+# The longest times until calls went to another region, until they came back, until a region was
+# seen as lost, and until a change was known in the other regions.
+OF_REGIONS: Final = ("failover_max", "failback_max", "lost_max", "crossing_max")
 SHARES: Final = ("unreached", "rate")
-MEASURES: Final = (*OF_CALLS, *OF_LOOKUPS, *ALARMS, *TIMES)
+MEASURES: Final = (*OF_CALLS, *OF_LOOKUPS, *ALARMS, *TIMES, *OF_REGIONS)
 EXPECT: Final = ("measure", "event", "service", "zone", "at_most")
 
 
@@ -45,9 +48,11 @@ def read_expectations(
             raise table.error(
                 "measure", f"there is no measure {shown(measure)}; {suggestion(measure, MEASURES)}"
             )
+        if measure in OF_REGIONS and "region" not in top:
+            raise table.error("measure", f"{measure} is about regions: add [[region]] tables")
         event = table.text("event", "", limit=100)
         if "event" in table:
-            if measure in TIMES or measure in OF_CALLS:
+            if measure in (*TIMES, *OF_CALLS, *OF_REGIONS):
                 raise table.error("event", f"{measure} is for the whole run: remove event")
             if event not in names:
                 raise table.error(
@@ -65,7 +70,7 @@ def read_expectations(
 
 def is_time(measure: str) -> bool:
     """Return whether a measure is in seconds."""
-    return measure in TIMES or measure == "outage" or measure.endswith("_for")
+    return measure in (*TIMES, *OF_REGIONS, "outage") or measure.endswith("_for")
 
 
 def _event_names(events: tuple[Event, ...], duration: float) -> list[str]:

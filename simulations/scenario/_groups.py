@@ -13,7 +13,7 @@ from difflib import get_close_matches
 from random import Random
 from typing import Final, assert_never
 
-from ._model import Group, Zone
+from ._model import Group, Region, Zone
 from ._table import LISTED, ScenarioError, shown, suggestion
 
 # Shared hosts. They take the peers in order, like zones: of 64 peers on 4 hosts, `h0` has `p0` to
@@ -48,8 +48,15 @@ def peer_hosts(peers: int, hosts: int) -> Mapping[str, str]:
 # Peers of one scenario, including those that join.
 PEER_LIMIT: Final = 1_000_000
 ZONE_LIMIT: Final = 100
+# Of one region.
+BRIDGE_LIMIT: Final = 9
+
+# After the name of a region: all its bridges, and the first of them.
+BRIDGES: Final = ".bridges"
+BRIDGE: Final = ".bridge"
 
 _ALONE: Final[Mapping[str, str]] = {}
+_ONE_MESH: Final[Mapping[str, Sequence[int]]] = {}
 
 _PEER: Final = re.compile(r"p(0|[1-9][0-9]{0,6})")
 _RANGE: Final = re.compile(r"p(0|[1-9][0-9]{0,6})\.\.p(0|[1-9][0-9]{0,6})")
@@ -66,7 +73,7 @@ class _PeerRange:
 
 @dataclass(frozen=True, slots=True)
 class _Location:
-    """A zone or a shared host."""
+    """A zone, a shared host, a region, or bridges."""
 
     name: str
 
@@ -164,8 +171,26 @@ def peer_zones(peers: int, zones: Sequence[Zone]) -> list[str]:
     return [name for name, block in zone_blocks(peers, zones).items() for _ in block]
 
 
+def region_groups(
+    peers: int, zones: Sequence[Zone], regions: Sequence[Region]
+) -> dict[str, Sequence[int]]:
+    """Return the numbers of the peers of each region, and of its bridges, by their words in groups.
+
+    Bridges are the last peers of the region's zones, in turn; instances begin at the first ones.
+    """
+    blocks = zone_blocks(peers, zones)
+    found: dict[str, Sequence[int]] = {}
+    for region in regions:
+        own = [blocks[zone] for zone in region.zones]
+        last = [each[-1 - n] for n in range(region.bridges) for each in own if n < len(each)]
+        found[region.name] = range(own[0].start, own[-1].stop)
+        found[region.name + BRIDGES] = last[: region.bridges]
+        found[region.name + BRIDGE] = last[:1]
+    return found
+
+
 def check_groups(
-    groups: Sequence[Group], peers: int, blocks: Mapping[str, range], later: int = 0
+    groups: Sequence[Group], peers: int, blocks: Mapping[str, Sequence[int]], later: int = 0
 ) -> None:
     """Raise `ScenarioError` unless `resolve` will find at least one peer for each group.
 
@@ -184,8 +209,10 @@ def check_groups(
                             f"there is no peer p{last}: the last is p{peers + later - 1}"
                         )
                     named.append((first, last, place))
+                case _Location(name) if isinstance(blocks[name], range):
+                    named.append((blocks[name][0], blocks[name][-1], place))
                 case _Location(name):
-                    named.append((blocks[name].start, blocks[name].stop - 1, place))
+                    named += [(peer, peer, place) for peer in blocks[name]]
                 case _All():
                     named.append((0, peers - 1, place))
                 case _Percentage() as share:
@@ -246,17 +273,19 @@ def resolve(
     zones: Mapping[str, str],
     rng: Random,
     hosts: Mapping[str, str] = _ALONE,
+    regions: Mapping[str, Sequence[int]] = _ONE_MESH,
 ) -> list[list[str]]:
     """Return the peers of each group, chosen from `names` and in that order.
 
     `zones` has the zone of each peer, and `hosts` the host of each peer that shares one.
+    `regions` is as from `region_groups`.
     A peer that is not in `names`, since it has left or has not joined yet, is ignored.
     Raises `ScenarioError` for an empty group, for a peer in two groups, and if fewer peers exist
     than the groups draw.
     """
-    known = {*zones.values(), *hosts.values()}
+    known = {*zones.values(), *hosts.values(), *regions}
     items = [[_parse(text, known) for text in group] for group in groups]
-    chosen = [_named(group, names, zones, hosts) for group in items]
+    chosen = [_named(group, names, zones, hosts, regions) for group in items]
     owner: dict[str, int] = {}
     for place, found in enumerate(chosen):
         for name in found:
@@ -281,6 +310,7 @@ def _named(
     names: Sequence[str],
     zones: Mapping[str, str],
     hosts: Mapping[str, str],
+    regions: Mapping[str, Sequence[int]],
 ) -> set[str]:
     found: set[str] = set()
     present = set(names)
@@ -288,6 +318,8 @@ def _named(
         match item:
             case _All():
                 found.update(names)
+            case _Location(place) if place in regions:
+                found.update(present.intersection(f"p{number}" for number in regions[place]))
             case _Location(place):
                 found.update(name for name in names if place in (zones.get(name), hosts.get(name)))
             case _PeerRange(first, last) if first == last:

@@ -13,8 +13,9 @@ from gossamer.simulations.mesh import Costs
 Value = int | float | str | bool
 Group = tuple[str, ...]
 """A group of peers. Each item is one of: a zone's name, a peer's name (`p0`, `p1`, …), a range of
-peers (`p0..p9`), a shared host (`h0`), a share (`25%`) or a number (`3`) of random peers, `all`, or
-`rest` (the peers in no other group of the same event)."""
+peers (`p0..p9`), a shared host (`h0`), a share (`25%`) or a number (`3`) of random peers, `all`,
+`rest` (the peers in no other group of the same event), a region (`eu`), its bridges (`eu.bridges`),
+or the first of them (`eu.bridge`)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,6 +43,29 @@ class ZonePath:
 
     zones: tuple[str, str]
     latency: Latency
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Region:
+    """A mesh of its own, whose bridges meet those of the other regions."""
+
+    name: str
+    zones: tuple[str, ...]
+    """The zones that have its peers; a region that names none is one zone of its own name."""
+    bridges: int = 2
+    export: tuple[str, ...] = ()
+    """Patterns of the services that other regions see; empty for all."""
+    routed: bool = False
+    """Whether other regions can call its instances."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegionLink:
+    """The long link between two regions, for both directions."""
+
+    regions: tuple[str, str]
+    latency: Latency = Latency(kind="constant", low_ms=50.0, high_ms=50.0)
+    loss: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,6 +124,8 @@ class NamedService:
     process of its peer."""
     place: int | None = None
     """The one of `peers` that has all instances, counted from 0 and around; None spreads them."""
+    failover: tuple[str, ...] = ()
+    """The traffic rule in each region: `("nearest",)`, or regions in order; empty for none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -218,6 +244,14 @@ class SkewAction:
     seconds: float
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StopAction:
+    """The instances of a named service at these peers are deregistered, and end."""
+
+    service: str
+    who: Group = ("all",)
+
+
 Action = (
     CutAction
     | HealAction
@@ -231,6 +265,7 @@ Action = (
     | BlockAction
     | DisturbAction
     | SkewAction
+    | StopAction
 )
 
 
@@ -298,3 +333,7 @@ class Scenario:
     """The effective value of every parameter that `--set` may change."""
     left_out: str = ""
     """The parts of a real mesh that the scenario lacks, in words."""
+    regions: tuple[Region, ...] = ()
+    """Empty for one mesh."""
+    links: tuple[RegionLink, ...] = ()
+    """One for each pair of regions."""

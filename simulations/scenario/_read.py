@@ -15,8 +15,18 @@ from gossamer.simulations._shared import read_file
 
 from ._events import DAY, EVENT_LIMIT, MINUTE_MS, PlannedMesh, read_events
 from ._expectations import read_expectations
-from ._groups import PEER_LIMIT, ZONE_LIMIT, host_blocks, is_group_word, zone_blocks
-from ._model import Latency, NetworkSettings, Scenario, Value, WorkloadSettings, Zone, ZonePath
+from ._groups import PEER_LIMIT, ZONE_LIMIT, host_blocks, is_group_word, region_groups, zone_blocks
+from ._model import (
+    Latency,
+    NetworkSettings,
+    Region,
+    RegionLink,
+    Scenario,
+    Value,
+    WorkloadSettings,
+    Zone,
+    ZonePath,
+)
 from ._other_mesh import take_mesh
 from ._parameters import LATENCY, NETWORK, SETTINGS, WORKLOAD, apply, own_parameters, text_of
 from ._services import read_callers, read_services
@@ -36,7 +46,7 @@ SETTING_MOST: Final = 999_999_999
 TOP: Final = (
     "name", "summary", "peers", "hosts", "duration", "seed", "profile", "start",
     "network", "zone", "settings", "workload", "parameters", "event", "expect",
-    "cores", "service", "caller", "left_out",
+    "cores", "service", "caller", "left_out", "region", "link",
 )  # fmt: skip
 
 
@@ -69,11 +79,21 @@ def _read(
     peers = top.whole("peers", DEFAULT_PEERS, least=1, most=PEER_LIMIT)
     duration = top.seconds("duration", DEFAULT_DURATION, most=DAY, open=True)
     profile = cast(Profile, top.choice("profile", "lan", ("lan", "wan", "local")))
-    zones = _zones(top, peers)
+    tables = _zones(top)
+    regions: tuple[Region, ...] = ()
+    links: tuple[RegionLink, ...] = ()
+    if "region" in top or "link" in top or any("region" in each for each in tables.values()):
+        from ._regions import read_links, read_regions
+
+        regions, tables = read_regions(top, tables)
+        links = read_links(top, regions, _latency)
+    zones = _filled(tables, peers, regions)
     hosts = _hosts(top, peers, zones)
     blocks = zone_blocks(peers, zones) | host_blocks(peers, hosts)
-    mesh = PlannedMesh(peers, duration, blocks)
+    groups = {**blocks, **region_groups(peers, zones, regions)}
+    mesh = PlannedMesh(peers, duration, groups, [region.name for region in regions])
     services = read_services(top, mesh)
+    mesh.services = list(dict.fromkeys(service.name for service in services))
     callers = read_callers(top, mesh, services)
     events = read_events(top, mesh)
     read = Scenario(
@@ -98,6 +118,8 @@ def _read(
         callers=callers,
         events=events,
         expectations=read_expectations(top, events, duration, services, callers, zones),
+        regions=regions,
+        links=links,
     )
     return replace(read, parameters={**own, **values_in_force(read)})
 
@@ -131,11 +153,10 @@ def values_in_force(scenario: Scenario) -> dict[str, Value]:
     return values
 
 
-def _zones(top: Table, peers: int) -> tuple[Zone, ...]:
-    zones: dict[str, Zone] = {}
-    tables = top.tables("zone", limit=ZONE_LIMIT)
-    for table in tables:
-        table.allow(("name", "share"))
+def _zones(top: Table) -> dict[str, Table]:
+    zones: dict[str, Table] = {}
+    for table in top.tables("zone", limit=ZONE_LIMIT):
+        table.allow(("name", "share", "region"))
         if "name" not in table:
             raise table.source.error("has no name: give it one", table.path)
         name = table.text("name", "", limit=NAME_LIMIT)
@@ -151,18 +172,36 @@ def _zones(top: Table, peers: int) -> tuple[Zone, ...]:
             )
         if name in zones:
             raise table.error("name", f"there is a zone {name!r} already")
-        zones[name] = Zone(name=name, share=table.number("share", 1.0, most=1e6, open=True))
-    for table, (name, block) in zip(
-        tables, zone_blocks(peers, tuple(zones.values())).items(), strict=True
-    ):
-        if not block:
+        zones[name] = table
+    return zones
+
+
+# Each table is that of a zone, or of a region without zones.
+def _filled(
+    tables: Mapping[str, Table], peers: int, regions: tuple[Region, ...]
+) -> tuple[Zone, ...]:
+    zones = tuple(
+        Zone(name=name, share=table.number("share", 1.0, most=1e6, open=True))
+        for name, table in tables.items()
+    )
+    blocks = zone_blocks(peers, zones)
+    for name, table in tables.items():
+        if not blocks[name]:
             raise table.source.error(
-                f"zone {name!r} gets none of {peers:,} peers: ask for more peers, "
+                f"{table.path[0]} {name!r} gets none of {peers:,} peers: ask for more peers, "
                 "or give it a larger share",
                 table.at("share") if "share" in table else table.path,
                 ("peers",),
             )
-    return tuple(zones.values())
+    for number, region in enumerate(regions):
+        if (size := sum(len(blocks[zone]) for zone in region.zones)) < region.bridges:
+            raise tables[region.zones[0]].source.error(
+                f"region {region.name!r} gets {size} of {peers:,} peers, too few for "
+                f"{region.bridges} bridges: ask for more peers, or for fewer bridges",
+                ("region", number, "bridges"),
+                ("peers",),
+            )
+    return zones
 
 
 def _hosts(top: Table, peers: int, zones: tuple[Zone, ...]) -> int:
@@ -179,11 +218,10 @@ def _hosts(top: Table, peers: int, zones: tuple[Zone, ...]) -> int:
     if peers > hosts * PEERS_PER_HOST:
         raise top.error("hosts", f"one host has room for {PEERS_PER_HOST:,} peers", ("peers",))
     blocks = host_blocks(peers, hosts)
-    for number, zone in enumerate(zones):
-        if zone.name in blocks:
-            raise top.source.error(
-                f"there is a host {zone.name!r}: choose another name", ("zone", number, "name")
-            )
+    for kind in ("zone", "region"):
+        for table in top.tables(kind, limit=ZONE_LIMIT):
+            if (name := table.values["name"]) in blocks:
+                raise table.error("name", f"there is a host {name!r}: choose another name")
     ends = {block.stop for block in blocks.values()}
     for name, block in zone_blocks(peers, zones).items():
         if block.stop not in ends:
@@ -334,7 +372,7 @@ def _settings(table: Table, profile: Profile) -> dict[str, int | float]:
 _BUILTIN: Final = (
     "join", "propagate", "crash", "partition", "asymmetric", "flapping-link", "churn",
     "restart-storm", "slow-peers", "lossy", "rolling-deploy", "one-host", "mass-death",
-    "kv-partition", "zone-loss",
+    "kv-partition", "zone-loss", "region-loss",
 )  # fmt: skip
 # Room for the largest number of services, each in many zones.
 FILE_LIMIT: Final = 4096 * 1024
@@ -362,8 +400,8 @@ def load_scenario(
     """Load a built-in scenario, or a TOML file, and apply `changes` to its parameters.
 
     A string that ends in `.toml` or contains a slash is a path.
-    With `mesh`, the path of another scenario, its peers, zones, network, services and callers take
-    the place of the scenario's own ones.
+    With `mesh`, the path of another scenario, its peers, zones, regions, network, services and
+    callers take the place of the scenario's own ones.
     `changes` has numbers, strings or booleans by the names from `parameter_names`; a number may
     also be a string, as on a command line.
     Raises `ScenarioError` for any mistake in the scenario or in `changes`.

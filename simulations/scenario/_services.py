@@ -21,7 +21,7 @@ SERVICE_LIMIT: Final = 1000
 INSTANCE_LIMIT: Final = 10_000
 # The name is the beginning of the ids of its instances.
 NAME_LENGTH: Final = 60
-SERVICE: Final = ("name", "instances", "peers", "place", "lease")
+SERVICE: Final = ("name", "instances", "peers", "place", "lease", "failover")
 CALLER: Final = ("service", "lookups", "peers", "policy", "retries", "timeout")
 RETRY_LIMIT: Final = 100
 _OF_THE_WORKLOAD: Final = re.compile(r"service-[0-9]+")
@@ -49,6 +49,10 @@ def read_services(top: Table, mesh: PlannedMesh) -> tuple[NamedService, ...]:
             lease = table.seconds("lease", TTL_LEAST, least=TTL_LEAST, most=TTL_MOST)
         place = table.whole("place", 0, least=0, most=PEER_LIMIT) if "place" in table else None
         service = NamedService(name=name, place=place, lease=lease)
+        if "failover" in table:
+            from ._regions import read_failover
+
+            service = replace(service, failover=read_failover(table, mesh.regions))
         if type(table.values.get("instances")) is dict:
             found[name] = _by_zone(table, service, mesh)
             continue

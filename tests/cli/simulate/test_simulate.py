@@ -22,7 +22,7 @@ SMALL = ("--peers", "7", "--set", "duration=35")
 NAMES = (
     *("join", "propagate", "crash", "partition", "asymmetric", "flapping-link", "churn"),
     *("restart-storm", "slow-peers", "lossy", "rolling-deploy", "one-host", "mass-death"),
-    *("kv-partition", "zone-loss"),
+    *("kv-partition", "zone-loss", "region-loss"),
 )
 
 

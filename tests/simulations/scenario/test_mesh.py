@@ -24,7 +24,7 @@ def on_mesh(directory: Path, scenario: str, **changes: str) -> Scenario:
     return load_scenario(scenario, changes, mesh=file)
 
 
-@pytest.mark.parametrize("name", [name for name in builtin_names() if name != "one-host"])
+@pytest.mark.parametrize("name", sorted({*builtin_names()} - {"one-host", "region-loss"}))
 def test_each_builtin_takes_the_mesh_of_a_file(tmp_path: Path, name: str) -> None:
     """The mesh and its services are the file's, and the events and the load the scenario's."""
     alone, there = load_scenario(name), on_mesh(tmp_path, name)

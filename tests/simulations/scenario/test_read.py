@@ -5,6 +5,7 @@ import pickle
 import subprocess
 import sys
 from dataclasses import replace
+from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
@@ -288,7 +289,7 @@ def test_the_builtins_stand_in_their_order() -> None:
     assert builtin_names() == (
         "join", "propagate", "crash", "partition", "asymmetric", "flapping-link", "churn",
         "restart-storm", "slow-peers", "lossy", "rolling-deploy", "one-host", "mass-death",
-        "kv-partition", "zone-loss",
+        "kv-partition", "zone-loss", "region-loss",
     )  # fmt: skip
 
 
@@ -302,6 +303,7 @@ OTHERS: Final = {
     "settings.part_bytes": "1000000", "duration": "70", "loss": "0.5",
     "victims": "5", "hosts": "4", "unheard": "p1..p3", "share": "25%",
     "network.duplication": "0.5", "network.reordering": "0.5", "zone": "zone-b",
+    "home": "us", "bridge": "us.bridges", "region": "ap",
 }  # fmt: skip
 
 
@@ -312,7 +314,7 @@ def test_every_parameter_of_a_builtin_can_be_set(name: str) -> None:
 
     for key, value in before.items():
         taken = name == "propagate" and key.removeprefix("workload.") in before
-        if taken and key.startswith("workload."):
+        if (taken and key.startswith("workload.")) or key == "service":  # it has only one
             continue
         match value:
             case bool():
@@ -386,14 +388,16 @@ def test_hashes_do_not_show_in_a_scenario() -> None:
 
 
 def test_the_reference_names_every_key() -> None:
-    """The manual and the complete example contain every key."""
+    """The manual and the complete example contain every key; `region-loss` has some."""
+    regions = (files("gossamer.simulations.scenario") / "builtin/region-loss.toml").read_text()
+    examples = complete_example() + regions
     page = DOCUMENT.read_text("utf-8")
     options = {option for options in ACTIONS.values() for option in options}
     tables = {*NETWORK, *LATENCY, *WORKLOAD, *SERVICE, *CALLER, *EXPECT, *TOP}
     for key in {*tables, *ACTIONS, *options, *MOMENTS}:
         assert f"`{key}" in page or f"[{key}]" in page, key
         if key not in ("left_out", "place"):  # `from-mesh` writes these, and its tests use them
-            assert f"{key} = " in complete_example() or f"[{key}]" in complete_example(), key
+            assert f"{key} = " in examples or f"[{key}]" in examples, key
     for measure in MEASURES:
         assert f"`{measure}`" in page, measure
 

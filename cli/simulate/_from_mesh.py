@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 import click
 
@@ -15,7 +16,7 @@ from gossamer.cli.common.options import several_peers
 from gossamer.cli.common.output import natural, note
 from gossamer.peers.system.inputs import Json, routes
 
-from ._scenario_writer import Mesh, Peer, RoundTrip, Service, left_out, mesh_file
+from ._scenario_writer import Mesh, Peer, Region, RoundTrip, Service, left_out, mesh_file
 
 
 @click.command("from-mesh", cls=Command, short_help="Print your running mesh as a scenario.")
@@ -32,6 +33,9 @@ def from_mesh(peers: Sequence[PeerAt]) -> None:
 
     The file has comments, and is yours to change. Peers do not know which programs call a service,
     so the file has callers in every zone.
+
+    With regions, ask peers of one region. The file has the others as these see them: their bridges,
+    their round trips, and the instances to which your services fail over.
 
     A scenario has room for 1,000 services. Those that live in one zone or on one host are kept
     first. Whatever is left out is said on stderr, and by each run with the file.
@@ -67,13 +71,16 @@ def _ask(peers: Sequence[PeerAt]) -> Mesh:
             )
     running = {each["name"]: each for each in listed["members"] if _runs(each)}
     zones = {name: each["zone"] or "" for name, each in running.items()}
-    services, down = _services(client, zones)
+    regions = _regions(client)
+    abroad = _Abroad(client, regions)
+    services, down = _services(client, zones, abroad)
     return Mesh(
         profile=info["profile"],
         peers=[Peer(name, zones[name]) for name in sorted(zones, key=natural)],
         dead=sorted((m["name"] for m in listed["members"] if m["status"] == "dead"), key=natural),
         services=services,
         down=down,
+        regions=[abroad.describe(each) for each in regions],
         asked=[theirs["name"] for _, theirs, _ in answers],
         round_trips=[
             RoundTrip(theirs["zone"] or "", zones[member["name"]], member["rtt"])
@@ -88,21 +95,88 @@ def _runs(member: Json) -> bool:
     return member["status"] in ("alive", "suspect")
 
 
-def _services(client: PeerClient, zones: dict[str, str]) -> tuple[list[Service], list[str]]:
+def _regions(client: PeerClient) -> list[Json]:
+    """Return the own region and then the others, the nearest first; none if there is no other."""
+    try:
+        found: list[Json] = client.ask(routes.REGIONS)["regions"]
+    except (UserError, NegativeAnswer):  # a peer before 0.10.0
+        return []
+    if len(found) < 2 or not found[0]["own"]:
+        return []
+    return [found[0], *sorted(found[1:], key=lambda each: (not each["rtt"], each["rtt"] or 0))]
+
+
+class _Abroad:
+    """The rules `failover`, and what the instances of their services show of other regions."""
+
+    def __init__(self, client: PeerClient, regions: Sequence[Json]) -> None:
+        self._client = client
+        self._found: dict[str, list[Json]] = {each["name"]: [] for each in regions[1:]}
+        self.rules = self._read_rules() if regions else {}
+
+    def instances(self, name: str) -> Mapping[str, int]:
+        """Return the number of instances in each other region, if the service fails over."""
+        if name not in self.rules:
+            return {}
+        found = [
+            each
+            for each in _instances(self._client, name, "*")
+            if each.get("region") in self._found
+        ]
+        for each in found:
+            self._found[each["region"]].append(each)
+        return Counter(each["region"] for each in found)
+
+    def describe(self, region: Json) -> Region:
+        """Return a region of `/v1/regions`; call this after `instances`."""
+        found = self._found.get(region["name"], [])
+        routed = not found or any(each.get("routed", True) for each in found)
+        owners = len({each["owner"] for each in found})
+        return Region(region["name"], len(region["bridges"]), region["rtt"], owners, routed)
+
+    def _read_rules(self) -> dict[str, tuple[str, ...]]:
+        from gossamer.peers.model import FAILOVER_KEYS, BadInput, Traffic
+
+        rules = {}
+        try:
+            items = self._client.ask(routes.kv_items(FAILOVER_KEYS)).get("items", [])
+        except NegativeAnswer:
+            items = []
+        except UserError as error:
+            note(f"The file has no rules for fail-over: {error.format_message()}")
+            items = []
+        for item in items:
+            with suppress(BadInput):
+                value = str(item.get("value") or "").encode()
+                if rule := Traffic.read(value, key=item["key"]).failover:
+                    rules[item["key"].removeprefix(FAILOVER_KEYS)] = rule
+        return rules
+
+
+def _instances(client: PeerClient, name: str, region: str | None = None) -> list[Json]:
+    namespace, _, short = name.rpartition("/")
+    line = routes.lookup(short, namespace=namespace or None).with_query(region=region)
+    try:
+        return list(client.ask(line)["instances"])
+    except NegativeAnswer:
+        return []
+
+
+def _services(
+    client: PeerClient, zones: dict[str, str], abroad: _Abroad
+) -> tuple[list[Service], list[str]]:
     """Return the services of all namespaces, and the names of those without a usable instance."""
     try:
         listed = client.ask(routes.services("*"))
     except UserError:  # a peer that has no namespaces yet
         listed = client.ask(routes.services())
     found, down = [], []
-    for name in sorted((each["name"] for each in listed["services"]), key=natural):
-        namespace, _, short = name.rpartition("/")
-        line = routes.lookup(short, namespace=namespace or None)
-        try:
-            instances = [one for one in client.ask(line)["instances"] if one["owner"] in zones]
-        except NegativeAnswer:
-            instances = []
-        if not instances:
+    for name in sorted(
+        {*(each["name"] for each in listed["services"]), *abroad.rules}, key=natural
+    ):
+        instances = [one for one in _instances(client, name) if one["owner"] in zones]
+        elsewhere = abroad.instances(name)
+        if not (instances or elsewhere):
             down.append(name)
             continue
         places = Counter(
@@ -110,5 +184,8 @@ def _services(client: PeerClient, zones: dict[str, str]) -> tuple[list[Service],
             for one in instances
         )
         owners = frozenset(one["owner"] for one in instances)
-        found.append(Service(name, places, owners, len({one["address"] for one in instances})))
+        addresses = len({one["address"] for one in instances})
+        found.append(
+            Service(name, places, owners, addresses, abroad.rules.get(name, ()), elsewhere)
+        )
     return found, down

@@ -17,6 +17,7 @@ from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.output import natural, number
 from gossamer.simulations.report import listed, many
 from gossamer.simulations.scenario import (
+    BRIDGE_LIMIT,
     SERVICE_LIMIT,
     ZONE_LIMIT,
     can_name_service,
@@ -34,6 +35,9 @@ _ALIKE_MS: Final = 2.0
 # The 99th percentile of a latency is at least and at most this many times its median. A single slow
 # answer does not make a slow network.
 _SPREAD: Final = (1.2, 4.0)
+# Of a region that does not say it: its bridges, and the least number of its peers.
+_BRIDGES: Final = 2
+_PEERS: Final = 3
 _NO_ZONE: Final = "no-zone"
 # In bytes: the longest name that replaces one, with room to make it unique.
 _LONGEST_NAME: Final = 50
@@ -64,6 +68,9 @@ class Service(NamedTuple):
     """The peers with which its instances end."""
     addresses: int = 1
     """The number of different addresses of its instances."""
+    failover: tuple[str, ...] = ()
+    elsewhere: Mapping[str, int] = {}
+    """The number of its instances in each other region; only if it fails over."""
 
     @property
     def hosts(self) -> int:
@@ -79,6 +86,17 @@ class RoundTrip(NamedTuple):
     seconds: float
 
 
+class Region(NamedTuple):
+    """A region, as the peers of the own one see it."""
+
+    name: str
+    bridges: int
+    rtt: float | None = None
+    owners: int = 0
+    """The number of its peers that have an instance of the services that fail over."""
+    routed: bool = True
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mesh:
     """A running mesh, as some of its peers see it."""
@@ -92,6 +110,8 @@ class Mesh:
     asked: Sequence[str]
     """The peers that measured the round trips."""
     round_trips: Sequence[RoundTrip]
+    regions: Sequence[Region] = ()
+    """The own region, and then at least one other; or none."""
 
 
 def mesh_file(mesh: Mesh) -> str:
@@ -100,15 +120,23 @@ def mesh_file(mesh: Mesh) -> str:
     zones = sorted(sizes, key=lambda zone: (not zone, natural(zone))) if any(sizes) else []
     if len(zones) > ZONE_LIMIT:
         zones = []
-    names = _named(zones, "zone-", can_name_zone)
+    regions = _named([each.name for each in mesh.regions], "region-", can_name_zone)
+    taken = {name + end for name in regions.values() for end in ("", ".bridge", ".bridges")}
+    names = _named(zones, "zone-", lambda name: can_name_zone(name) and name not in taken)
+    own = next(iter(regions.values()), "")
     kept, rest = _choose(mesh.services)
     services = _named([each.name for each in kept], "my-", can_name_service)
     rate = _rate(len(kept), [sizes[zone] for zone in names] or [len(mesh.peers)])
-    parts = [_heading(mesh, names), _peers(mesh, names), _network(mesh, names)]
+    parts = [_heading(mesh, names), _peers(mesh, names, own), _regions(mesh, regions, names)]
+    parts.append(_network(mesh, names))
     parts.append(_workload(kept, rest))
     for each in kept:
         name = services[each.name]
-        parts += [_service(each, name, mesh, sizes, names), _caller(name, names, rate)]
+        if own:
+            parts.append(_service_of_regions(each, name, mesh, names, regions))
+        else:
+            parts.append(_service(each, name, mesh, sizes, names))
+        parts.append(_caller(name, names, rate, own))
     return "".join(f"{line}\n" for part in parts for line in part)
 
 
@@ -137,6 +165,11 @@ def left_out(mesh: Mesh) -> list[str]:
     ]
     if (zones := len({peer.zone for peer in mesh.peers})) > ZONE_LIMIT:
         said.append(f"all {zones} zones, since a scenario can have {ZONE_LIMIT}")
+    if others := [each.name for each in mesh.regions[1:]]:
+        said.append(
+            f"the real size of {listed(others)}, the zones and callers there, and the services"
+            " there to which yours do not fail over"
+        )
     return said
 
 
@@ -169,7 +202,10 @@ def _heading(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
     where = f" in {number(len(names), 'zone')}" if names else ""
     yield f"# Your mesh: {number(len(mesh.peers), 'peer')}{where}, as {mesh.asked[0]} sees it."
     yield "#"
-    if len(names) > 1:
+    if mesh.regions:
+        yield "# What happens if a service stops here, and the nearest region is lost?"
+        yield "#   gossamer simulate region-loss --mesh mine.toml"
+    elif len(names) > 1:
         yield "# What happens if a zone goes away?"
         change = shlex.quote(f"zone={next(iter(names.values()))}")
         yield f"#   gossamer simulate zone-loss --mesh mine.toml --set {change}"
@@ -184,8 +220,8 @@ def _heading(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
         yield ""
 
 
-def _peers(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
-    yield f"peers = {len(mesh.peers)}"
+def _peers(mesh: Mesh, names: Mapping[str, str], region: str) -> Iterator[str]:
+    yield f"peers = {len(mesh.peers) + sum(map(_size, mesh.regions[1:]))}"
     if mesh.profile != "lan":
         yield f"profile = {_text(mesh.profile)}"
     first = 0
@@ -197,7 +233,43 @@ def _peers(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
         yield "[[zone]]"
         yield f"name = {_text(name)}{_renamed(zone, name)}"
         yield f"share = {len(inside)}"
+        if region:
+            yield f"region = {_text(region)}"
         first = last + 1
+
+
+def _size(region: Region) -> int:
+    return max(_PEERS, region.owners + (region.bridges or _BRIDGES))
+
+
+def _regions(mesh: Mesh, names: Mapping[str, str], zones: Mapping[str, str]) -> Iterator[str]:
+    for region in mesh.regions:
+        is_own = region is mesh.regions[0]
+        bridges = min(region.bridges or _BRIDGES, BRIDGE_LIMIT)
+        yield ""
+        if is_own:
+            yield "# Your region. That it exports all services, and is routed, is a guess."
+        else:
+            yield "# Your peers see only its bridges and what it exports: its size is a guess."
+        yield "[[region]]"
+        yield f"name = {_text(names[region.name])}{_renamed(region.name, names[region.name])}"
+        if not (is_own and zones):
+            yield f"share = {len(mesh.peers) if is_own else _size(region)}"
+        count = min(bridges, len(mesh.peers)) if is_own else bridges
+        yield f"bridges = {count}{'' if region.bridges else '  # a guess: none is reached now'}"
+        yield f"routed = {json.dumps(region.routed)}"
+    ways = {each.name: max(0.001, each.rtt * 500) for each in mesh.regions[1:] if each.rtt}
+    if ways and mesh.regions[2:]:
+        yield ""
+        yield "# Links that your bridges have not measured: as slow as the slowest that they have."
+        yield "[[link]]"
+        yield f'latency = {{ kind = "constant", low_ms = {max(ways.values()):.3g} }}'
+    for name, way in ways.items():
+        yield ""
+        yield "# Half of the round trip between the bridges; they do not measure loss."
+        yield "[[link]]"
+        yield f"regions = [{_text(names[mesh.regions[0].name])}, {_text(names[name])}]"
+        yield f'latency = {{ kind = "constant", low_ms = {way:.3g} }}'
 
 
 def _workload(kept: Sequence[Service], rest: Sequence[Service]) -> Iterator[str]:
@@ -227,7 +299,11 @@ def _service(
     yield "[[service]]"
     yield f"name = {_text(name)}{_renamed(service.name, name)}"
     yield _instances(service, sizes, names)
-    # Instances would be spread, and then survive the crash of their one host.
+    yield from _place(service, mesh, names)
+
+
+# Instances would be spread, and then survive the crash of their one host.
+def _place(service: Service, mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
     if len(service.owners) == 1 and (len(service.instances) == 1 or not names):
         [owner] = service.owners
         near = [peer.name for peer in mesh.peers if not names or peer.zone in service.instances]
@@ -235,11 +311,33 @@ def _service(
             yield f"place = {near.index(owner)}  # only at {harmless(owner)}"
 
 
-def _caller(name: str, names: Mapping[str, str], rate: float) -> Iterator[str]:
+def _service_of_regions(
+    service: Service, name: str, mesh: Mesh, zones: Mapping[str, str], regions: Mapping[str, str]
+) -> Iterator[str]:
+    own = next(iter(regions.values()))
+    counts = Counter[str]()
+    for zone, count in service.instances.items():
+        counts[zones.get(zone, own)] += count
+    counts.update({regions[region]: count for region, count in service.elsewhere.items()})
+    yield ""
+    yield "[[service]]"
+    yield f"name = {_text(name)}{_renamed(service.name, name)}"
+    yield f"instances = {{ {', '.join(f'{_key(at)} = {n}' for at, n in counts.items())} }}"
+    if not service.elsewhere:
+        yield from _place(service, mesh, zones)
+    if service.failover == ("nearest",):
+        yield 'failover = "nearest"'
+    elif known := [_text(regions[each]) for each in service.failover if each in regions]:
+        yield f"failover = [{', '.join(known)}]"
+
+
+def _caller(name: str, names: Mapping[str, str], rate: float, region: str) -> Iterator[str]:
     yield ""
     yield "[[caller]]"
     yield f"service = {_text(name)}"
-    if 1 < len(names) <= _ZONES_LISTED:
+    if region:
+        yield f"peers = {_text(region)}"
+    elif 1 < len(names) <= _ZONES_LISTED:
         yield f"peers = [{', '.join(map(_text, names.values()))}]"
     if rate < 1:
         yield f"lookups = {rate}"

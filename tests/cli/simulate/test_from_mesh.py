@@ -12,6 +12,7 @@ from gossamer import PeerConfig, run_in_thread
 from gossamer.cli.simulate._scenario_writer import (
     Mesh,
     Peer,
+    Region,
     RoundTrip,
     Service,
     left_out,
@@ -62,6 +63,32 @@ def scenario_of(directory: Path, **values: Any) -> Scenario:
     file = directory / "mine.toml"
     file.write_text(mesh_file(Mesh(**{**defaults, **values})))
     return load_scenario(file)
+
+
+@pytest.mark.parametrize("zones", [("", ""), ("us", "b")])
+def test_other_regions_are_written_as_the_own_one_sees_them(
+    tmp_path: Path, zones: tuple[str, str]
+) -> None:
+    """Names that a scenario cannot have are changed everywhere, and the guesses are named."""
+    here = Counter(zones[:1])
+    scenario = scenario_of(
+        tmp_path,
+        peers=[Peer("a", zones[0]), Peer("b", zones[1])],
+        regions=[Region("eu", 1), Region("us", 2, 0.08, 4, routed=False), Region("all", 0)],
+        services=[
+            Service("orders", here, frozenset("a"), 1, ("gone", "all"), {"us": 4, "all": 1}),
+            Service("remote", {}, failover=("nearest",), elsewhere={"us": 1}),
+            Service("db", here, frozenset("a")),
+        ],
+    )
+    regions = [(each.name, each.bridges, each.routed) for each in scenario.regions]
+    assert regions == [("eu", 1, True), ("us", 2, False), ("region-all", 2, True)]
+    assert (scenario.peers, scenario.links[0].latency.low_ms) == (2 + 6 + 3, 40)
+    rules = {each.name: each.failover for each in scenario.services}
+    assert rules == {"orders": ("region-all",), "remote": ("nearest",), "db": ()}
+    assert {each.peers for each in scenario.callers} == {("eu",)}
+    assert "the real size of us and all" in scenario.left_out
+    assert load_scenario("region-loss", mesh=tmp_path / "mine.toml").parameters["region"] == "us"
 
 
 def test_a_single_peer_is_a_mesh(tmp_path: Path) -> None:

@@ -285,7 +285,7 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
 
     The peer prints one line when it is ready, and writes its log to stderr.
     Ctrl-C or SIGTERM makes it leave the mesh gracefully; a second signal stops it immediately.
-    SIGHUP makes it read its files of services, tokens and certificates again.
+    SIGHUP makes it read its files of services, tokens, certificates and bridge keys again.
     """
     # A start creates many objects and hardly any garbage; `collect_rarely` decides for later.
     gc.set_threshold(30_000)

@@ -2,7 +2,8 @@
 
 Each mesh has two to four peers and a few events, which happen in all orders, the shortest first
 (`support/campaigns/exploring.py`). First each event is followed by any other one; then come meshes
-with six events. If a promise of `failure-model.md` is broken, the events are printed as a story,
+with six events. Other worlds have two regions with bridges (`support/campaigns/two_regions.py`).
+If a promise of `failure-model.md` is broken, the events are printed as a story,
 with the command that repeats them; the exit code is then 1.
 
 With `--sample`, each mesh has more events in one random order. That proves less, and finds rare
@@ -22,6 +23,7 @@ import click
 sys.path.insert(0, str(Path(__file__).parent / "support"))
 
 from campaigns.exploring import (
+    ALL_KINDS,
     Breach,
     Found,
     Plan,
@@ -34,7 +36,7 @@ from campaigns.exploring import (
     try_in_order,
 )
 from campaigns.plans import all_plans, pairs, samples
-from campaigns.small_world import KINDS
+from campaigns.two_regions import REGION_KINDS
 
 _TEST = '''"""Found by `make explore`."""
 
@@ -55,7 +57,7 @@ def test_no_promise_is_broken() -> None:
 @click.option("--jobs", type=click.IntRange(1), default=2, show_default=True)
 @click.option("--peers", type=click.IntRange(2, 8), help="Search only meshes of this size.")
 @click.option("--apart", type=int, default=0, help="With --trace: peers in a mesh of their own.")
-@click.option("--kinds", help="Only these kinds of events, such as crash,restart,register.")
+@click.option("--kinds", help="Only these kinds of events, such as crash,restart; or regions.")
 @click.option("--pairs", "only_pairs", is_flag=True, help="Search only pairs of kinds.")
 @click.option("--sample", type=click.IntRange(1), help="Try random traces of so many events.")
 @click.option("--seed", type=int, default=1, show_default=True, help="Selects the random events.")
@@ -85,9 +87,11 @@ def main(
         return
     if save is not None:
         raise click.UsageError("only a trace can be saved: add TRACE='…' or --trace")
-    chosen = tuple(KINDS) if kinds is None else tuple(kinds.split(","))
-    if unknown := set(chosen) - KINDS.keys():
-        raise click.UsageError(f"there is no kind {unknown.pop()!r}: there are {', '.join(KINDS)}")
+    groups = {None: tuple(ALL_KINDS), "regions": tuple(REGION_KINDS)}
+    chosen = groups.get(kinds) or tuple(str(kinds).split(","))
+    if unknown := set(chosen) - ALL_KINDS.keys():
+        known = ", ".join(ALL_KINDS)
+        raise click.UsageError(f"there is no kind {unknown.pop()!r}: there are {known}")
     if sample is not None:
         drawn = islice(samples(chosen, peers, seed, sample), states)
         _sample(drawn, 60 * minutes, to_the_end=to_the_end)

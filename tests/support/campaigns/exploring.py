@@ -17,8 +17,11 @@ from typing import Any, NamedTuple
 from virtual.disks import MemoryDirectory
 
 from campaigns.small_world import KINDS, SERVICE, SHARED, SmallWorld
+from campaigns.two_regions import REGION_KINDS, TwoRegions
 from gossamer.gossip import decode
 from gossamer.simulations import SimulatedPeer
+
+ALL_KINDS = {**KINDS, **REGION_KINDS}
 
 
 class Event(NamedTuple):
@@ -28,7 +31,7 @@ class Event(NamedTuple):
     who: int = 0
 
     def __str__(self) -> str:
-        return f"{self.kind} {self.who}" if "{}" in KINDS[self.kind].story else self.kind
+        return f"{self.kind} {self.who}" if "{}" in ALL_KINDS[self.kind].story else self.kind
 
 
 Trace = tuple[Event, ...]
@@ -61,13 +64,20 @@ class Plan(NamedTuple):
 
 def read_trace(text: str) -> Trace:
     """Return the trace for a text such as `register 0, crash 1, heal`, or raise `ValueError`."""
-    return tuple(_read_event(each.strip()) for each in text.split(",") if each.strip())
+    trace = tuple(_read_event(each.strip()) for each in text.split(",") if each.strip())
+    if len({each.kind in REGION_KINDS for each in trace}) > 1:
+        raise ValueError(f"two regions have only these kinds: {', '.join(REGION_KINDS)}")
+    return trace
+
+
+def _make_world(trace: Trace, peers: int, apart: int) -> SmallWorld | TwoRegions:
+    return TwoRegions() if trace and trace[0].kind in REGION_KINDS else SmallWorld(peers, apart)
 
 
 def _read_event(text: str) -> Event:
     kind, *who = text.split()
-    if kind not in KINDS:
-        raise ValueError(f"there is no kind {kind!r}: there are {', '.join(KINDS)}")
+    if kind not in ALL_KINDS:
+        raise ValueError(f"there is no kind {kind!r}: there are {', '.join(ALL_KINDS)}")
     if len(who) > 1 or not all(map(str.isdecimal, who)):
         raise ValueError(f"{text!r} is not one event: write 'register 0, crash 1'")
     return Event(kind, int(who[0]) if who else 0)
@@ -75,7 +85,7 @@ def _read_event(text: str) -> Event:
 
 def tell(trace: Trace, *, numbered: bool = True) -> str:
     """Return a trace as a story, with one event a line, or in one sentence."""
-    steps = [KINDS[each.kind].story.format(f"p{each.who}") for each in trace]
+    steps = [ALL_KINDS[each.kind].story.format(f"p{each.who}") for each in trace]
     if not numbered:
         return "; ".join(steps)
     return "\n".join(f"{number}. {step}" for number, step in enumerate(steps, 1))
@@ -83,16 +93,17 @@ def tell(trace: Trace, *, numbered: bool = True) -> str:
 
 def broken_rule(text: str, peers: int, apart: int = 0) -> str | None:
     """Return the rule that a trace breaks, while it runs or at rest; None if there is none."""
-    return _broken_rule(lambda: _live_through(SmallWorld(peers, apart), read_trace(text)))
+    trace = read_trace(text)
+    return _broken_rule(lambda: _live_through(_make_world(trace, peers, apart), trace))
 
 
 def find_skipped(plan: Plan) -> list[tuple[int, Event]]:
     """Return the events that are impossible in the plan's order, each with its number."""
-    world = SmallWorld(plan.peers, plan.apart)
+    world = _make_world(plan.events, plan.peers, plan.apart)
     return [(at, event) for at, event in enumerate(plan.events, 1) if not world.happen(*event)]
 
 
-def _live_through(world: SmallWorld, trace: Trace) -> None:
+def _live_through(world: SmallWorld | TwoRegions, trace: Trace) -> None:
     for event in trace:
         world.happen(*event)
     world.settle()
@@ -274,7 +285,8 @@ def shrink(plan: Plan, breach: Breach) -> tuple[Plan, Breach]:
     """Return the same breach in the smallest mesh; its trace is the shortest already."""
     trace = ", ".join(map(str, breach.trace))
     most = max((each.who for each in breach.trace), default=0)
-    for peers in range(max(2, most + 1), plan.peers):
+    fewest = plan.peers if breach.trace[0].kind in REGION_KINDS else max(2, most + 1)
+    for peers in range(fewest, plan.peers):
         rule = broken_rule(trace, peers, plan.apart)
         if rule is not None:
             return plan._replace(peers=peers), Breach(breach.trace, rule)
@@ -283,9 +295,9 @@ def shrink(plan: Plan, breach: Breach) -> tuple[Plan, Breach]:
 
 def _may_follow(trace: Trace, event: Event) -> bool:
     """Return whether an event can change anything after a trace, at a bearable cost."""
-    if trace and KINDS[trace[-1].kind].is_slow:
+    if trace and ALL_KINDS[trace[-1].kind].is_slow:
         return False
-    needed = KINDS[event.kind].after
+    needed = ALL_KINDS[event.kind].after
     return not needed or any(
         each.kind in needed and (event.kind in SHARED or each.who == event.who) for each in trace
     )
@@ -295,7 +307,7 @@ def _look(
     plan: Plan, trace: Trace, known: Container[object], left: Counter[Event]
 ) -> tuple[object, str | None]:
     """Return the state after a trace if it is new, and the rule that is broken there or at rest."""
-    world = SmallWorld(plan.peers, plan.apart)
+    world = _make_world(trace, plan.peers, plan.apart)
     state: object = None
 
     def live() -> None:
@@ -305,7 +317,11 @@ def _look(
             world.happen(*event, is_known=True)
         if not world.happen(*last):
             return
-        found = fingerprint(world), frozenset(left.items())
+        # States of two regions are not compared: what matters there is the order of events.
+        found = (
+            trace if isinstance(world, TwoRegions) else fingerprint(world),
+            frozenset(left.items()),
+        )
         if found not in known:
             state = found
             world.settle()

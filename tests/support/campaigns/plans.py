@@ -7,6 +7,7 @@ from random import Random
 
 from campaigns.exploring import Event, Plan, Trace, read_trace
 from campaigns.small_world import KINDS
+from campaigns.two_regions import BRIDGES, PEERS, REGION_KINDS
 
 _SIX = 6
 # Of as many random choices, the one with the most new combinations is searched next.
@@ -27,16 +28,26 @@ _SITUATIONS = (
     (3, "register 0, cut 0, wait", "deregister, override 1, fill 0, restart 0", 2),
     (3, "register 0, cut 0, override 1", "leave 1, crash 1, hour", 2),
 )
+# The same for two regions: the first events, and those of which any two may follow.
+_IN_REGIONS = (
+    ("isolate 0, unexport", "linger, renew 0, renew 1, mend, export"),
+    ("isolate 3, unexport, linger", "renew 3, renew 4, mend, sever"),
+    ("unlink 3, unexport, linger", "kill 4, renew 3, renew 4, mend"),
+    ("slow 0, export, unexport", "kill 1, renew 1, export, unexport"),
+    ("sever, unexport, linger", "abandon, renew 3, kill 4, renew 0, mend"),
+)
 
 
 def all_plans(kinds: Collection[str], peers: int | None, seed: int) -> Iterator[Plan]:
     """Return the plans from short to long: situations, any two events, and then six."""
-    quick = [kind for kind in kinds if not KINDS[kind].is_slow]
+    quick = [kind for kind in kinds if kind in KINDS and not KINDS[kind].is_slow]
     return chain(
         situations(kinds, peers),
+        in_regions(kinds, peers),
         twos(quick, peers),
         situations(quick, peers, further=1),
-        sixes(quick, peers, seed),
+        in_regions(kinds, peers, further=1),
+        sixes(quick, peers, seed) if quick else (),
     )
 
 
@@ -51,6 +62,14 @@ def situations(kinds: Collection[str], peers: int | None, further: int = 0) -> I
         ]
         if events and peers in (None, count) and all(e.kind in kinds for e in read_trace(first)):
             yield Plan(tuple(events), count, first=read_trace(first), most=most + further)
+
+
+def in_regions(kinds: Collection[str], peers: int | None, further: int = 0) -> Iterator[Plan]:
+    """Return a plan for each of `_IN_REGIONS`, with so many `further` events."""
+    for first, then in _IN_REGIONS if peers in (None, PEERS) else ():
+        events = tuple(each for each in read_trace(then) if each.kind in kinds)
+        if events and all(each.kind in kinds for each in read_trace(first)):
+            yield Plan(events, PEERS, first=read_trace(first), most=2 + further)
 
 
 def _for_all(kind: str, peers: int) -> list[Event]:
@@ -82,7 +101,7 @@ def _each(kinds: Collection[str]) -> Trace:
 
 def pairs(kinds: Collection[str], peers: int | None = None) -> Iterator[Plan]:
     """Return a plan for each pair of kinds, in which two peers have both, and time passes."""
-    for pair in combinations_with_replacement(kinds, 2):
+    for pair in combinations_with_replacement([each for each in kinds if each in KINDS], 2):
         apart = int(not _BETWEEN_MESHES.isdisjoint(pair))
         events = [Event(kind, who) for kind in dict.fromkeys(pair) for who in (apart, apart + 1)]
         yield Plan(_complete([*events, Event("wait")]), peers or 2 + apart, apart)
@@ -114,7 +133,11 @@ def samples(kinds: Collection[str], peers: int | None, seed: int, length: int) -
     """Return plans of random events, for one order each; an event may come several times."""
     rng, count = Random(seed), peers or 3
     while True:
-        chosen = rng.choices([*kinds], k=length)
+        is_in_regions = rng.choice([*kinds]) in REGION_KINDS
+        chosen = rng.choices([x for x in kinds if (x in REGION_KINDS) == is_in_regions], k=length)
+        if is_in_regions:
+            yield Plan(tuple(Event(kind, rng.choice(BRIDGES)) for kind in chosen), PEERS)
+            continue
         apart = int(not _BETWEEN_MESHES.isdisjoint(chosen))
         size = max(count, 2 + apart)
         yield Plan(tuple(Event(kind, rng.randrange(size)) for kind in chosen), size, apart)

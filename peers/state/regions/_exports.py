@@ -13,7 +13,6 @@ A row that is gone stays for `GONE_FOR`, and as long as another bridge of the re
 """
 
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import replace
 from fnmatch import translate
 from re import compile as compile_pattern
@@ -30,7 +29,7 @@ from gossamer.peers.model import (
     parse_address,
 )
 from gossamer.peers.state.kv import KeyValueStore
-from gossamer.peers.state.records import RecordRefused
+from gossamer.peers.state.records import RecordRefused, written_at
 from gossamer.peers.state.registry import Registry, Shown
 
 from ._format import GONE, KEYS, UNVERIFIED, VERIFIED, Row, instance_body, key_body, read_instance
@@ -40,6 +39,8 @@ GONE_FOR = 60.0
 """In seconds: longer than other regions need to notice that one of their bridges has no news."""
 # So many instances that have not changed cost as much as one that has.
 _GLANCES = 100
+# In milliseconds: a younger instance may not have reached this bridge yet.
+_ON_ITS_WAY = 1000
 # Behind an id among the host names, where the instance may also be for its own address.
 _ABROAD = "/region_address"
 
@@ -224,15 +225,26 @@ class Exports:
         self.packer.put(subject, Row(row.id, row.version, GONE))
 
     def _end_missed(self, subject: Subject, now: float) -> None:
-        """End an instance that ended before this bridge began, if one that is cut off shows it."""
+        """End a row that ended before this bridge began, if one that is cut off shows it."""
         row = self.siblings.best(subject)
-        if row is None or row.state != UNVERIFIED or subject in self._last:
+        if row is None or row.state == GONE or subject in self._last:
             return
-        with suppress(RecordRefused):
-            owner = read_instance(self._settings.region, subject[0], row).owner
-            if not self._is_silent(owner):
-                self._last[subject] = _Last(row, owner)
-                self._end(subject, now)
+        service, owner = subject[0], self._inner.name
+        if service == KEYS:
+            has_ended = self._store is not None and any(
+                each.is_deleted and int(each.stamp[:16], 16) > row.version
+                for each in self._store.history(row.id)[:1]
+            )
+        else:
+            try:
+                owner = read_instance(self._settings.region, service, row).owner
+            except RecordRefused:
+                return
+            is_due = written_at(row.version) < self._inner.clock.time(now) - _ON_ITS_WAY
+            has_ended = is_due and bool(self._is_named(service)) and not self._is_silent(owner)
+        if has_ended:
+            self._last[subject] = _Last(row, owner)
+            self._end(subject, now)
 
     def _is_silent(self, owner: str) -> bool:
         member = self._inner.members.get(owner)

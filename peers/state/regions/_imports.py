@@ -2,7 +2,7 @@
 
 The copies that count are those of a region's bridges that are reached and complete; if some of them
 doubt their view, only the others. One that no longer counts still does for `_GRACE`, so that a
-slower one can catch up.
+slower one can catch up, and for as long as the others doubt.
 
 Without any, the region is *lost*, and its imports stay as they are. A bridge takes them from
 another bridge of its own mesh that has newer ones, or from its own earlier life.
@@ -98,7 +98,7 @@ class ImportedRegion:
         """
         usable = self._usable(exporters, now)
         if usable:
-            self._follow_exporters(usable, exporters, now)
+            self._follow_exporters(usable, now)
             return
         if not self.state.lost:
             heard = max((each.member.heard for each in exporters), default=now)
@@ -142,27 +142,25 @@ class ImportedRegion:
             self._stranger_since = min(self._stranger_since, now)
             if now < self._stranger_since + _FOUND_AFTER:
                 return []
+        if known and {*first.mesh_ids}.isdisjoint(known.mesh_ids):
+            self._counts_until = {}
         self._mesh, self._stranger_since = first, inf
         return found
 
-    def _follow_exporters(
-        self, usable: Sequence[Exporter], exporters: Sequence[Exporter], now: float
-    ) -> None:
+    def _follow_exporters(self, usable: Sequence[Exporter], now: float) -> None:
         best = [each for each in usable if not each.header.reasons] or usable
-        names = {each.member.name for each in best}
-        ids = {*best[0].header.mesh_ids}
-        until = {
-            each.member.name: self._counts_until.get(each.member.name, -inf)
-            for each in exporters
-            if each.header.complete and not ids.isdisjoint(each.header.mesh_ids)
+        sources = {
+            x.member.name: Source(self._outer.parts[x.member.name].records, True) for x in best
         }
-        self._counts_until = {
-            name: now + _GRACE if name in names else end
-            for name, end in until.items()
-            if name in names or now < end
-        }
-        parts = self._outer.parts
-        self._use({name: Source(parts[name].records, name in names) for name in self._counts_until})
+        further = self._counts_until if best[0].header.reasons else {}
+        self._counts_until |= dict.fromkeys([*sources, *further], now + _GRACE)
+        for name, until in [*self._counts_until.items()]:
+            if now >= until or name not in self._outer.parts:
+                del self._counts_until[name]
+            elif name not in sources:
+                # These records stay as they are when a new life replaces the part.
+                sources[name] = self.copies.sources[name]._replace(is_living=False)
+        self._use(sources)
         if self._up_since == -inf:
             self._up_since = now
         self._copied_at = -inf

@@ -1,7 +1,7 @@
 """Two regions of three peers, and the events in them.
 
-Peers 0 and 1 are the bridges of `us`, and 3 and 4 those of `eu`. Peers 2 and 5 never fail: instances
-are registered at peer 2, and each answer of peer 5 about them is checked.
+Peers 0 and 1 are the bridges of `us`, and 3 and 4 those of `eu`. Peers 2 and 5 never fail:
+instances are registered at peer 2, and each answer of peer 5 about them is checked.
 """
 
 from collections.abc import Mapping
@@ -21,7 +21,7 @@ _NOTICED, _SETTLED = 20.0, 40.0
 
 
 class TwoRegions:
-    """Has the methods of `SmallWorld` that the search uses; an event returns False if impossible."""
+    """Has the methods of `SmallWorld` for the search; an impossible event returns False."""
 
     def __init__(self) -> None:
         self.regions = regions = Regions()

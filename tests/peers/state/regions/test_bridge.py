@@ -4,6 +4,7 @@ from contextlib import suppress
 from itertools import pairwise
 
 import pytest
+from campaigns.exploring import broken_rule
 from virtual.regions import Regions
 
 from gossamer.gossip import Capacity
@@ -565,3 +566,11 @@ def test_a_region_that_is_given_up_goes_and_returns_and_can_be_lost_again():
     lose(world, eu)
     world.mesh.run_for(10)
     assert answers == [UP, {"a": "UP?"}, {}, UP, {"a": "UP?"}]
+
+
+@long
+@pytest.mark.parametrize(
+    "trace", ["isolate 0, unexport, renew 1", "isolate 0, unexport, linger, kill 1, linger"]
+)
+def test_what_the_search_has_found(trace):
+    assert broken_rule(trace, peers=6) is None

@@ -163,7 +163,7 @@ class Calls:
         except NoInstanceError:
             call.row.end(call.began, UNREACHED, now)
             return
-        call.tried.append(target.instance.id)
+        call.tried.append(target.name)
         self._connect(_Attempt(call, target, now, now + call.caller.timeout))
 
     def _connect(self, attempt: _Attempt) -> None:

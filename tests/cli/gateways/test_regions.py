@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from real.command_line import LIMIT, spawn
+from real.needed import outside_ci
 from real.processes import eventually, peers_in
 from real.two_regions import start_regions
 
@@ -63,6 +64,7 @@ def test_a_bad_instance_does_not_hide_one_with_its_id(tmp_path: Path) -> None:
     assert list(template.left_out) == [("orders", "a in us")]
 
 
+@outside_ci
 @pytest.mark.processes
 def test_a_file_follows_the_fail_over_and_the_other_region(tmp_path: Path) -> None:
     template, out = tmp_path / "t.j2", tmp_path / "out"

@@ -84,10 +84,13 @@ def test_a_template_in_another_encoding_is_named_with_its_line(template: Path) -
 def test_a_template_may_use_the_filters_of_lookups(template: Path) -> None:
     """The example and all filters of the manual work."""
     page = manual_page("gateways.md").read_text()
-    (shown,) = re.findall(r"```jinja\n(.*?)```", page, re.DOTALL)
+    shown, of_region = re.findall(r"```jinja\n(.*?)```", page, re.DOTALL)
     pools = pools_of(ONE, make_instance(port=9, tags=["v2", "eu"], zone="z2", metadata={"a": "b"}))
     template.write_text(shown)
     assert Template(template).render(pools) == file_of("10.0.0.1:9 weight=1;")
+    pools.of("us").store_lookup(Lookup("orders", [TWO]))
+    template.write_text(of_region)
+    assert Template(template).render(pools) == "server 10.0.0.1:8082 backup;\n"
     for given in ('tag=["v2", "!old"]', 'metadata={"a": "b"}', 'zone="z" ~ 2', 'near="z2"'):
         template.write_text("{{ lookup('orders', " + given + ")[0].port }}")
         assert Template(template).render(pools) == "9"

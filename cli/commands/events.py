@@ -14,7 +14,7 @@ from gossamer.cli.common.options import namespace_option, not_empty, peer_option
 from gossamer.cli.common.output import moment, note, print_json
 from gossamer.peers.system.inputs import Json, routes
 
-KINDS = ("instance", "member", "key", "peer")
+KINDS = ("instance", "member", "key", "peer", "region")
 _COMES = {"registered", "found", "joined", "returned", "written", "recovered"}
 _GOES = {"ended", "died", "left", "forgotten", "deleted", "expired"}
 

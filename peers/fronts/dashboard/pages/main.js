@@ -34,6 +34,7 @@ const VIEWS = [
   { view: "instances", title: "Instances", All: later("Instances") },
   { view: "members", title: "Members", All: later("Members"), One: later("Member") },
   { view: "mesh", title: "Mesh", All: later("Mesh") },
+  { view: "regions", title: "Regions", All: later("Regions"), One: later("Region") },
   { view: "events", title: "Events", All: later("Events") },
   { view: "keys", title: "Keys", All: later("Keys"), One: later("Key") },
 ];
@@ -43,6 +44,7 @@ function App() {
   const { view, name, visit } = useAddress();
   const shown = VIEWS.find((each) => each.view === view) ?? VIEWS[0];
   const about = shown.One ? name : "";
+  const offered = VIEWS.filter((each) => each.view !== "regions" || each === shown || info?.regions?.length > 1);
   const content = useRef(null);
   useLayoutEffect(() => {
     // Screen readers and the Tab key continue at the new view.
@@ -58,7 +60,7 @@ function App() {
   };
   return html`
     <a class="skip" href="#content" onClick=${skip}>Skip to the content</a>
-    <${Header} views=${VIEWS} shown=${shown} />
+    <${Header} views=${offered} shown=${shown} />
     ${"demo" in document.body.dataset && html`<${Demo} />`}
     <main id="content" tabindex="-1" ref=${content}>
       ${refusal

@@ -36,6 +36,11 @@ export function duration(seconds) {
   return `${Math.floor(whole / size)} ${unit}`;
 }
 
+/** Return a round trip, given in seconds. */
+export function milliseconds(seconds) {
+  return `${(seconds * 1000).toFixed(seconds < 0.00995 ? 1 : 0)} ms`;
+}
+
 /** Return a time as `2026-12-24 18:05:09`, which readers in all countries understand. */
 export function dated(at) {
   return new Date(at).toLocaleString("sv"); // Sweden writes it so

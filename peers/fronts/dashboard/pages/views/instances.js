@@ -80,13 +80,13 @@ function whereabouts(row, pattern) {
   return html`<span class="whereabouts">${marked(places, pattern)} ${labels(hits, pattern, 0)}</span>`;
 }
 
-function addressOf({ address, port }) {
+export function addressOf({ address, port }) {
   if (!port) return address;
   return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
 /** An instance that was `UP` may be gone if its peer does not answer. */
-function statusOf({ status, verified, checks = [] }) {
+export function statusOf({ status, verified, checks = [] }) {
   if (status === "UP" && !verified) return { value: "UP, unverified", kind: "unverified" };
   if (status === "UP" && checks.some((check) => check.status === "warning")) return { value: "UP, warning", kind: "warn" };
   return { value: status, kind: status.toLowerCase() };

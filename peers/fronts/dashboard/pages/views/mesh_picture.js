@@ -6,8 +6,9 @@
 import { html, useLayoutEffect, useMemo, useRef, useState } from "../vendor/htm-preact.js";
 import { link } from "../state/address.js";
 import { standing, STANDINGS } from "../state/members.js";
-import { duration, useMesh } from "../parts/common.js";
+import { duration, milliseconds, useMesh } from "../parts/common.js";
 import { arrange, NAMED } from "./mesh_layout.js";
+import { RegionPicture } from "./region_picture.js";
 
 // With a radius of 1.
 const HEXAGON = "M0-1L.87-.5V.5L0 1L-.87.5V-.5Z";
@@ -46,6 +47,7 @@ export function MeshPicture() {
     return html`<${Drawing} plan=${arrange(sides, size.width, size.height)} width=${size.width} info=${info} back=${healing.back} />`;
   }, [looks, size, healing.text, info.name]);
   return html`<div class="mesh-picture">
+    <${RegionPicture} info=${info} />
     <div class="mesh-stage" ref=${stage}>${drawing}</div>
     <${Legend} members=${members} info=${info} news=${healing.text} />
   </div>`;
@@ -301,10 +303,6 @@ function fault({ path, path_way: way }) {
 function bow(from, to) {
   const lift = Math.min(36, Math.abs(to.x - from.x) / 3 + 8);
   return `M${from.x} ${from.y}Q${(from.x + to.x) / 2} ${(from.y + to.y) / 2 - lift} ${to.x} ${to.y}`;
-}
-
-function milliseconds(seconds) {
-  return `${(seconds * 1000).toFixed(seconds < 0.00995 ? 1 : 0)} ms`;
 }
 
 function count(number) {

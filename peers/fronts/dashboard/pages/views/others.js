@@ -6,5 +6,6 @@ export { Key, Keys } from "./keys.js";
 export { Member } from "./member.js";
 export { Members } from "./members.js";
 export { Mesh } from "./mesh.js";
+export { Region, Regions } from "./regions.js";
 export { Service } from "./service.js";
 export { Services } from "./services.js";

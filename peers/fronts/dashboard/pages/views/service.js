@@ -9,11 +9,13 @@ import { usePolled } from "../state/polled.js";
 import { pathOf } from "../state/requests.js";
 import { searchOf, useSearch } from "../state/search.js";
 import { TimeChart } from "../parts/chart.js";
-import { moment, Reasons, Status, StatusBar } from "../parts/common.js";
+import { moment, Reasons, Status, StatusBar, useMesh } from "../parts/common.js";
 import { Choice, Filters, Search } from "../parts/filters.js";
 import { Calls } from "./calls.js";
 import { EventList } from "./events.js";
 import { InstanceTable } from "./instances.js";
+import { otherRegions } from "./region_picture.js";
+import { InOtherRegions } from "./regions.js";
 import { Traffic } from "./traffic.js";
 
 // Few, so that what comes below the instances stays near.
@@ -52,6 +54,7 @@ export function Service({ about: name }) {
       <${Traffic} service=${name} />
     </div>
     ${isThere && html`<${Instances} name=${name} search=${search} zones=${summary.zones} total=${total} />`}
+    <${InOtherRegions} service=${name} />
     <div class="service-cards">
       <section class="card calls" aria-labelledby="calls-title">
         <h2 id="calls-title">How to call it</h2>
@@ -86,8 +89,9 @@ function Health({ up, instances, unverified }) {
 }
 
 function Absent({ name, meant, last }) {
+  const where = otherRegions(useMesh().info).length ? " in this region" : "";
   return html`<div class=${`notice ${last ? "bad" : ""}`}>
-    <strong>No instance of this service is registered.</strong>${" "}
+    <strong>No instance of this service is registered${where}.</strong>${" "}
     ${last && !last.instances ? `The last one ended at ${moment(last.at)}.` : "This peer has seen none in the last hour."}${" "}
     ${meant
       ? html`Did you mean <a href=${link("services", meant)}>${meant}</a>?`

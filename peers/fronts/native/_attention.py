@@ -26,8 +26,8 @@ from gossamer.peers.model.api import BoundedMap
 Level = Literal["critical", "warning", "notice", "planned"]
 # Within a level, the worst kind comes first.
 Kind = Literal[
-    "partition", "peer", "gone", "nothing-up", "dead", "conflict", "suspect", "path", "degraded",
-    "failing", "clock", "maintenance", "drain",
+    "partition", "peer", "gone", "nothing-up", "region", "dead", "conflict", "suspect", "path",
+    "degraded", "failing", "clock", "maintenance", "drain",
 ]  # fmt: skip
 
 _NAMED = 4
@@ -181,6 +181,7 @@ def find_problems(
         *_silent_members(info, members, services, past),
         *_living_members([each for each in members if each.status == "alive"], info.name, past),
         *_lacking_services(lacks, {each.name: each for each in members}),
+        *_regions(info),
     ]
     said = {code for each in found for code in _EXPLAINS.get(each.kind, ())}
     found += _this_peer(info, said, past)
@@ -412,6 +413,15 @@ def _this_peer(info: PeerInfo, said: Collection[str], past: Past) -> Iterator[Pr
     if info.set_aside and "set-aside" not in codes:
         cause = _sentence(info.set_aside[0].reason)
         yield Problem("warning", "peer", f"{own} leaves out data that it fails on", cause)
+
+
+def _regions(info: PeerInfo) -> Iterator[Problem]:
+    """Yield the regions that are lost, or have another trouble."""
+    for each in info.regions:
+        if each.status == "lost" or each.reasons:
+            title = f"Region {each.name} {'is lost' if each.status == 'lost' else 'has a problem'}"
+            cause = " ".join(_sentence(reason.text) for reason in each.reasons)
+            yield Problem("warning", "region", title, cause)
 
 
 def _who(members: Sequence[MemberInfo], of_one: str = "", of_several: str = "") -> str:

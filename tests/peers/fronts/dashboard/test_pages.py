@@ -12,7 +12,9 @@ pytest.importorskip("playwright")
 from playwright.sync_api import Browser, Page, Route, expect, sync_playwright
 from real.needed import missing
 
+from gossamer.peers import Reason
 from gossamer.peers.fronts import dashboard
+from gossamer.peers.model.regions import RegionInfo
 
 pytestmark = [pytest.mark.processes, pytest.mark.extras]
 
@@ -187,3 +189,21 @@ def test_a_service_across_a_partition_is_not_all_green(show: Opener) -> None:
     expect(row).to_contain_text("3 of 3 UP")
     expect(row).to_contain_text("2 unverified")
     expect(row.get_by_role("img")).to_have_accessible_name("1 UP, 2 unverified")
+
+
+def test_the_picture_leads_to_the_services_of_a_lost_region(show: Opener) -> None:
+    lost = Reason("region-lost", "the region ap is lost")
+    regions = [
+        RegionInfo("eu", own=True),
+        RegionInfo("us", rtt=0.08, age=0),
+        RegionInfo("ap", "lost", age=125, reasons=(lost,)),
+    ]
+    service = {"name": "shop", "instances": 3, "up": 3, "statuses": {"UP": 3}}
+    answers = mesh(services={"services": [service], "unverified": {"shop": 3}})
+    answers["v1/info"]["regions"] = [each.to_json() for each in regions]
+    page = show("mesh", answers)
+    links = page.get_by_role("group", name="Regions").get_by_role("listitem")
+    expect(links).to_have_text(["80 msus up current", "ap lost 2 min old"])
+    links.last.get_by_role("link").click()
+    row = page.locator("tr", has_text="shop")
+    expect(row.get_by_role("img")).to_have_accessible_name("3 unverified")

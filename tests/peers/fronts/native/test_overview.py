@@ -9,6 +9,7 @@ import pytest
 import trio
 from virtual.http_wire import HttpLab, open_peer_lab
 from virtual.whole_peers import Town, alive, open_town, status, until
+from virtual.whole_regions import open_regions
 
 from gossamer.peers.fronts.native import _overview
 from gossamer.peers.fronts.native._attention import Past, find_problems
@@ -221,3 +222,14 @@ async def test_pages_share_one_reading(autojump_clock) -> None:
                 pages.start_soon(page, number * _overview.PAUSE / 25)
     assert len({*versions}) == 1
     assert first not in versions
+
+
+@pytest.mark.long
+async def test_a_lost_region_needs_attention_until_it_returns(autojump_clock) -> None:
+    async with open_regions(eu=1, us=1) as world, open_peer_lab(peer := world["eu"][0]) as lab:
+        world.cut("us")
+        await until(lambda: peer.regions()[1].status == "lost", 60)
+        assert await problems(lab) == [("warning", "Region us is lost")]
+        world.heal()
+        await until(lambda: peer.regions()[1].status == "up", 60)
+        assert await problems(lab) == []

@@ -22,7 +22,7 @@ export function RegionPicture({ info }) {
   if (!others.length) return null;
   const own = info.regions.find((each) => each.own);
   return html`<div class="region-picture" role="group" aria-label="Regions">
-    ${own && html`<a class="region own" href=${link("regions")}><strong>${own.name}</strong> <span class="quiet">this region</span></a>`}
+    ${own && html`<a class="region own" href=${link("regions")}><strong>${own.name}</strong> <span class="quiet">here</span></a>`}
     <ul>
       ${others.map((region) => html`<${Link} key=${region.name} region=${region} />`)}
     </ul>
@@ -30,10 +30,10 @@ export function RegionPicture({ info }) {
 }
 
 function Link({ region }) {
-  const { name, status, rtt, age, reasons } = region;
+  const { name, rtt, age, reasons } = region;
   const { value, kind } = stateOf(region);
   return html`<li class=${kind}>
-    <span class="region-line" title=${status === "up" ? "Round trip" : "Last round trip"}>${rtt != null && milliseconds(rtt)}</span>
+    <span class="region-line" title="Round trip">${rtt != null && milliseconds(rtt)}</span>
     <a class="region" href=${link("regions", name)} title=${reasons[0]?.text}>
       <strong>${name}</strong> <span class="region-state">${value}</span>${" "}
       ${age != null && html`<span class="quiet">${age < 1 ? "current" : `${duration(age)} old`}</span>`}

@@ -45,7 +45,7 @@ function GiveUp({ name, instances }) {
       title: `Give up ${name}`,
       text: `All peers of this region drop its ${instances.toLocaleString("en")} instances. If it returns, they return too.`,
       verb: "Give it up",
-      finish: (how) => send("POST", `v1/accept-loss?region=${encodeURIComponent(name)}`, how),
+      finish: (how) => send("POST", pathOf("regions", name, "accept-loss"), how),
     });
   return html`<div class="actions"><button class="small" onClick=${ask}>Give up</button></div>`;
 }
@@ -64,7 +64,10 @@ export function Region({ about: name }) {
   const region = useMesh().info.regions?.find((each) => each.name === name);
   const found = usePolled(`v1/services?${new URLSearchParams({ namespace: "*", region: name })}`, LISTS, region?.status);
   const [{ q = "" }] = useQuery();
-  const rows = found?.services?.filter((each) => each.name.toLowerCase().includes(q.trim().toLowerCase()));
+  const unverified = new Map(Object.entries(found?.unverified ?? {}));
+  const rows = found?.services
+    ?.filter((each) => each.name.toLowerCase().includes(q.trim().toLowerCase()))
+    .map((each) => ({ ...each, unverified: unverified.get(each.name) ?? 0 }));
   return html`<div class="title">
       <a href=${link("regions")}>Regions</a><span class="quiet" aria-hidden="true">›</span>
       <h1><bdi>${name}</bdi></h1>

@@ -1,11 +1,14 @@
 // The traffic rules of services, which are keys with a few settings.
 
 import { html } from "../vendor/htm-preact.js";
+import { link } from "../state/address.js";
+import { usePolled } from "../state/polled.js";
 import { change, pathOfKey, put, useKeys } from "./keys.js";
 import { confirm } from "../parts/actions.js";
-import { dated } from "../parts/common.js";
+import { dated, useMesh } from "../parts/common.js";
 
 const PREFIX = "gossamer/traffic/";
+const FAILOVER = "gossamer/failover/";
 const NONE = { value: "none", encoding: "utf-8", content_type: "text/plain; charset=utf-8" };
 
 function hasRules({ value }) {
@@ -24,10 +27,21 @@ export function brief({ value }) {
   return value.trim().split(/\s*\n\s*/).join(", ");
 }
 
+/** The rule `failover`, which has a key of its own. */
+function Failover({ service }) {
+  const name = FAILOVER + service;
+  // Polled, since a browser opens only six connections to a peer.
+  const found = usePolled(`${pathOfKey(name)}?details`, 5000);
+  const latest = found?.items?.[0];
+  if (latest && hasRules(latest)) return html`<p>Across regions: <a href=${link("keys", name)}><code>${brief(latest)}</code></a></p>`;
+  return found && html`<p class="quiet small">Calls do not fail over to another region.</p>`;
+}
+
 export function Traffic({ service }) {
   const name = PREFIX + service;
   const { document, error } = useKeys(pathOfKey(name), "details");
   const latest = document?.items?.[0];
+  const failover = useMesh().info.regions?.length > 1 && html`<${Failover} service=${service} />`;
   if (!latest || !hasRules(latest)) {
     return html`<section class="card" aria-labelledby="traffic-title">
       <header>
@@ -35,9 +49,10 @@ export function Traffic({ service }) {
         ${document && html`<button class="small" onClick=${() => change(name, latest)}>Add rules</button>`}
       </header>
       ${document
-        ? html`<p>There are none: each caller decides by itself.</p>
+        ? html`<p>There are none${failover && " within a region"}: each caller decides by itself.</p>
             <p class="quiet small">For example:<br /><code>timeout = "2s"<br />retries = 1<br />canary = "v2 5%"</code></p>`
         : html`<p class="quiet">${error ?? "Loading …"}</p>`}
+      ${failover}
     </section>`;
   }
   const end = () =>
@@ -57,5 +72,6 @@ export function Traffic({ service }) {
     </header>
     <pre tabindex="0" aria-label="Traffic rules">${latest.value.trim()}</pre>
     <p class="small quiet">written by ${latest.by} at ${dated(latest.written_at)}</p>
+    ${failover}
   </section>`;
 }

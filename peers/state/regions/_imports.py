@@ -79,6 +79,10 @@ class ImportedRegion:
         self._up_since = self._copied_at = -inf
         self._rtt: float | None = None
 
+    @property
+    def _coming(self) -> RegionState:
+        return self._next or self.state
+
     def inherit(self, state: RegionState, keys: Sequence[str]) -> None:
         """Go on with the state and the packs of an earlier life."""
         self.state = state
@@ -106,7 +110,7 @@ class ImportedRegion:
             self.state = self.state._replace(lost=lost, bridges=())
         self._next, self._up_since, self._counts_until = None, -inf, {}
         sources = self._follow_sibling(siblings, now)
-        state = self._next or self.state
+        state = self._coming
         is_given_up = (
             state.given_up
             or given_up >= state.lost
@@ -172,7 +176,7 @@ class ImportedRegion:
 
     def _round_trip(self, usable: Sequence[Exporter]) -> int | None:
         """Return the milliseconds to publish, which change only if the round trip changes much."""
-        shown = (self._next or self.state).rtt
+        shown = self._coming.rtt
         last = min((x.member.rtt for x in usable if x.member.rtt is not None), default=None)
         if last is None:
             return shown

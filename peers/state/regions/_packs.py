@@ -218,7 +218,7 @@ class Packer:
         changes: dict[str, bytes | None] = {}
         for key in sorted(self._unwritten, key=lambda each: not self._unwritten[each]):
             home = self._packs.get(key)
-            changes[key] = home and Pack(home.service, (*home.rows.values(),)).encode()
+            changes[key] = Pack(home.service, (*home.rows.values(),)).encode() if home else None
         self._unwritten = {}
         return changes
 

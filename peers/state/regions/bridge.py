@@ -229,7 +229,11 @@ class Bridge:
     def _inherit(self, life: PreviousLife, now: float) -> None:
         """Publish an earlier life's imports at once: other peers replace them by this part."""
         records: dict[str, bytes] = {}
-        heard = self._inner.clock.time(now - (life.age if life.age < inf else 0))
+        before = _read(read_bridge, life.records.get(BRIDGE))
+        # Rather too early than too late: other bridges copy the imports that were lost last.
+        heard = (before.since if before else 0) or 1
+        if life.age < inf:
+            heard = max(heard, self._inner.clock.time(now - life.age))
         for name, key in _regions_in(life.records, REGION):
             state = _read(read_region, life.records[key])
             if state is None or not state.complete or name in self._regions:
@@ -239,10 +243,9 @@ class Bridge:
                 state = state._replace(lost=state.lost or heard, bridges=())
                 self._add(name).inherit(state, keys)
                 records |= {each: life.records[each] for each in keys} | {key: state.encode()}
-        if records and BRIDGE not in self._inner.parts[self._inner.name].records:
-            before = _read(read_bridge, life.records.get(BRIDGE))
-            if before is not None and before.region == self._settings.region:
-                records[BRIDGE] = before._replace(problems=(), incarnation=0).encode()
+        is_named = BRIDGE in self._inner.parts[self._inner.name].records
+        if records and not is_named and before and before.region == self._settings.region:
+            records[BRIDGE] = before._replace(problems=(), incarnation=0).encode()
         self._publish(self._inner, records, now)
         self._wake()
 
@@ -390,14 +393,10 @@ class Bridge:
                 _ALLOWANCE, now, is_cut_off=is_cut_off, is_new=not self._is_complete
             )
             self._is_complete |= is_done and codes.isdisjoint(_BEHIND)
+        is_current = is_done and codes is not None and codes.isdisjoint(_BEHIND)
         if inner.is_alone:
             self._alone_at = now
-        elif (
-            is_done
-            and codes is not None
-            and codes.isdisjoint(_BEHIND)
-            and now >= self._alone_at + _MET_FOR
-        ):
+        elif is_current and now >= self._alone_at + _MET_FOR:
             self._alone_at = -inf
         header = Header(
             region, inner.name, inner.mesh_ids, self._mesh.since, self._is_complete,
@@ -450,6 +449,7 @@ class Bridge:
         if refusal is not None:
             self._forget([*self._regions], now)
             return True
+        exporters = [each for each in exporters if not self._is_ally(each.header)]
         offered: dict[str, list[Exporter]] = {}
         for each in exporters:
             if each.header.since:

@@ -34,6 +34,8 @@ _SUSPECT_FOR = 3.0
 _FOUND_AFTER = 45.0
 # In milliseconds: two bridges that lost a region within this time have lost it together.
 _TOGETHER = 5000
+# In milliseconds: until then, a bridge that still has news may only be slower to notice the loss.
+_NOTICED = 20_000
 
 
 class Exporter(NamedTuple):
@@ -73,6 +75,7 @@ class ImportedRegion:
         """The keys of an earlier life's packs that the packer does not know yet."""
         self.given_up_at = inf
         self._counts_until: dict[str, float] = {}
+        self._epochs: dict[str, int] = {}
         self._mesh: Header | None = None
         self._stranger_since = inf
         self._reached: set[str] = set()
@@ -162,8 +165,15 @@ class ImportedRegion:
             if now >= until or name not in self._outer.parts:
                 del self._counts_until[name]
             elif name not in sources:
-                # These records stay as they are when a new life replaces the part.
-                sources[name] = self.copies.sources[name]._replace(is_living=False)
+                # These records stay as they are when the part is replaced.
+                records = self.copies.sources[name].records
+                member = self._outer.members.get(name)
+                is_replaced = member is None or member.epoch != self._epochs[name]
+                sources[name] = Source(records, is_living=False, is_replaced=is_replaced)
+        self._epochs = {
+            name: self._outer.parts[name].epoch if each.is_living else self._epochs[name]
+            for name, each in sources.items()
+        }
         self._use(sources)
         if self._up_since == -inf:
             self._up_since = now
@@ -200,6 +210,8 @@ class ImportedRegion:
         lost = self.state.lost
         is_newer = not self.state.complete or (lives and other.lost > lost + _TOGETHER)
         if lives and other.complete and not other.lost:
+            if self.state.complete and self._moment(now, now) < lost + _NOTICED:
+                return {}
             self._copied_at, is_newer = now, True
         else:
             if not self.state.complete:

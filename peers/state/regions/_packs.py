@@ -49,6 +49,8 @@ class Source(NamedTuple):
 
     records: Mapping[str, bytes]
     is_living: bool
+    is_replaced: bool = False
+    """Whether they are those of an earlier life; then only their removals count."""
 
 
 class Copies:
@@ -68,7 +70,7 @@ class Copies:
         before, self.sources = self.sources, sources
         for name in {**before, **sources}:
             old, new = before.get(name), sources.get(name)
-            if old is None or new is None or old.is_living != new.is_living:
+            if old is None or new is None or old[1:] != new[1:]:
                 for key in (*self._packs.get(name, ()), *(new.records if new else ())):
                     self.touch(name, key)
 
@@ -90,6 +92,8 @@ class Copies:
             old = packs.pop(key, None) or unpack(None)
             value = source.records.get(key) if source else None
             new = unpack(value)
+            if source and source.is_replaced:
+                new = Pack(new.service, (*(row for row in new.rows if row.state == GONE),))
             for row in old.rows:
                 subject = old.service, row.id
                 self.changed[subject] = None

@@ -276,7 +276,7 @@ class Bridge:
         if is_joined:
             self._publish_state(exporters, siblings, refusal, now)
         if is_joined and not self._is_undecided:
-            is_done &= self._import(exporters, refusal, 1 + len(siblings), now)
+            is_done &= self._import(exporters, siblings, refusal, now)
         if not is_done:
             self._wake()
         self._flush()
@@ -303,6 +303,11 @@ class Bridge:
     def _lives(self, name: str) -> bool:
         member = self._inner.members.get(name)
         return member is not None and member.status.living
+
+    def _is_fresh(self, name: str, state: BridgeState) -> bool:
+        """Whether the replica of another bridge of this mesh is up to date."""
+        is_heard = self._lives(name) and not self._inner.isolated  # it would accuse nobody
+        return is_heard and state.incarnation >= self._inner.members[name].incarnation
 
     def _is_ally(self, header: Header) -> bool:
         return not {*self._inner.mesh_ids}.isdisjoint(header.mesh_ids)
@@ -443,9 +448,10 @@ class Bridge:
             self._publish(self._inner, {BRIDGE: state.encode()}, now)
 
     def _import(
-        self, exporters: Sequence[Exporter], refusal: Reason | None, bridges: int, now: float
-    ) -> bool:
-        inner = self._inner
+        self, exporters: Sequence[Exporter], siblings: Mapping[str, BridgeState],
+        refusal: Reason | None, now: float,
+    ) -> bool:  # fmt: skip
+        inner, bridges = self._inner, 1 + len(siblings)
         if refusal is not None:
             self._forget([*self._regions], now)
             return True
@@ -460,7 +466,8 @@ class Bridge:
             records = inner.parts[owner].records
             for name, key in _regions_in([*keys], REGION):
                 if state := _read(read_region, records[key]):
-                    states.setdefault(name, {})[owner] = state, self._lives(owner)
+                    is_fresh = owner in siblings and self._is_fresh(owner, siblings[owner])
+                    states.setdefault(name, {})[owner] = state, is_fresh
             for name, key in _regions_in([*keys], GIVEN_UP):
                 given_up[name] = max(given_up.get(name, 0), _read(read_given_up, records[key]) or 0)
         wanted = {x.header.region for x in exporters if x.header.complete and x.is_fresh}

@@ -58,6 +58,8 @@ __all__ = ["Answers", "Directory", "RegionSubscription", "Report"]
 
 # The bytes of packs that are compared in one turn, which takes about 5 ms.
 _SLICE = 256 * 1024
+# In seconds: the copy of a bridge that has failed counts for so long, since it may be the newest.
+_FADES = 10.0
 # Beyond this number of regions, one that no bridge has any more is forgotten.
 REGIONS_MOST = 256
 # The order of regions follows a round trip only if it changes by this share, and by these
@@ -93,6 +95,8 @@ class _Known:
     state: RegionState = field(default_factory=RegionState)
     sources: list[str] = field(default_factory=list)
     """The bridges whose copies the answers follow; none while the last answers stay."""
+    fading: dict[str, float] = field(default_factory=dict)
+    """Until when those of them count that are no longer among the best."""
     was_complete: bool = False
     """Whether the answers come from complete copies of bridges that lived."""
     stale: dict[str, None] = field(default_factory=dict)
@@ -141,6 +145,7 @@ class Directory:
         self._doubts = self._own_doubts()
         self._is_frozen = False
         self._is_due = False
+        self._fades_at = inf
         # The bridges whose records have changed since the last turn.
         self._writers: set[str] = set()
         self._subscriptions: dict[str | None, dict[RegionSubscription, None]] = {}
@@ -279,10 +284,12 @@ class Directory:
     def deadline(self) -> float:
         """Zero if answers must follow a change."""
         is_due = self._is_due or (self._doubts and self._doubts != self._own_doubts())
-        # The registry reads a large part in slices, and half of a copy would lack rows.
-        if not is_due or self._is_frozen or any(map(self._registry.is_reading, self._writers)):
+        if not is_due and self._fades_at == inf:
             return inf
-        return 0.0
+        # The registry reads a large part in slices, and half of a copy would lack rows.
+        if self._is_frozen or any(map(self._registry.is_reading, self._writers)):
+            return inf
+        return 0.0 if is_due else self._fades_at
 
     def handle_all(self, events: Sequence[Event], now: float) -> None:
         """Follow the members and the records of this turn."""
@@ -297,9 +304,9 @@ class Directory:
 
     def tick(self, now: float) -> None:
         """Bring the answers up to date, if something has changed."""
-        if self.deadline == inf:
+        if self.deadline > now:
             return
-        self._is_due = False
+        self._is_due, self._fades_at = False, inf
         self._writers.clear()
         doubts, self._doubts = self._doubts, self._own_doubts()
         ended = cache(lambda bridge: self._ended(bridge, now))
@@ -366,6 +373,7 @@ class Directory:
         is_complete = state is not None and state.complete and not last
         is_worse = known.was_complete or bool(known.shown and state and not state.complete)
         is_kept = state is None or (is_worse and not is_complete)
+        was_up = not known.lost
         self._date(known, None if is_kept else state, last, now)
         is_given_up = (
             known.lost <= known.given_up
@@ -386,7 +394,11 @@ class Directory:
             return
         if not known.lost and known.given_up:
             self._mesh.withdraw(region_key(GIVEN_UP, name), now)
-        sources = [] if is_kept else sorted(best)
+        before = known.sources if was_up and not known.lost else []
+        ends = {x: known.fading.get(x, now + _FADES) for x in before if x not in best}
+        known.fading = {x: end for x, end in ends.items() if now < end and x in known.copies}
+        self._fades_at = min([self._fades_at, *known.fading.values()])
+        sources = [] if is_kept else sorted([*best, *known.fading])
         if sources and sources != known.sources:
             known.stale.update(dict.fromkeys(known.shown.services if known.shown else ()))
             for each in sources:

@@ -570,7 +570,14 @@ def test_a_region_that_is_given_up_goes_and_returns_and_can_be_lost_again():
 
 @long
 @pytest.mark.parametrize(
-    "trace", ["isolate 0, unexport, renew 1", "isolate 0, unexport, linger, kill 1, linger"]
+    "trace",
+    [
+        "isolate 0, unexport, renew 1",
+        "isolate 3, unexport, kill 4",
+        "export, isolate 3, export, sever, linger",
+        "kill 0, export, unexport, slow 0, kill 1",
+        "isolate 0, unexport, linger, kill 1, linger",
+    ],
 )
 def test_what_the_search_has_found(trace):
     assert broken_rule(trace, peers=6) is None

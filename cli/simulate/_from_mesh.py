@@ -15,6 +15,7 @@ from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.options import several_peers
 from gossamer.cli.common.output import natural, note
 from gossamer.peers.system.inputs import Json, routes
+from gossamer.simulations.scenario import REGION_LIMIT
 
 from ._scenario_writer import Mesh, Peer, Region, RoundTrip, Service, left_out, mesh_file
 
@@ -103,7 +104,10 @@ def _regions(client: PeerClient) -> list[Json]:
         return []
     if len(found) < 2 or not found[0]["own"]:
         return []
-    return [found[0], *sorted(found[1:], key=lambda each: (not each["rtt"], each["rtt"] or 0))]
+    found[1:] = sorted(found[1:], key=lambda each: (not each["rtt"], each["rtt"] or 0))
+    if found[REGION_LIMIT:]:
+        note(f"Left out: all but the nearest {REGION_LIMIT} of {len(found)} regions.")
+    return found[:REGION_LIMIT]
 
 
 class _Abroad:

@@ -231,7 +231,7 @@ class RegionWorld(World):
             return
         self._note_instances(provider.service, self.now)
         home = self._scenario.regions[self.reach.meshes[provider.owner]]
-        is_exported = any(map(partial(fnmatchcase, provider.service), home.export or "*"))
+        is_exported = any(map(partial(fnmatchcase, provider.service), home.export or ("*",)))
         # The end of a process is known only when it is detected, which `crashes` measures.
         if not (is_exported and self.active[provider.owner] and self._is_whole()):
             return

@@ -4,6 +4,7 @@ from ._expectations import OF_REGIONS as OF_REGIONS, SHARES as SHARES, is_time a
 from ._groups import (
     BRIDGE_LIMIT as BRIDGE_LIMIT,
     BRIDGES as BRIDGES,
+    REGION_LIMIT as REGION_LIMIT,
     ZONE_LIMIT as ZONE_LIMIT,
     can_name_zone as can_name_zone,
     is_group_word as is_group_word,

@@ -48,6 +48,7 @@ def peer_hosts(peers: int, hosts: int) -> Mapping[str, str]:
 # Peers of one scenario, including those that join.
 PEER_LIMIT: Final = 1_000_000
 ZONE_LIMIT: Final = 100
+REGION_LIMIT: Final = 32
 # Of one region.
 BRIDGE_LIMIT: Final = 9
 

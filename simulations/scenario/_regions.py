@@ -13,11 +13,10 @@ from typing import Final
 
 from gossamer.peers.model import BadInput, check_region
 
-from ._groups import BRIDGE, BRIDGE_LIMIT, BRIDGES, ZONE_LIMIT, is_group_word
+from ._groups import BRIDGE, BRIDGE_LIMIT, BRIDGES, REGION_LIMIT, ZONE_LIMIT, is_group_word
 from ._model import Latency, Region, RegionLink
 from ._table import Table, shown, suggestion
 
-REGION_LIMIT: Final = 32
 NEAREST: Final = "nearest"
 
 

@@ -31,6 +31,7 @@ BRIDGES = 2
 # In seconds: the first tests of paths; each period; and the end of a change's rounds and repairs.
 WARM_UP, PERIOD, AFTERMATH = 15.0, 30.0, 5.0
 CHANGES = 50
+SEEDS = 6
 
 
 class Trial:
@@ -117,6 +118,10 @@ def memory(*cores: SimulatedPeer) -> int:
 def links(sizes: list[int], seed: int) -> None:
     """Print the bytes of three regions, and of one mesh, for each size."""
     say(f"{'on the long links':28} {'idle, kB a second':>18} {'for a change, kB':>18}")
+    # Probes, losses and repairs are random. This row shows how much of a difference is chance.
+    by_chance = zip(*(Trial(3, 3, seed + n).traffic(20, 5) for n in range(SEEDS)), strict=True)
+    spans = (f"{min(each) / 1000:.2f} to {max(each) / 1000:.2f}" for each in by_chance)
+    say(f"{f'3 regions of 3, {SEEDS} seeds':28} {next(spans):>18} {next(spans):>18}")
     for one_mesh in (False, True):
         for peers in sizes:
             idle, change = Trial(3, peers, seed, one_mesh=one_mesh).traffic(20, 5)

@@ -1,7 +1,7 @@
 """The records of regions, and how the copies of several bridges give one answer.
 
     in the own mesh
-    gb                   [1, region, since, accepted, problems, incarnation]
+    gb                   [1, region, since, accepted, problems, incarnation, epoch]
     gr \\n REGION         [1, complete, lost, given up, rtt, bridges, left out, count, reasons]
     gp \\n REGION \\n N    [1, service, rows]                          a pack of imports
     gg \\n REGION         [1, moment]                                 any peer gives a region up
@@ -87,10 +87,12 @@ class BridgeState(NamedTuple):
     problems: tuple[Reason, ...] = ()
     """Mistakes of the settings, for operators; they degrade no answer."""
     incarnation: int = 0
+    epoch: int = 0
+    """Makes the part of each life differ, so that peers notice when it has arrived."""
 
     def encode(self) -> bytes:
         """Return its record."""
-        return encode([FORM, *self[:3], _pairs(self.problems), self.incarnation])
+        return encode([FORM, *self[:3], _pairs(self.problems), *self[4:]])
 
 
 class RegionState(NamedTuple):
@@ -218,10 +220,10 @@ def read_pack(value: bytes) -> Pack:
 
 def read_bridge(value: bytes) -> BridgeState:
     """Return the record of the family `BRIDGE`."""
-    region, since, accepted, problems, incarnation = _items(value, 5)
+    region, since, accepted, problems, incarnation, epoch = _items(value, 6)
     return BridgeState(
         _region(region), _moment(since), _typed(accepted, bool), _reasons(problems),
-        _typed(incarnation, int),
+        _typed(incarnation, int), _typed(epoch, int),
     )  # fmt: skip
 
 

@@ -245,7 +245,9 @@ class Bridge:
                 records |= {each: life.records[each] for each in keys} | {key: state.encode()}
         is_named = BRIDGE in self._inner.parts[self._inner.name].records
         if records and not is_named and before and before.region == self._settings.region:
-            records[BRIDGE] = before._replace(problems=(), incarnation=0).encode()
+            records[BRIDGE] = BridgeState(
+                before.region, before.since, epoch=self._inner.epoch
+            ).encode()
         self._publish(self._inner, records, now)
         self._wake()
 
@@ -441,9 +443,8 @@ class Bridge:
         for each in self.problems:
             if each not in before:
                 self._report(each)
-        state = BridgeState(
-            region, self._name.since, refusal is None, self.problems, self._incarnation
-        )
+        life = self._incarnation, self._inner.epoch
+        state = BridgeState(region, self._name.since, refusal is None, self.problems, *life)
         if state.since or refusal is not None or not siblings:
             self._publish(self._inner, {BRIDGE: state.encode()}, now)
 

@@ -44,6 +44,9 @@ from gossamer.peers.model import (
     read_region,
 )
 
+# The instances that a call has tried, or their ids, which mean those of the own region.
+_Barred = Collection[Instance | str]
+
 
 class Call:
     """One call of an instance: use it with `with` or `async with`, and call within the block.
@@ -53,13 +56,13 @@ class Call:
     `Exception`, is neither a success nor a failure.
     """
 
-    __slots__ = ("_balancer", "_began", "_failed", "_key", "_target", "_tried")
+    __slots__ = ("_balancer", "_barred", "_began", "_failed", "_key", "_target")
 
-    def __init__(self, balancer: "Balancer", key: str | None, tried: Collection[Instance]) -> None:
+    def __init__(self, balancer: "Balancer", key: str | None, barred: _Barred) -> None:
         """Use `Balancer.call`."""
         self._balancer = balancer
         self._key = key
-        self._tried = tried
+        self._barred = barred
         self._target: Target | None = None
         self._began = 0.0
         self._failed = False
@@ -73,7 +76,7 @@ class Call:
         if self._target is not None:
             raise RuntimeError("this call is under way: take another one with balancer.call()")
         self._failed = False
-        self._target, self._began = self._balancer.begin(self._key, self._tried)
+        self._target, self._began = self._balancer.begin(self._key, self._barred)
         return self._target.instance
 
     def __exit__(
@@ -360,10 +363,10 @@ class Balancer:
 
     # For calls
 
-    def begin(self, key: str | None, tried: Collection[Instance]) -> tuple[Target, float]:
+    def begin(self, key: str | None, barred: _Barred) -> tuple[Target, float]:
         """Choose an instance, and count the call; for `Call`."""
         rules = self.traffic
-        barred = self._bar(tried, rules) if tried else ()
+        names = self._bar(barred, rules) if barred else ()
         with self._lock:
             # Within the lock, so that an older lookup never replaces a newer one.
             now = self._clock()
@@ -372,12 +375,12 @@ class Balancer:
             else:
                 found = self._find_in(region=self._region or FAILOVER)
             try:
-                return self._pool.begin_call(found, now, key, barred, rules.canary), now
+                return self._pool.begin_call(found, now, key, names, rules.canary), now
             except NoInstanceError as error:
                 # The registry lists an instance that has died for some seconds more.
-                if barred and rules.failover and not (self._region or isinstance(tried, _Slow)):
+                if names and rules.failover and not (self._region or isinstance(barred, _Slow)):
                     others = self._for_retry(rules.failover)
-                    if target := self._pool.begin_elsewhere(others, now, key, barred):
+                    if target := self._pool.begin_elsewhere(others, now, key, names):
                         return target, now
                 # In tests of users, the peer may be an object with `lookup` alone.
                 knows = getattr(self._peer, "knows", None)
@@ -391,9 +394,9 @@ class Balancer:
         # `Finder` has no `region`, so that the objects in tests of users still are one.
         return self._peer.lookup(self._service, **region)
 
-    def _bar(self, tried: Collection[Instance], rules: Traffic) -> frozenset[str]:
-        home = self._home() if any(each.region for each in tried) else None
-        barred = frozenset([name_of(each, home) for each in tried])
+    def _bar(self, tried: _Barred, rules: Traffic) -> frozenset[str]:
+        home = self._home()
+        barred = frozenset([x if isinstance(x, str) else name_of(x, home) for x in tried])
         if rules.retries is not None and len(barred) > rules.retries:
             raise NoInstanceError(
                 f"the traffic rules of {self._service} have retries = {rules.retries}: give up",

@@ -305,7 +305,7 @@ class DnsAnswers:
     ) -> DnsReply | Later:
         place = self._regions.place(asked, question.domain.is_consul)
         found, tag = self._look_up(asked, place.region)
-        if kept is not None and kept.is_for(place, found):
+        if kept is not None and kept.found is found and kept.place == place:
             return kept.reply
         chosen = self._choose(found, tag, asked, place) if found else []
         # Only now, since a question with a tag must not count as a lookup of an unknown service.
@@ -344,7 +344,9 @@ class DnsAnswers:
     def _without_instances(
         self, question: AskedName, asked: AskedService, place: Place, found: Lookup
     ) -> DnsReply | Later:
-        if place.region != FAILOVER and any(each.code == _LOST for each in found.reasons):
+        if place.region not in (None, FAILOVER) and any(
+            each.code == _LOST for each in found.reasons
+        ):
             return self.refusal(dns.rcode.SERVFAIL)
         if not place.mesh or asked.zone in place.mesh or not self._regions.others():
             return self._without_service(question)
@@ -435,7 +437,7 @@ class DnsAnswers:
             authority=b"" if records else self._authority(question),
             truncate=self._config.truncate or question.kind == SRV,
             rotate=not is_mixed,
-            is_current=self._regions.checker(asked, place, found) if is_direct else None,
+            source=(self._regions.finder(asked, place, found), found) if is_direct else None,
         )
         return KeptReply(question, place, found, reply)
 

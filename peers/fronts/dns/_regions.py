@@ -8,10 +8,11 @@ them while it runs.
 """
 
 from collections.abc import Callable, Collection
+from functools import partial
 from typing import NamedTuple
 
 from gossamer.peers.model import ALL_REGIONS, FAILOVER, Lookup
-from gossamer.peers.model.api import Catalog, RegionWatch
+from gossamer.peers.model.api import Catalog
 
 from ._names import AskedService
 
@@ -28,6 +29,8 @@ class Place(NamedTuple):
     """The words that mean all zones, unless an instance is in a zone of that name."""
     is_whole: bool = False
     """Whether the word in the place of the zone is no zone at all."""
+    index: int | None = None
+    """That of the list of regions, if the place depends on it."""
 
 
 _SERVING, _OWN = Place(FAILOVER), Place(None)
@@ -38,16 +41,12 @@ class DnsRegions:
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
-        self._watch: RegionWatch | None = None
+        self._watch = catalog.watch_regions()
         self._others: Collection[str] = ()
 
     def others(self) -> Collection[str]:
         """Return the names of the other regions."""
-        if self._watch is None:
-            if self._catalog.region is None:
-                return ()
-            self._watch = self._catalog.watch_regions()
-        if (found := self._watch.take()) is not None:
+        if self._catalog.region is not None and (found := self._watch.take()) is not None:
             self._others = {each.name for each in found if not each.own}
         return self._others
 
@@ -65,15 +64,16 @@ class DnsRegions:
         if asked.region is not None:
             return Place(asked.region)
         if asked.zone is None:
-            return _SERVING
+            return _OWN if self._catalog.region is None else _SERVING
         if not is_consul:
             return _OWN
+        index = self._watch.index
         if asked.zone in self.others():
-            return Place(asked.zone, is_whole=True)
+            return Place(asked.zone, (), True, index)
         mesh = self.own_words()
         if asked.is_query and asked.zone in mesh:
-            return Place(FAILOVER, mesh, is_whole=True)
-        return Place(None, mesh)
+            return Place(FAILOVER, mesh, True, index)
+        return Place(None, mesh, False, index)
 
     def look_up(self, service: str, region: str | None, is_query: bool = False) -> Lookup:
         """Return the instances; as in Consul, also those without a port."""
@@ -86,21 +86,16 @@ class DnsRegions:
             return catalog.lookup(service, portless=True, region=FAILOVER) if is_known else found
         return found
 
-    def checker(self, asked: AskedService, place: Place, found: Lookup) -> Callable[[], bool]:
-        """Return a function that says whether a name still leads to this place and lookup."""
-        service, region, is_query = found.service, place.region, asked.is_query
-        if place is _SERVING and not self._fails_over(service):  # most questions
-            look_up, traffic = self._catalog.lookup, self._catalog.traffic
-            rules = traffic(service)
-            return lambda: look_up(service, portless=True) is found and traffic(service) is rules
-        if not (place.mesh or place.is_whole):
-            return lambda: self.look_up(service, region, is_query) is found
-        own, others = self._catalog.region, self.others()
-        return lambda: (
-            self._catalog.region == own
-            and self.others() is others
-            and self.look_up(service, region, is_query) is found
-        )
+    def finder(self, asked: AskedService, place: Place, found: Lookup) -> Callable[[], object]:
+        """Return a function that returns `found` while a name leads to this place and lookup."""
+        catalog, service, region = self._catalog, found.service, place.region
+        if region is None or (region == FAILOVER and not self._fails_over(service)):
+            # A rule that comes later changes nothing while the own region has these instances.
+            find = partial(catalog.lookup, service, portless=True)
+        else:
+            find = partial(self.look_up, service, region, asked.is_query)
+        watch, index = self._watch, place.index
+        return find if index is None else lambda: watch.index == index and find()
 
     def meant(self, found: Lookup, region: str | None) -> str | None:
         """Return the service whose name differs from that of an empty answer only in capitals."""

@@ -26,6 +26,9 @@ RECURSION_OFFERED = 0x0080
 _TRUNCATED = 0x0200
 _RECURSION_WANTED = 0x0100
 
+Source = tuple[Callable[[], object], object]
+"""A function, and the object that it returns as long as a reply is right."""
+
 
 class DnsRecord(NamedTuple):
     """One record of an answer."""
@@ -52,15 +55,15 @@ class DnsReply:
         authority: bytes = b"",
         truncate: bool = True,
         rotate: bool = True,
-        is_current: Callable[[], bool] | None = None,
+        source: Source | None = None,
     ) -> None:
         """With `truncate`, an answer without room for all records is marked as truncated, and
         clients ask again by TCP.
 
         With `rotate`, another record comes first each time.
-        `is_current` says whether it is still right, if that is known without reading the name.
+        `source` is what it was built from, if it depends on nothing else.
         """
-        self.is_current = is_current
+        self.source = source
         self.code = code
         self._flags = _ANSWER | flags | code
         self._truncate = truncate
@@ -169,7 +172,8 @@ _BYTES = 16 * 1024
 
 
 class _Ready(NamedTuple):
-    is_current: Callable[[], bool]
+    find: Callable[[], object]
+    found: object
     answers: Iterator[bytes]
     """Without the id, and each time with another record first."""
 
@@ -183,7 +187,7 @@ class ReadyAnswers:
     def find(self, data: bytes) -> bytes | None:
         """Return the answer to a query, if it is ready."""
         ready = self._kept.get(data[2:])
-        if ready is None or not ready.is_current():
+        if ready is None or ready.find() is not ready.found:
             return None
         return data[:2] + next(ready.answers)
 
@@ -195,7 +199,7 @@ class ReadyAnswers:
         size = HEAD + len(query.question) + (len(OPT) if query.has_opt else 0)
         # Clients put a number of their own into their options, or into the case of the letters.
         is_usual = len(data) == size and query.question == query.key
-        if reply.is_current is None or not is_usual or reply.size * reply.orders > _BYTES:
+        if reply.source is None or not is_usual or reply.size * reply.orders > _BYTES:
             return
         answers = [reply.to_wire(query, query.payload)[2:] for _ in range(reply.orders)]
-        self._kept.keep(data[2:], _Ready(reply.is_current, cycle(answers)))
+        self._kept.keep(data[2:], _Ready(*reply.source, cycle(answers)))

@@ -168,6 +168,12 @@ class Lookups(Reading):
     def lookup(self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]) -> Lookup:
         self._lookups += 1
         if filters:
+            if filters == _PORTLESS:  # each question of DNS; apart, to keep the usual way short
+                snapshots = self._snapshots if time() < self._pulse.due else self._doubted
+                snapshot = snapshots.get(service)
+                if snapshot is not None:
+                    snapshot = snapshot.with_portless or snapshot
+                    return snapshot.every if all else snapshot.up
             if "namespace" in filters:
                 service = full_name(service, filters.pop("namespace"))
             if "region" in filters and (answers := self._answers(filters.pop("region"), service)):
@@ -179,12 +185,6 @@ class Lookups(Reading):
             snapshots = self._snapshots if time() < self._pulse.due else self._doubted
             snapshot = snapshots.get(service)
             if snapshot is not None:
-                return snapshot.every if all else snapshot.up
-        elif filters == _PORTLESS:  # each question of DNS; apart, so that the usual way stays short
-            snapshots = self._snapshots if time() < self._pulse.due else self._doubted
-            snapshot = snapshots.get(service)
-            if snapshot is not None:
-                snapshot = snapshot.with_portless or snapshot
                 return snapshot.every if all else snapshot.up
         if one_name(service) not in self._snapshots:
             self._unknown += 1
@@ -243,7 +243,8 @@ class Lookups(Reading):
     def knows(
         self, service: str, *, namespace: str | None = None, region: str | None = None
     ) -> bool:
-        return (self._answers(region) or self._registry).knows(full_name(service, namespace))
+        answers = None if region is None else self._answers(region)
+        return (answers or self._registry).knows(full_name(service, namespace))
 
     def traffic(self, service: str) -> Traffic | None:
         # Balancers ask before each call, and most meshes have no rules.

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator
 
 import pytest
+from dns.message import make_query
 from trio.testing import MockClock
 from virtual.resolvers import open_resolver
 from virtual.whole_peers import until
@@ -140,6 +141,19 @@ async def test_a_peer_learns_the_names_of_regions_while_it_runs(autojump_clock: 
         other.register("orders", address="10.2.9.1", port=80)
         await until(lambda: peer.lookup("orders", region="dc1"), 30)
         assert await resolver.records("orders.service.dc1.consul") == ["10.2.9.1"]
+
+
+async def test_a_reply_is_ready_again_after_the_regions_have_changed(
+    autojump_clock: MockClock, world: Regions
+) -> None:
+    """Else each question would encode it anew, in all orders of its records."""
+    (eu,), name = world["eu"], "orders.service.dc1.consul"
+    resolver = open_resolver(eu)
+    await resolver.ask(name)
+    await world.start("ap", is_bridge=True)
+    await until(lambda: len(eu.regions()) == 3, 30)
+    await resolver.ask(name)
+    assert resolver.responder._ready.find(make_query(name, "A").to_wire()) is not None
 
 
 async def test_an_instance_that_is_not_routed_is_in_no_answer(autojump_clock: MockClock) -> None:

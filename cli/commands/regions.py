@@ -63,13 +63,16 @@ def regions(peer: PeerAt, as_json: bool) -> None:
     for region in known:
         for problem in problems(region):
             note(f"{problem[:1].upper()}{problem[1:]}.")
-    if not any(each["bridges"] or not each["own"] for each in known):
+    if not any(each["bridges"] or each["reasons"] or not each["own"] for each in known):
         note(
             "This mesh has no bridges. To connect it with other regions, start two of its peers"
             " with --region NAME --bridge HOST:PORT --bridge-key-file FILE --bridge-join HOST:PORT."
         )
     elif len(known) == 1 and not known[0]["reasons"]:
-        note("Its bridges have not met another region; check their --bridge-join and their key.")
+        note(
+            "No other region is known: none was met yet, or all were given up. If one is missing,"
+            " the log of a bridge says why its --bridge-join leads to none."
+        )
 
 
 def problems(region: Row) -> Iterator[str]:

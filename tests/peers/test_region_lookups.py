@@ -95,6 +95,36 @@ async def test_a_peer_says_that_its_setting_differs_from_its_bridges(autojump_cl
         assert not peer.lookup("orders").degraded
 
 
+async def test_a_refused_bridge_does_not_count_as_one(autojump_clock):
+    async with open_regions(eu=1) as world:
+        refused = await world.start("us", is_bridge=True, region="eu")
+        await until(lambda: codes(refused.regions()[0]) == ["region-conflict"], 10)
+        assert refused.regions()[0].bridges == ()
+        assert codes(refused.info().regions[0]) == ["region-conflict"]
+
+
+async def test_a_peer_says_that_its_own_bridges_are_why_regions_are_lost(autojump_clock):
+    async with open_regions(eu=2, us=1) as world:
+        bridge, peer = world["eu"]
+        await until(lambda: len(peer.regions()) == 2, 10)
+        assert codes(peer.regions()[0]) == []
+        await bridge.leave()
+        await until(lambda: peer.regions()[1].status == "lost", 10)
+        assert codes(peer.regions()[0]) == ["no-bridge"]
+
+
+async def test_a_region_that_was_given_up_is_called_so(autojump_clock):
+    async with open_regions(eu=1, us=1) as world:
+        peer = world["eu"][0]
+        await until(lambda: len(peer.regions()) == 2, 10)
+        world.cut("us")
+        await until(lambda: peer.regions()[1].status == "lost", 60)
+        peer.accept_loss(region="us")
+        await until(lambda: len(peer.regions()) == 1, 5)
+        assert "given up" in peer.lookup("orders", region="us").reasons[-1].text
+        assert "given up" not in peer.lookup("orders", region="ap").reasons[-1].text
+
+
 async def test_keys_of_another_region_are_read_apart_from_the_own_ones(autojump_clock):
     exports = {"us": {"export_keys": ["app/"]}}
     async with open_regions(eu=1, us=1, bridge_settings=exports) as world:

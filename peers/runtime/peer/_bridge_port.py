@@ -69,6 +69,7 @@ _WORDS = {
     "compare 'gossamer keys list' at both peers": (
         "all bridges need the same file in the setting bridge_key_file"
     ),
+    "give it another name and its own data directory": "'gossamer regions' says what to change",
     "is alone in its mesh": "has met no other bridge",
     "has not joined after": "has met no other bridge after",
     "; it begins a mesh in": "; it goes on alone in",

@@ -202,7 +202,8 @@ class Peer(Lookups, Actions):
     def _bridged_regions(self) -> tuple[RegionInfo, ...]:
         """Return all regions; none if the mesh has only a name, and no bridges."""
         found = self.regions()
-        return tuple(found) if any(each.bridges or not each.own for each in found) else ()
+        is_bridged = any(each.bridges or each.reasons or not each.own for each in found)
+        return tuple(found) if is_bridged else ()
 
     def members(self) -> MemberList:
         return MemberList(self.each_member(), self._reasons)

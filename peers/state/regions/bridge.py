@@ -70,6 +70,12 @@ _UNJOINED = frozenset({"not-joined", "alone", "from-disk"})
 _BEHIND = frozenset({"catching-up", "missing-part"})
 _DOUBTS = frozenset({"isolated", "loss"})
 _CONFLICT = "region-conflict"
+# A forgotten --join makes two meshes of one region; a new name would hide that mistake.
+_TWO_MESHES = (
+    "if both are one region, connect them with 'gossamer join' and correct --join;"
+    " else give each mesh its own --region"
+)
+_TWO_NAMESAKES = "give the later one its own --region, or else its own --name and a --join"
 _T = TypeVar("_T")
 
 
@@ -358,7 +364,7 @@ class Bridge:
                 text = (
                     f"bridge {self._inner.name} is refused: another mesh, with the bridge"
                     f" {header.peer} at {format_address(member.address)}, was first with the name"
-                    f" {region}; give each mesh its own --region"
+                    f" {region}; {_TWO_MESHES}"
                 )
                 rival = header.since, header.mesh_ids < ids, Reason(_CONFLICT, text)
         self._is_undecided &= rival is None
@@ -373,7 +379,7 @@ class Bridge:
         return Reason(
             _CONFLICT,
             f"bridge {self._inner.name} is refused: a bridge{where} was first with this name in a"
-            f" region {self._settings.region}; give each mesh its own --region",
+            f" region {self._settings.region}; {_TWO_NAMESAKES}",
         )
 
     def _export(
@@ -438,7 +444,7 @@ class Bridge:
         if refusal is None and self._outer.rival is not None:
             where = format_address(self._outer.rival)
             text = f"a bridge at {where} also has the name {name} in a region {region}"
-            found.append(Reason(_CONFLICT, f"{text}; give each mesh its own --region"))
+            found.append(Reason(_CONFLICT, f"{text}; {_TWO_NAMESAKES}"))
         before, self.problems = self.problems, (*found[:_PROBLEMS_MOST],)
         for each in self.problems:
             if each not in before:

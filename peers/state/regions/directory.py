@@ -69,6 +69,11 @@ _DRIFT, _DRIFT_MS = 0.2, 5
 _STARTING = frozenset({"not-joined", "from-disk"})
 # The moment since which a bridge sends no news, if this peer has not heard of the bridge itself.
 _LONG_AGO = 1
+_NO_BRIDGE = Reason(
+    "no-bridge",
+    "no bridge of this peer's own region answers, so the other regions seem lost, though they may"
+    " be well: start a bridge before you give one up",
+)
 
 Report = Callable[[str, str, EventLevel, str], object]
 """Called with the name of a region, its change in one word, a level and a sentence."""
@@ -176,6 +181,8 @@ class Directory:
                 return each
         names = ", ".join(filter(None, [self.name, *(each.name for each in others)]))
         hint = f"it knows {names}" if others else "no bridge has told it of another one"
+        if (known := self._known.get(name)) and known.lost:
+            hint = "it was lost and given up, and returns if its bridges do"
         unknown = Reason("region-unknown", f"this peer knows no region {name}: {hint}")
         return OtherRegion(name, (*self._doubts, unknown), self._unknown_index)
 
@@ -190,7 +197,10 @@ class Directory:
             return []
         sizes = [each.instances for each in every.own.each_service(ALL_NAMESPACES)]
         counts, bridges = (len(sizes), sum(sizes)), self._own_bridges
-        found = [RegionInfo(every.own.name, "up", 0.0, 0.0, *counts, bridges, True, self._problems)]
+        problems = self._problems
+        if every.others and not bridges and not self._doubts:
+            problems += (_NO_BRIDGE,)
+        found = [RegionInfo(every.own.name, "up", 0.0, 0.0, *counts, bridges, True, problems)]
         for each in every.others:
             known = self._known.get(each.name) or _Known()
             state, lost = known.state, known.lost
@@ -359,7 +369,9 @@ class Directory:
             problems.append(differs := Reason("region-differs", text))
             if differs not in self._problems:
                 self._report(str(self.name), "differs", "warning", text)
-        self._own_bridges, self._problems = tuple(living), tuple(dict.fromkeys(problems))
+        # A refused bridge carries nothing, so it cannot stand in for another.
+        self._own_bridges = tuple(name for name, each in living.items() if each.accepted)
+        self._problems = tuple(dict.fromkeys(problems))
 
     def _judge(self, name: str, known: _Known, ended: Callable[[str], int], now: float) -> None:
         """Decide whether a region is up, lost or given up, and whose copies count."""

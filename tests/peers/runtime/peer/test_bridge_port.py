@@ -118,6 +118,7 @@ async def test_both_meshes_log_a_name_that_they_claim(autojump_clock, caplog):
         await world.start("us", is_bridge=True, region="eu")
         for name in ("eu-1", "us-1"):
             await until(lambda name=name: logged(caplog, name, "was first with the name eu"), 10)
+        assert logged(caplog, "us-1", "if both are one region, connect them with 'gossamer join'")
 
 
 async def test_the_seeds_of_regions_that_are_down_do_not_hold_a_bridge_up(autojump_clock):

@@ -27,7 +27,6 @@ from gossamer.peers.model import (
     NotFound,
     one_name,
     show_moment,
-    split_name,
 )
 from gossamer.peers.model.regions import RegionInfo
 from gossamer.peers.state.records import MemberFromDisk, Replication, family_of, raising_unavailable
@@ -38,7 +37,6 @@ from ._format import (
     BRIDGE,
     GIVEN_UP,
     GONE,
-    KEYS,
     REGION,
     BridgeState,
     Pack,
@@ -53,6 +51,7 @@ from ._format import (
     region_in,
     region_key,
 )
+from ._subscribers import RegionSubscription, Subscribers
 
 __all__ = ["Answers", "Directory", "RegionSubscription", "Report"]
 
@@ -138,7 +137,7 @@ class Directory:
         """
         self._gossip, self._mesh, self._registry = gossip, mesh, registry
         self._setting = self.name = name
-        self._quarantine, self._report, self._changed = quarantine, report, changed
+        self._report, self._changed = report, changed
         # Below those of the registry, so that the index grows when a name becomes the own one.
         self._first = self._index = index = index // 2
         self._bridges: dict[str, BridgeState] = {}
@@ -153,7 +152,7 @@ class Directory:
         self._fades_at = inf
         # The bridges whose records have changed since the last turn.
         self._writers: set[str] = set()
-        self._subscriptions: dict[str | None, dict[RegionSubscription, None]] = {}
+        self._subscribers = Subscribers(self, registry, quarantine)
         self._all = AllRegions(OwnRegion(registry, name), (), index, index)
         # The index of answers about unknown regions.
         self._unknown_index = index
@@ -233,7 +232,7 @@ class Directory:
         self, region: str, service: str | None, changed: Callable[[str], None]
     ) -> RegionSubscription:
         """As `Registry.subscribe`, for a name or `ALL_REGIONS`; `KEYS` follows exported keys."""
-        return RegionSubscription(self, region, service and one_name(service), changed)
+        return RegionSubscription(self._subscribers, region, service and one_name(service), changed)
 
     def give_up(self, name: str, now: float) -> int:
         """End a lost region at all peers; return the number of its instances.
@@ -326,7 +325,7 @@ class Directory:
         changes = [(each.shown, self._follow(each)) for each in self._known.values() if each.shown]
         self._list_regions(is_changed=doubts != self._doubts)
         for region, services in changes:
-            self._notify(region.name, services)
+            self._subscribers.notify(region.name, services)
 
     def _own_doubts(self) -> tuple[Reason, ...]:
         return tuple(each for each in self._registry.reasons if each.code in _STARTING)
@@ -517,70 +516,11 @@ class Directory:
             if own.name != self.name:
                 own = OwnRegion(self._registry, self.name)
             self._all = AllRegions(own, others, self._first, self._index)
-            self._notify_all(before)
+            self._subscribers.notify_all(before)
         outline = self._all, self._own_bridges, self._problems
         if outline != self._outline:
             self._outline = outline
             self._changed()
-
-    def _notify(self, region: str, services: Iterable[str]) -> None:
-        for service in services if self._subscriptions else ():
-            wider = () if service == KEYS else (_namespace_key(service), f"{ALL_NAMESPACES}/")
-            for key in service, *wider:
-                for each in list(self._subscriptions.get(key, ())):
-                    if each.region in (region, ALL_REGIONS):
-                        self._quarantine.attempt("watch", each.changed, service)
-
-    def _notify_all(self, before: AllRegions) -> None:
-        """Call the subscribers of all regions that are not as `before`."""
-        earlier: dict[str | None, Answers] = {each.name: each for each in before.others}
-        earlier |= {before.own.name: before.own, ALL_REGIONS: before}
-        for key, subscriptions in list(self._subscriptions.items()):
-            for each in list(subscriptions):
-                old, new = earlier.get(each.region), self.answers(each.region)
-                services = [key] if key is not None and not key.endswith("/") else [
-                    name
-                    for name in sorted({*(old.names() if old else ()), *new.names()})
-                    if key in (_namespace_key(name), f"{ALL_NAMESPACES}/")
-                ]  # fmt: skip
-                for service in () if old is new else services:
-                    self._quarantine.attempt("watch", each.changed, service)
-
-
-class RegionSubscription:
-    """As the registry's `Subscription`; its region may become the own one, or another one."""
-
-    def __init__(
-        self, directory: Directory, region: str, service: str | None, changed: Callable[[str], None]
-    ) -> None:
-        self._directory, self._service = directory, service
-        self.region, self.changed = region, changed
-        self._own = directory._registry.subscribe(service, self._own_changed)
-        directory._subscriptions.setdefault(service, {})[self] = None
-
-    def _own_changed(self, service: str) -> None:
-        if self.region in (self._directory.name, ALL_REGIONS):
-            self.changed(service)
-
-    @property
-    def index(self) -> int:
-        """The present index of the service, or of all services of the region."""
-        service = None if self._service is None or self._service.endswith("/") else self._service
-        return self._directory.answers(self.region).index_of(service)
-
-    def close(self) -> None:
-        """Stop the notifications; a second call has no effect."""
-        self._own.close()
-        groups = self._directory._subscriptions
-        if self in groups.get(self._service, ()):
-            del groups[self._service][self]
-            if not groups[self._service]:
-                del groups[self._service]
-
-
-def _namespace_key(service: str) -> str | None:
-    namespace = split_name(service)[0]
-    return f"{namespace}/" if namespace else None
 
 
 def _contents(packs: Iterable[bytes], read: Callable[[bytes], Pack]) -> Mapping[str, object]:

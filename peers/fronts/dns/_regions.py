@@ -29,8 +29,8 @@ class Place(NamedTuple):
     """The words that mean all zones, unless an instance is in a zone of that name."""
     is_whole: bool = False
     """Whether the word in the place of the zone is no zone at all."""
-    index: int | None = None
-    """That of the list of regions, if the place depends on it."""
+    list_index: int | None = None
+    """The index of the list of regions, if the place depends on it."""
 
 
 _SERVING, _OWN = Place(FAILOVER), Place(None)
@@ -94,7 +94,7 @@ class DnsRegions:
             find = partial(catalog.lookup, service, portless=True)
         else:
             find = partial(self.look_up, service, region, asked.is_query)
-        watch, index = self._watch, place.index
+        watch, index = self._watch, place.list_index
         return find if index is None else lambda: watch.index == index and find()
 
     def meant(self, found: Lookup, region: str | None) -> str | None:

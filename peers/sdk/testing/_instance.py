@@ -36,6 +36,8 @@ class InstanceFields(TypedDict, total=False):
     foreign: str
     ip: str | None
     permanent: bool
+    region: str | None
+    routed: bool
     region_address: str | None
 
 

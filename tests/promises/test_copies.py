@@ -96,6 +96,7 @@ def _given() -> Iterator[object]:
     yield gossamer.peers.Preserved("orders", 2, 1.5)
     yield gossamer.Traffic.read(b'canary = "v2 5%"')
     yield gossamer.PartedMember(name="b", parted=False, reason="unreached", text="b is silent")
+    yield gossamer.RegionInfo("us", "lost", reasons=(gossamer.Reason("region-lost", "it is cut"),))
 
 
 def _through_pickle(protocol: int) -> Callable[[object], object]:

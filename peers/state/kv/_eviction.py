@@ -22,8 +22,7 @@ from gossamer.peers.state.records import (
     Replication,
     describe_kind,
     family_of,
-    quota_limit,
-    used_quota,
+    lasting_quotas,
 )
 
 from ._chunks import chunk_key
@@ -327,15 +326,14 @@ class QuotaWarnings:
 
     def shares(self) -> Mapping[str, float]:
         """Return the used share of each kind's quota; 1 means full."""
-        part = self._core.parts[self._core.name]
+        quotas = lasting_quotas(self._core.parts[self._core.name])
         found: dict[str, float] = {}
-        for kind, used in used_quota(part).items():
-            quota = quota_limit(part, kind)
+        for kind, (used, quota) in quotas.items():
             found[kind] = max(used.records / quota.records, used.size / quota.size)
-        keyspace, config, quota = self._keyspace, self._config, quota_limit(part, "values")
+        keyspace, config, quota = self._keyspace, self._config, quotas["values"][1]
         peers = spread(self._core)
         found["instances"] = max(
-            found["instances"], used_quota(part)["instances"].records / config.instances
+            found["instances"], quotas["instances"][0].records / config.instances
         )
         found["values"] = max(
             found["values"],

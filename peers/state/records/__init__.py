@@ -63,6 +63,7 @@ from ._quota import (
     KINDS as KINDS,
     check_growth as check_growth,
     describe_kind as describe_kind,
+    lasting_quotas as lasting_quotas,
     quota_limit as quota_limit,
     raising_unavailable as raising_unavailable,
     reserved_quota as reserved_quota,

@@ -9,7 +9,7 @@ from gossamer.gossip import Capacity, OwnerState, RecordTooLarge
 from gossamer.peers.model import TooLarge, Unavailable
 
 from ._extensions import TailTooLarge
-from ._families import CHUNKS, INSTANCES, LARGE, NAMESPACED, PACKED, VALUES
+from ._families import CHUNKS, INSTANCES, LARGE, NAMESPACED, OF_REGIONS, PACKED, VALUES
 
 # Peers of all versions accept 20,000 records and 32 MiB of one owner.
 # Each kind of record has a reserved quota, and all kinds share the rest:
@@ -82,6 +82,13 @@ def quota_limit(part: OwnerState, kind: str) -> Capacity:
     Live data can evict history, and deletions can evict earlier values.
     """
     return _quota_limit(part, kind, used_quota(part))
+
+
+def lasting_quotas(part: OwnerState) -> dict[str, tuple[Capacity, Capacity]]:
+    """Return what each kind uses and can use, without a bridge's imports, which give way."""
+    used = dict(used_quota(part))
+    used["interventions"] = _minus(used["interventions"], *map(part.taken, OF_REGIONS))
+    return {kind: (each, _quota_limit(part, kind, used)) for kind, each in used.items()}
 
 
 def _quota_limit(part: OwnerState, kind: str, used: Mapping[str, Capacity]) -> Capacity:

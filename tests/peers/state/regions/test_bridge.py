@@ -399,6 +399,15 @@ def test_regions_share_half_of_a_bridges_room_and_what_is_left_out_is_named():
 
 
 @long
+def test_imports_do_not_make_a_bridge_call_itself_nearly_full():
+    world, eu, *_ = small_bridge(part_records=400)
+    register(world, eu, "local", range(130))
+    world.mesh.run_for(2)
+    assert len(packs(eu)) > 100
+    assert world.store(eu).nearly_full == ()
+
+
+@long
 def test_the_copies_of_all_bridges_take_a_quarter_of_the_store():
     world, eu, *_ = small_bridge(store_bytes=120_000)
     second = world.add_peer("eu", bridge=True, config={"store_bytes": 120_000})

@@ -145,7 +145,8 @@ class ImportedRegion:
         first = min((x.header for x in found), key=lambda x: (x.since, x.mesh_ids))
         found = [each for each in found if not {*first.mesh_ids}.isdisjoint(each.header.mesh_ids)]
         known = self._mesh
-        if known and first.alone and not known.alone and first.mesh_ids != known.mesh_ids:
+        is_alone = all(each.header.alone for each in found)
+        if known and is_alone and not known.alone and first.mesh_ids != known.mesh_ids:
             self._stranger_since = min(self._stranger_since, now)
             if now < self._stranger_since + _FOUND_AFTER:
                 return []

@@ -474,6 +474,22 @@ def test_two_meshes_with_one_name_are_one_region_when_they_have_merged():
 
 
 @long
+def test_a_region_stays_up_while_a_bridge_that_lacked_seeds_joins_it():
+    world = Regions(2)
+    eu, us = world.add("eu"), world.add("us", 2, 1)
+    world.settle()
+    world.register(us[1], "orders", "a")
+    world.mesh.run_for(5)
+    stray = world.add_peer("aa", bridge=True, region="us")
+    world.mesh.run_for(3)
+    answers, ids = world.record(eu[2], "us", "orders"), us[0].gossip.mesh_ids
+    stray.join([us[1].address])
+    world.mesh.run_for(6)
+    assert us[0].gossip.mesh_ids != ids  # only then does the region look like a new mesh
+    assert answers == [UP]
+
+
+@long
 def test_a_bridge_with_another_name_than_its_mesh_is_refused_also_after_restarts():
     world, eu, us = two_regions()
     world.add_peer("us", bridge=True, region="aa")

@@ -210,7 +210,10 @@ class World:
         words = ["exec", "orders", "--port", str(_SERVICE_PORT), "--check-tcp", "--every", "1"]
         words += ["--http", f"127.0.0.1:{HTTP_PORT}", "--", sys.executable, __file__]
         started = self.hosts[region][-1].start(*_PROGRAM, *words, "--serve", region)
-        self.services[region] = self.lab.stack.enter_context(started)
+        process = self.services[region] = self.lab.stack.enter_context(started)
+        # The lab kills its processes, and a killed `exec` would leave its command running.
+        self.lab.stack.callback(process.wait, 30)
+        self.lab.stack.callback(process.terminate)
 
     def await_all(self) -> None:
         """Wait until each peer shows the verified instance of each region that has one."""

@@ -97,7 +97,15 @@ LONGEST = 1024
 _ENTRIES = ("token", "certificate", "scopes")
 # Each with whether a name follows it after a colon. The table of operations
 # (`peers/model/api/_operation_rules.py`) uses them; docs/guides/run/security.md has a row for each.
-_SCOPES = {"read": False, "register": True, "operate": False, "kv": True, "traffic": True}
+_SCOPES = {
+    "read": False,
+    "register": True,
+    "operate": False,
+    "kv": True,
+    "traffic": True,
+    # No other scope includes it, since a broadcast or a query may run commands on every member.
+    "broadcast": True,
+}
 _FILES = SecretFiles(
     "http_token_file",
     "token file",
@@ -209,8 +217,9 @@ def _scopes(given: object) -> Iterator[str]:
             yield _key_scope(name)
             continue
         if _SCOPES[verb] and not name:
+            what = "a name" if verb == "broadcast" else "a service"
             raise BadInput(
-                "scopes", f"the scope {verb} needs a service, or a pattern: {verb}:orders-*"
+                "scopes", f"the scope {verb} needs {what}, or a pattern: {verb}:orders-*"
             )
         if verb == "read" and name.endswith("/"):  # a namespace
             yield each

@@ -37,6 +37,7 @@ def write(path: Path, text: str, mode: int = 0o600) -> Path:
         (GOOD.replace("scopes", "# "), 'in [a], scopes must be a list, as in ["read"'),
         (GOOD.replace("read", "raed"), "in [a], there is no scope 'raed'; did you mean read"),
         (GOOD.replace("read", "register"), "the scope register needs a service, or a pattern"),
+        (GOOD.replace("read", "broadcast"), "the scope broadcast needs a name, or a pattern"),
         (GOOD.replace("read", "read:orders"), "the scope read takes no name; write 'read' alone"),
         (GOOD.replace("[a]", "['a:b']"), "the name must not contain a colon"),
         (GOOD.replace("[a]", "[anonymous]"), "for callers without a token, so it must not"),
@@ -67,6 +68,23 @@ def test_the_documented_files_are_read(tmp_path: Path) -> None:
     first, second = re.findall(r"```toml\n(.*?)```", page, re.DOTALL)
     tokens = read_tokens(write(tmp_path / "tokens.toml", first + second))
     assert tokens.anonymous.allow("register", "orders")
+
+
+@pytest.mark.parametrize(
+    ("scopes", "allowed"),
+    [
+        ('"operate", "register:*", "register:*/*", "kv:write:", "traffic:*"', []),
+        ('"broadcast:deploy-*"', ["deploy-web"]),
+        ('"broadcast:*"', ["deploy-web", "flush"]),
+    ],
+)
+def test_only_its_own_scope_allows_a_broadcast(
+    tmp_path: Path, scopes: str, allowed: list[str]
+) -> None:
+    """Tokens from before there were handlers cannot run them."""
+    tokens = read_tokens(write(tmp_path / "tokens.toml", f"[anonymous]\nscopes = [{scopes}]"))
+    names = ["deploy-web", "flush"]
+    assert [each for each in names if tokens.anonymous.allow("broadcast", each)] == allowed
 
 
 def allows(gatekeeper: Authenticator, secret: str) -> bool:

@@ -21,6 +21,7 @@ from .state import (
     ClockDiffers as ClockDiffers,
     ClockRefused as ClockRefused,
     ConditionChanged as ConditionChanged,
+    Coordinate as Coordinate,
     EpochLowered as EpochLowered,
     EpochRaised as EpochRaised,
     Event as Event,

@@ -20,6 +20,7 @@ from .dissemination import Broadcaster
 from .join import JoinDiagnosis, Joining, JoinRefusal, MeshMerge, PartitionHealing, SplitCoordinator
 from .membership import (
     ClockSkewMonitor,
+    Coordinates,
     GracefulLeave,
     LocalMember,
     Membership,
@@ -111,9 +112,18 @@ class Components:
             renew=self.local_member.renew,
         )
         self.relays = Relays(context, self.broadcaster, sequence)
-        self.responder = PingResponder(context, self.broadcaster, self.membership, self.paths)
+        self.coordinates = Coordinates(context)
+        self.responder = PingResponder(
+            context, self.broadcaster, self.membership, self.paths, self.coordinates
+        )
         self.prober = Prober(
-            context, self.broadcaster, self.membership, self.probe_order, self.paths, sequence
+            context,
+            self.broadcaster,
+            self.membership,
+            self.probe_order,
+            self.paths,
+            sequence,
+            self.coordinates,
         )
         self.local_state = LocalState(
             context, self.broadcaster, overtaken=self.local_member.overtaken

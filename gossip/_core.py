@@ -20,6 +20,7 @@ from .state import (
     VERSION_LENGTH,
     Address,
     Capacity,
+    Coordinate,
     Event,
     Member,
     OwnerState,
@@ -307,6 +308,19 @@ class Gossip:
     def deadline(self) -> float:
         """When to call `tick` next, as in `Output`."""
         return self._context.timers.deadline
+
+    def estimate(self, a: str, b: str) -> float | None:
+        """Return the round trip between two members in seconds, or None; from any thread.
+
+        Without coordinates, it is the measured one if one of the two is this peer.
+        """
+        return self._components.coordinates.estimate(a, b)
+
+    def coordinates(self) -> dict[str, Coordinate]:
+        """Return the known coordinates by member, this peer included; from any thread."""
+        names = [self.name, *self._context.table.rows.copy()]
+        find = self._components.coordinates.of
+        return {name: found for name in names if (found := find(name)) is not None}
 
     def metrics(self) -> Iterator[Metric]:
         """Return all metrics of the protocol."""

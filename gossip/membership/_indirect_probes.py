@@ -16,6 +16,7 @@ from gossamer.gossip.paths import PathFaults
 from gossamer.gossip.state import Address, Member
 from gossamer.gossip.util import Timer, slotted
 
+from ._coordinates import Coordinates
 from ._membership import Membership
 
 
@@ -23,9 +24,15 @@ class PingResponder(Component):
     """Answers pings."""
 
     def __init__(
-        self, context: Context, broadcaster: Broadcaster, membership: Membership, paths: PathFaults
+        self,
+        context: Context,
+        broadcaster: Broadcaster,
+        membership: Membership,
+        paths: PathFaults,
+        coordinates: Coordinates,
     ) -> None:
         super().__init__(context)
+        self._coordinates = coordinates
         self._digest = context.digest
         self._clock = context.clock
         self._broadcaster = broadcaster
@@ -50,6 +57,9 @@ class PingResponder(Component):
             ack.clock = self._clock.wall(now)
         if row is not None and row.address != sender and row.epoch == epoch:
             ack.source = sender
+        # Only to a known process: the answer is larger than the question.
+        if message.coordinates and row is not None and row.epoch == epoch:
+            ack.coordinates = self._coordinates.answer(message.coordinates, row, now)
         self._broadcaster.send(sender, epoch, [ack], first)
 
 

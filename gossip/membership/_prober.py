@@ -44,6 +44,7 @@ from gossamer.gossip.state import (
 )
 from gossamer.gossip.util import BoundedMap, Histogram, Metric, Timer, measured
 
+from ._coordinates import Coordinates
 from ._extra_probes import RecentDeaths, UrgentProbe, UrgentProbes
 from ._membership import Membership
 from ._probe_order import ProbeOrder
@@ -149,8 +150,10 @@ class Prober(Component):
         probe_order: ProbeOrder,
         paths: PathFaults,
         sequence: SequenceNumbers,
+        coordinates: Coordinates,
     ) -> None:
         super().__init__(context)
+        self._coordinates = coordinates
         self._paths = paths
         self._sequence = sequence
         self._endpoint = context.endpoint
@@ -225,6 +228,8 @@ class Prober(Component):
             target, sent_at = probe.target, probe.began_at
         if target == source and (row := self._table.get(source)) is not None:
             self._histogram.observe(now - sent_at)
+            if ack.coordinates and probe is not None:
+                self._coordinates.learn(ack.coordinates, row, sent_at, now)
             self._round_trips.note(row, sent_at, now)
         if ack.clock is not None and probe is not None:
             self._clock.record(source, ack.clock, (probe.began_at + now) / 2)
@@ -403,6 +408,8 @@ class Prober(Component):
         self._periods += 1
         asks = self._periods % _CLOCK_PERIODS == 0 or not self._clock.is_sure
         ping = Ping(probe.sequence, row.name, PingFlags.CLOCK if asks else 0)
+        if in_turn:
+            ping.coordinates = self._coordinates.ask(row)
         self._broadcaster.send(row.address, row.epoch, [ping], self._membership.warning(row))
         return probe
 

@@ -64,10 +64,11 @@ class PingFlags(IntFlag):
 
 @slotted
 class Ping:
-    """[0, sequence, target, flags, rival, padding]: is the peer named `target` there?
+    """[0, sequence, target, flags, rival, padding, coordinates]: is the peer `target` there?
 
     An empty target means any peer. The items behind it may be missing, or null: flags;
-    [host, port] of another process that claims the target's name; and padding.
+    [host, port] of another process that claims the target's name; padding; and a question for
+    coordinates (membership/_coordinates.py).
     """
 
     KIND: ClassVar[int] = 0
@@ -76,23 +77,27 @@ class Ping:
     flags: int = 0
     rival: Address | None = None
     padding: bytes = b""
+    coordinates: bytes = b""
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
         items: list[object] = [0, self.sequence, self.target]
-        if self.padding or self.rival is not None:
+        if self.coordinates or self.padding or self.rival is not None:
             items += (int(self.flags), None if self.rival is None else [*self.rival])
+            if self.coordinates:
+                return [*items, self.padding, self.coordinates]
             return [*items, self.padding] if self.padding else items
         return [*items, int(self.flags)] if self.flags else items
 
 
 @slotted
 class Ack:
-    """[1, sequence, digest, clock, source, padding]: I am here, and this is my digest.
+    """[1, sequence, digest, clock, source, padding, coordinates]: I am here, and this is my digest.
 
     The items behind the digest may be missing, or null: the sender's wall clock in Unix
     milliseconds, if the ping asked for it; [host, port] from which the ping came, if that is not
-    the address that the sender has for the other peer; and padding.
+    the address that the sender has for the other peer; padding; and coordinates, if the ping asked
+    for them.
     """
 
     KIND: ClassVar[int] = 1
@@ -101,12 +106,15 @@ class Ack:
     clock: int | None = None
     source: Address | None = None
     padding: bytes = b""
+    coordinates: bytes = b""
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
         items: list[object] = [1, self.sequence, self.digest]
-        if self.padding or self.source is not None:
+        if self.coordinates or self.padding or self.source is not None:
             items += (self.clock, None if self.source is None else [*self.source])
+            if self.coordinates:
+                return [*items, self.padding, self.coordinates]
             return [*items, self.padding] if self.padding else items
         return items if self.clock is None else [*items, self.clock]
 
@@ -253,7 +261,9 @@ def _ping(sequence: int, rest: list[object]) -> Ping:
         return Ping(sequence, text(rest[0], NAME_LIMIT))
     flags = 0 if rest[1] is None else whole(rest[1], FLAGS_LIMIT)
     rival = None if len(rest) < 3 or rest[2] is None else parse_source(rest[2])
-    return Ping(sequence, text(rest[0], NAME_LIMIT), flags, rival, _padding(rest, 3))
+    return Ping(
+        sequence, text(rest[0], NAME_LIMIT), flags, rival, _padding(rest, 3), _coordinates(rest)
+    )
 
 
 def _ack(sequence: int, rest: list[object]) -> Ack:
@@ -262,7 +272,7 @@ def _ack(sequence: int, rest: list[object]) -> Ack:
         return Ack(sequence, digest)
     clock = None if rest[1] is None else whole(rest[1], EPOCH_LIMIT)
     source = None if len(rest) < 3 or rest[2] is None else parse_source(rest[2])
-    return Ack(sequence, digest, clock, source, _padding(rest, 3))
+    return Ack(sequence, digest, clock, source, _padding(rest, 3), _coordinates(rest))
 
 
 def parse_source(value: object) -> Address:
@@ -275,6 +285,11 @@ def _padding(rest: list[object], place: int) -> bytes:
     if len(rest) <= place or rest[place] is None:
         return b""
     return blob(rest[place], _PADDING_LIMIT)
+
+
+def _coordinates(rest: list[object]) -> bytes:
+    # A probe must not fail because of them.
+    return rest[4] if len(rest) > 4 and isinstance(rest[4], bytes) else b""
 
 
 def _digest(rest: list[object]) -> bytes:

@@ -82,6 +82,7 @@ from ._member import (
     INCARNATION_LIMIT as INCARNATION_LIMIT,
     MEMBER as MEMBER,
     NONCE_LIMIT as NONCE_LIMIT,
+    Coordinate as Coordinate,
     Member as Member,
     MemberUpdate as MemberUpdate,
     Status as Status,

@@ -17,7 +17,8 @@ The first ten items are frozen; the items behind them are the tail (_extensions.
 
 from enum import IntEnum
 from functools import lru_cache
-from typing import Final, Literal
+from math import dist
+from typing import Final, Literal, NamedTuple
 
 from gossamer.gossip.util import (
     NAME_LIMIT,
@@ -62,6 +63,21 @@ class Status(IntEnum):
         return _LABELS[self]
 
 
+class Coordinate(NamedTuple):
+    """A member's place in the network, in the form of Serf and Consul; lengths are in seconds."""
+
+    vec: tuple[float, ...]
+    height: float
+    error: float
+    """How wrong its latest estimates were, as a share of the round trip; 1.5 at the start."""
+    adjustment: float = 0.0
+    """Always 0; Serf adds it to distances."""
+
+    def distance(self, other: "Coordinate") -> float:
+        """Return the estimated round trip to another member."""
+        return dist(self.vec, other.vec) + (self.height + other.height)
+
+
 @slotted
 class Member:
     """A peer as this peer's table sees it."""
@@ -100,6 +116,10 @@ class Member:
     """Whether this peer knows the member only from others, and received nothing from it."""
     differences: int = 0
     """How many of its digests in a row differed from this peer's, up to a limit."""
+    coordinate: bytes = b""
+    """Its network coordinate, packed (membership/_coordinates.py); empty if it is unknown."""
+    located: float = float("-inf")
+    """When it had that coordinate, or lost it; on this peer's monotonic clock."""
 
     @property
     def told(self) -> Address:

@@ -83,6 +83,7 @@ class MemberTable:
         row.encoded = b""
         if update.epoch != row.epoch:
             row.heard = float("-inf")
+            row.coordinate, row.located = b"", now  # it may have started elsewhere
         same_life = update.epoch == row.epoch and update.incarnation == row.incarnation
         if same_life and update.status is Status.SUSPECT and row.status is Status.ALIVE:
             # A suspect still lives, so the ordered views do not change.

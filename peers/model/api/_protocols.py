@@ -5,7 +5,7 @@ from dataclasses import replace
 from os import PathLike
 from typing import TYPE_CHECKING, Protocol, Self, Unpack
 
-from gossamer.gossip import Address, Metric, Reason, late_dataclass
+from gossamer.gossip import Address, Coordinate, Metric, Reason, late_dataclass
 from gossamer.peers.model import (
     BadInput,
     CheckRun,
@@ -296,6 +296,18 @@ class Reading(Protocol):
 
     def each_member(self, names: Iterable[str] | None = None) -> Iterator[MemberInfo]:
         """Yield all members by name, or these; other tasks may run between two of them."""
+        ...
+
+    def rtt(self, a: str, b: str | None = None) -> float | None:
+        """Return the estimated round trip between two members, in seconds; `b` is this peer.
+
+        None means that a member is unknown or has left, or that its coordinate is not known yet.
+        Peers before 0.11.0 have none: from this peer to them, you get the measured round trip.
+        """
+        ...
+
+    def coordinates(self) -> Mapping[str, Coordinate]:
+        """Return the network coordinates that this peer knows, by member, its own included."""
         ...
 
     def names_at(self, owner: str) -> Sequence[tuple[str, str]]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.gossip import Address, Gossip, Metric, Reason, by_key, measured
+from gossamer.gossip import Address, Coordinate, Gossip, Metric, Reason, by_key, measured
 from gossamer.peers.model import (
     BadInput,
     Conflict,
@@ -219,6 +219,12 @@ class Peer(Lookups, Actions):
             began=self._life.began,
             quarantine=self._life.quarantine,
         )
+
+    def rtt(self, a: str, b: str | None = None) -> float | None:
+        return self._gossip.estimate(a, self._gossip.name if b is None else b)
+
+    def coordinates(self) -> dict[str, Coordinate]:
+        return self._gossip.coordinates()
 
     def convergence(self) -> tuple[Sample, ...]:
         return self._course.samples

@@ -94,6 +94,8 @@ class PeerMethods(ThreadProxy[Peer], Finder):
     services = ProxiedMethod(Peer.services)
     condition = ProxiedMethod(Peer.condition)
     convergence = ProxiedMethod(Peer.convergence)
+    rtt = ProxiedMethod(Peer.rtt)
+    coordinates = ProxiedMethod(Peer.coordinates)
 
     if TYPE_CHECKING:
         # Pyright loses filters on the way through `ProxiedMethod`.

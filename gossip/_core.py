@@ -6,6 +6,7 @@ driver takes all of them together. Unlike there, the driver reports nothing back
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from random import Random
+from typing import TYPE_CHECKING
 
 from gossamer.gossip.state import MissingPart
 
@@ -29,6 +30,9 @@ from .state import (
 )
 from .sync import Answerer, QuestionCall
 from .util import GossipConfig, Metric, by_key
+
+if TYPE_CHECKING:
+    from .sync.queries import Queries
 
 # The suspicions of a whole zone can end together, and followers need 0.2 ms for each death.
 _TIMERS_IN_A_TICK = 64
@@ -440,8 +444,11 @@ class Gossip:
         Store the new id on disk before you call this, so that no restart returns to the old mesh.
         """
         if self.mesh_ids != (order.mesh_id,):  # the order may arrive twice
+            queries = self._components.inbound.queries
             self._components = enter_new_mesh(self._components, order, now)
             self._context = self._components.context
+            if queries is not None:
+                self._components.inbound.queries, queries.context = queries, self._context
 
     def recall(self, epoch: int, version: int, *, is_new: bool = False) -> bool:
         """Note that the driver has an earlier process's part on disk, as of this version.
@@ -508,6 +515,16 @@ class Gossip:
     def answer_with(self, answerer: Answerer) -> None:
         """Have `answerer` answer the questions of members; it may act on this core."""
         self._components.questions.answerer = answerer
+
+    @property
+    def queries(self) -> "Queries":
+        """The queries of this peer, and those that it answers; loaded on first use."""
+        inbound = self._components.inbound
+        if inbound.queries is None:
+            from .sync.queries import Queries
+
+            inbound.queries = Queries(self._context)
+        return inbound.queries
 
     def accept(self, sender: Address, now: float) -> Exchange:
         """Return the exchange for a stream that `sender` has opened."""

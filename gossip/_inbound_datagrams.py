@@ -4,7 +4,7 @@ A datagram names the epoch of its sender and of its receiver.
 If either of them is over, this peer answers with the later one, and acts on nothing else.
 """
 
-from typing import assert_never
+from typing import TYPE_CHECKING, assert_never
 
 from ._rate_limits import MISDIRECTED, UNADDRESSED, RateLimits
 from .context import Component, Context, Outcome
@@ -25,10 +25,13 @@ from .messages import (
     NotMe,
     Ping,
     PingReq,
+    QueryReply,
+    QueryRequest,
     ReceiptReply,
     ReceiptRequest,
     Relayed,
     Renew,
+    ReplyKind,
     decode_body,
     decode_update,
 )
@@ -36,6 +39,9 @@ from .replication import HeartbeatForwarder, Replicas, WriteAcks
 from .state import Address, Member, MemberUpdate, Status, format_address
 from .sync import AntiEntropy, ContactPings
 from .util import BoundedMap, Malformed
+
+if TYPE_CHECKING:
+    from .sync.queries import Queries
 
 # Updates that were seen lately are skipped. Up to twice this many are kept, at 200 bytes each.
 _SEEN_LIMIT = 2048
@@ -89,6 +95,7 @@ class InboundDatagrams(Component):
         self._seen: set[bytes] = set()
         self._seen_before: set[bytes] = set()
         self._corrected_at = BoundedMap[str, float](_CORRECTED_LIMIT)
+        self.queries: Queries | None = None
 
     def receive(self, datagram: bytes, sender: Address, now: float) -> None:
         """Handle a datagram; no content of it raises an exception."""
@@ -253,8 +260,18 @@ class InboundDatagrams(Component):
                 self._prober.on_gone(sequence, source, now)
             case NotMe(sequence):
                 self._handle_not_me(sequence, packet, row, sender, now)
+            case QueryRequest() | QueryReply():
+                if row is not None and row.epoch == epoch and row.status.living:
+                    self._handle_query(message, row, now)
             case _:
                 assert_never(message)
+
+    def _handle_query(self, message: QueryRequest | QueryReply, row: Member, now: float) -> None:
+        if self.queries is not None:
+            self.queries.receive(message, row, now)
+        elif isinstance(message, QueryRequest):
+            reply = QueryReply(message.sequence, ReplyKind.NO_HANDLER)
+            self._outbox.send(row.address, row.epoch, [reply], [])
 
     def _handle_not_me(
         self, sequence: int, packet: DatagramBody, row: Member | None, sender: Address, now: float

@@ -46,6 +46,7 @@ if TYPE_CHECKING:
         format_address as format_address,
         parse_address as parse_address,
     )
+    from .model.queries import Query as Query, QueryResult as QueryResult
     from .model.regions import RegionInfo as RegionInfo
     from .runtime.encryption import (
         KeyActions as KeyActions,
@@ -107,6 +108,7 @@ else:
             "ServiceSummary TooLarge Traffic Unavailable WaitTimeout WrongLoop format_address "
             "parse_address"
         ),
+        "model.queries": "Query QueryResult",
         "model.regions": "RegionInfo",
         "runtime.network": "Endpoint Network SocketNetwork",
         "runtime.peer": "EventWatch KeyValues KeyWatch Peer Watch open_peer",

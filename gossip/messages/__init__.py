@@ -4,7 +4,7 @@ The following is frozen, so that peers of different versions understand each oth
 
     header     version 1, its fields and its two forms (envelope/_seal.py, envelope/keyed_seal.py)
     body       its first four items: source, epoch, messages, updates (_datagrams.py)
-    messages   kinds 0 to 10, and the items of each (_datagrams.py)
+    messages   kinds 0 to 12, and the items of each (_datagrams.py)
     updates    kinds 0 to 2, and the items of each (_updates.py); of kind 0, about a member, the
                first ten; the eleventh is the capabilities (state/_extensions.py); every later kind
                begins [kind, origin, epoch, number]; its origin counts its numbers upwards, and each
@@ -58,10 +58,13 @@ from ._datagrams import (
     Ping as Ping,
     PingFlags as PingFlags,
     PingReq as PingReq,
+    QueryReply as QueryReply,
+    QueryRequest as QueryRequest,
     ReceiptReply as ReceiptReply,
     ReceiptRequest as ReceiptRequest,
     Relayed as Relayed,
     Renew as Renew,
+    ReplyKind as ReplyKind,
     decode_body as decode_body,
     encode_body as encode_body,
     messages_size as messages_size,

@@ -9,7 +9,7 @@ a later kind, does not affect the others.
 """
 
 from collections.abc import Callable, Iterable
-from enum import IntFlag
+from enum import IntEnum, IntFlag
 from functools import lru_cache
 from typing import ClassVar
 
@@ -241,6 +241,45 @@ class Renew:
         return [10, self.sequence, b"".join(self.marks)]
 
 
+@slotted
+class QueryRequest:
+    """[11, sequence, name, payload, budget]: run your handler; I wait `budget` milliseconds."""
+
+    KIND: ClassVar[int] = 11
+    sequence: int
+    name: str
+    payload: bytes
+    budget: int
+
+    def items(self) -> list[object]:
+        """Return the items on the wire."""
+        return [11, self.sequence, self.name, self.payload, self.budget]
+
+
+class ReplyKind(IntEnum):
+    """What a member says to a query; a later kind counts as FAILED."""
+
+    ANSWER = 0
+    NO_HANDLER = 1
+    WORKING = 2
+    BUSY = 3
+    FAILED = 4
+
+
+@slotted
+class QueryReply:
+    """[12, sequence, kind, data]: the answer, or why there is none."""
+
+    KIND: ClassVar[int] = 12
+    sequence: int
+    kind: ReplyKind
+    data: bytes = b""
+
+    def items(self) -> list[object]:
+        """Return the items on the wire."""
+        return [12, self.sequence, int(self.kind), self.data]
+
+
 Message = (
     Ping
     | Ack
@@ -253,6 +292,8 @@ Message = (
     | ReceiptReply
     | Gone
     | Renew
+    | QueryRequest
+    | QueryReply
 )
 
 
@@ -324,6 +365,16 @@ def _renew(sequence: int, rest: list[object]) -> Renew:
     return Renew(sequence, tuple(marks))
 
 
+def _query_request(sequence: int, rest: list[object]) -> QueryRequest:
+    name, payload = text(rest[0], NAME_LIMIT), blob(rest[1], _PADDING_LIMIT)
+    return QueryRequest(sequence, name, payload, whole(rest[2], _BUDGET_LIMIT))
+
+
+def _query_reply(sequence: int, rest: list[object]) -> QueryReply:
+    kind = ReplyKind(min(whole(rest[0], KIND_LIMIT), ReplyKind.FAILED))
+    return QueryReply(sequence, kind, blob(rest[1], _PADDING_LIMIT))
+
+
 # By kind: the smallest number of items, and the function that reads those behind the sequence.
 _READERS: dict[int, tuple[int, Callable[[int, list[object]], Message]]] = {
     Ping.KIND: (3, _ping),
@@ -337,6 +388,8 @@ _READERS: dict[int, tuple[int, Callable[[int, list[object]], Message]]] = {
     ReceiptReply.KIND: (2, lambda sequence, rest: ReceiptReply(sequence)),
     Gone.KIND: (2, lambda sequence, rest: Gone(sequence)),
     Renew.KIND: (3, _renew),
+    QueryRequest.KIND: (5, _query_request),
+    QueryReply.KIND: (4, _query_reply),
 }
 
 

@@ -52,6 +52,8 @@ class Capability(IntFlag):
     keeps most of its probes in the zone."""
     TRANSFERS = 64
     """The peer reads compressed frames, reports the progress of a stream, and resumes snapshots."""
+    QUERIES = 128
+    """The peer knows broadcasts, and the messages of queries."""
 
 
 class MemberFlags(IntFlag):

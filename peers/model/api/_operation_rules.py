@@ -185,6 +185,9 @@ PEER: Operations = {
     "securing": _acts(ANYONE, subject=Scope.NONE),
     "secure": _waits(late="the changes are not known to be secured"),
     "replicated": _waits(late="fewer than {peers} other peers have {instance.id!r}"),
+    # Queries
+    "query": _waits("broadcast:{name}", "sent the query {name}", subject=Scope.NONE),
+    "answer": _acts(),
     # Operating the peer and its mesh
     "accept_loss": _acts("operate", _gave_up, subject=Scope.SERVICE),
     "forget": _acts("operate", _forgot, subject=Scope.NONE),

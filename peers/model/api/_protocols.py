@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 
     import trio
 
+    from gossamer.peers.model.queries import QueryResult
     from gossamer.peers.model.regions import RegionInfo
 
 
@@ -639,6 +640,25 @@ class Operator(Protocol):
     @property
     def keys(self) -> KeyManagement:
         """The encryption keys of the mesh; raises `Conflict` for a peer without a key file."""
+        ...
+
+    async def query(
+        self,
+        name: str,
+        payload: bytes | str = b"",
+        *,
+        timeout: float = 2.0,  # noqa: ASYNC109 - a result follows, and no error
+        members: str | Sequence[str] | None = None,
+        zone: str | None = None,
+        service: str | None = None,
+    ) -> "QueryResult":
+        """Ask members, this peer too; return when all have replied, or after `timeout` seconds.
+
+        `members` are names or patterns, and `service` chooses the owners of its instances.
+        A member must match all choices. Its handler runs at most once.
+        Raises `BadInput`, `TooLarge`, `NotFound` if no member matches, or `Unavailable` if 64
+        queries are open; nobody was asked then.
+        """
         ...
 
     async def join(self, seeds: Sequence[str]) -> Sequence[Address]:

@@ -9,7 +9,7 @@ from gossamer.peers.model import (
     ServiceFields as ServiceFields,
 )
 
-from ._base import CheckFailed as CheckFailed, CheckWarning as CheckWarning
+from ._base import CheckFailed as CheckFailed, CheckWarning as CheckWarning, describe as describe
 from ._consul_alias import NODE_CHECKS as NODE_CHECKS
 from ._definition import (
     as_check as as_check,
@@ -18,6 +18,7 @@ from ._definition import (
     read_plan as read_plan,
     stays_at as stays_at,
 )
+from ._function import FunctionCheck as FunctionCheck
 from ._grpc import GrpcCheck as GrpcCheck
 from ._http import HttpCheck as HttpCheck
 from ._kinds import (

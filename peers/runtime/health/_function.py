@@ -1,4 +1,4 @@
-"""Checks that are functions of the program.
+"""Checks that are functions of the program; handlers of queries run in the same way.
 
 A plain function runs in a thread, since it may block.
 An asynchronous function runs on the event loop from which the service was registered, so a blocked
@@ -12,8 +12,9 @@ import inspect
 import sys
 import threading
 from collections.abc import Awaitable, Callable
+from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
 import trio
 
@@ -42,7 +43,7 @@ def is_generator(function: Callable[..., object]) -> bool:
 class FunctionCheck:
     """Calls a function; the check fails if it raises or returns False."""
 
-    def __init__(self, function: Callable[[], object]) -> None:
+    def __init__(self, function: Callable[..., object]) -> None:
         self._function = function
         # A virtual clock does not wait for threads, so asynchronous functions get none.
         self._is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(
@@ -66,14 +67,30 @@ class FunctionCheck:
         """Also wait for the last call of an earlier check of the same instance."""
         self._call = earlier._call
 
-    async def run(self, target: CheckTarget) -> str:
-        """Return the result of the function if it is a text; else an empty one."""
+    def apart(self, argument: object) -> Self:
+        """Return a copy that gives the function an argument, and waits for no other call."""
+        other = copy(self)
+        other._function, other._call = partial(self._function, argument), None
+        return other
+
+    async def ended(self) -> None:
+        """Wait for the end of the last call, which may outlast its cancellation."""
+        if self._call is not None:
+            await self._call.over.wait()
+
+    async def call(self) -> object:
+        """Return the result of the function."""
         if self._is_async:
             found = await self._await(self._function)
         else:
             found = await self._cross(partial(_start_thread, self._function))
             if inspect.isawaitable(found):
                 found = await self._resume(found)
+        return found
+
+    async def run(self, target: CheckTarget) -> str:
+        """Return the result of the function if it is a text; else an empty one."""
+        found = await self.call()
         if found is False:
             raise CheckFailed("the check returned False")
         if inspect.isgenerator(found) or inspect.isasyncgen(found):
@@ -103,8 +120,7 @@ class FunctionCheck:
         return await self._cross(partial(_start_thread, partial(_run_alone, function)))
 
     async def _cross(self, start: "Callable[[_FunctionCall], Callable[[], None]]") -> object:
-        if self._call is not None:
-            await self._call.over.wait()
+        await self.ended()
         self._call = call = _FunctionCall()
         stop = start(call)
         try:
@@ -199,7 +215,7 @@ def _start_on_loop(
         loop.call_soon_threadsafe(start_call)
     except RuntimeError:
         call.end(bool)
-        raise CheckFailed("the event loop that the check belongs to is closed") from None
+        raise CheckFailed("the event loop that the function belongs to is closed") from None
     return stop
 
 

@@ -240,7 +240,16 @@ class Lifecycle:
         assert self._nursery is not None, "serve has not begun"
         self._nursery.start_soon(self.supervisor.keep, "drains", task)
 
+    def start_soon(self, task: Callable[[], Awaitable[object]]) -> None:
+        """Run a task once, until it returns or this life ends; it must catch its errors."""
+        assert self._nursery is not None, "serve has not begun"
+        self._nursery.start_soon(task)
+
     # Actions
+
+    def drain(self) -> None:
+        """Send what the core has to send, also while the peer is leaving."""
+        self._driver.drain()
 
     @contextmanager
     def acting(self, *, publishes: bool = True) -> Iterator[float]:

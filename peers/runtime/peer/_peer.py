@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 import trio
@@ -36,9 +37,12 @@ from ._traffic_rules import TrafficRules
 from ._write_api import Actions
 
 if TYPE_CHECKING:
+    from gossamer.peers.model.queries import Query, QueryResult
     from gossamer.peers.model.regions import RegionInfo
     from gossamer.peers.runtime.encryption import KeyActions, Keys
     from gossamer.peers.runtime.storage import RestoredMesh
+
+    from ._queries import QueryRunner
 
 # In seconds: how long a life counts as new for the core.
 _SETTLED_AFTER = 10.0
@@ -304,6 +308,47 @@ class Peer(Lookups, Actions):
             await trio.lowlevel.checkpoint()
         else:
             await wait()
+
+    # Queries
+
+    @cached_property
+    def _queries(self) -> QueryRunner:
+        from ._queries import QueryRunner
+
+        return QueryRunner(self._gossip, self._life)
+
+    async def query(
+        self,
+        name: str,
+        payload: bytes | str = b"",
+        *,
+        timeout: float = 2.0,  # noqa: ASYNC109 - a result follows, and no error
+        members: str | Sequence[str] | None = None,
+        zone: str | None = None,
+        service: str | None = None,
+    ) -> QueryResult:
+        self._life.check_running()
+        owners = None if service is None else {it.owner for it in self.lookup(service, all=True)}
+        chosen = self._queries.choose(members, zone, owners)
+        return await self._queries.ask(name, payload, timeout, chosen)
+
+    def answer(self, name: str, function: Callable[[Query], object]) -> Callable[[], None]:
+        """Set the handler of the queries of a name; return a function that removes it.
+
+        It replaces an earlier handler, gets a `Query`, and returns bytes, text or None.
+        A plain function runs in a thread, and an asynchronous one on the caller's event loop.
+        Up to 16 calls of it run at the same time. Raises `BadInput`.
+        """
+        return self._answering(name, function)()
+
+    def _answering(
+        self, name: str, function: Callable[[Query], object]
+    ) -> Callable[[], Callable[[], None]]:
+        """Do the part of `answer` for the caller's thread; return the part for the peer's."""
+        from ._queries import as_handler
+
+        handler = as_handler(function)
+        return lambda: self._queries.answer(name, handler)
 
     # Joining and leaving
 

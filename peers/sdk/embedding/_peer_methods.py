@@ -6,7 +6,7 @@ If HTTP has a route for it, describe the request in `peers/sdk/client/_requests.
 line to `peers/sdk/client/_clients.py`.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack, overload
 
@@ -29,6 +29,9 @@ from gossamer.peers.runtime.peer import Following, KeyValues, Peer
 from gossamer.peers.runtime.settings import PeerConfig
 
 from ._proxies import ProxiedAsyncMethod, ProxiedMethod, ProxiedProperty, ProxiedWrite, ThreadProxy
+
+if TYPE_CHECKING:
+    from gossamer.peers.model.queries import Query
 
 
 class RemoteKeys(ThreadProxy[KeyActions]):
@@ -155,6 +158,7 @@ class PeerMethods(ThreadProxy[Peer], Finder):
     part = ProxiedAsyncMethod(Peer.part)
     replicated = ProxiedAsyncMethod(Peer.replicated)
     secure = ProxiedAsyncMethod(Peer.secure)
+    query = ProxiedAsyncMethod(Peer.query)
     leave = ProxiedAsyncMethod(Peer.leave)
     left = ProxiedAsyncMethod(Peer.left)
 
@@ -168,6 +172,11 @@ class PeerMethods(ThreadProxy[Peer], Finder):
         return self._register(service, **fields)
 
     register.__doc__ = Peer.register.__doc__
+
+    def answer(self, name: str, function: "Callable[[Query], object]") -> Callable[[], None]:
+        return self._bridge.call(self._target._answering(name, function))
+
+    answer.__doc__ = Peer.answer.__doc__
 
     @property
     def keys(self) -> RemoteKeys:

@@ -203,6 +203,13 @@ class ProxiedAsyncMethod(Generic[Target, Given, Result]):
         bridge: ThreadBridge,
         wait: Callable[[Callable[[], Future[Result]]], Any],
     ) -> Callable[..., Any]:
+        if self._has_timeout:
+
+            def begin(*args: Any, **kwargs: Any) -> Any:
+                return wait(lambda: bridge.start(partial(self._method, target, *args, **kwargs)))
+
+            return _shown_as(begin, self._method)
+
         def patient(*args: Any, timeout: float | None = None, **kwargs: Any) -> Any:
             if timeout is None and len(args) == self._timeout_position:
                 *args, timeout = args  # type: ignore[assignment]
@@ -223,6 +230,11 @@ class ProxiedAsyncMethod(Generic[Target, Given, Result]):
 
         return _shown_as(patient, self._describe())
 
+    @property
+    def _has_timeout(self) -> bool:
+        """Whether the method limits its own time, and then returns a result."""
+        return "timeout" in inspect.signature(self._method).parameters
+
     @cached_property
     def _timeout_position(self) -> int | None:
         """The number of arguments by position if the last one is the time-out.
@@ -241,6 +253,8 @@ class ProxiedAsyncMethod(Generic[Target, Given, Result]):
             raise TypeError(f"{self._name} is a method of a peer: call it on one")
 
         described.__doc__ = inspect.getdoc(self._method)
+        if self._has_timeout:
+            return described
         shown = inspect.signature(self._method)
         by_name = self._timeout_position is None
         timeout = inspect.Parameter(

@@ -1,0 +1,87 @@
+"""Queries to members, and their results; loaded on first use."""
+
+from base64 import b64decode, b64encode
+from collections.abc import Mapping
+from typing import Self, TypedDict
+
+from gossamer.gossip import late_dataclass, set_module
+
+QUERY_BYTES = 1024
+"""The limit of a payload, and of an answer: each travels in one datagram."""
+QUERY_NAME_BYTES = 128
+REACHABILITY = "gossamer-reachability"
+"""The name of a query that can have no handler: each member replies so at once."""
+
+
+@late_dataclass(frozen=True, slots=True)
+class Query:
+    """A query, as a handler gets it."""
+
+    name: str
+    payload: bytes
+    sender: str
+    """The member that asks."""
+
+    @property
+    def text(self) -> str:
+        """The payload as text; bytes that are not UTF-8 become U+FFFD."""
+        return self.payload.decode(errors="replace")
+
+
+class QueryResultJson(TypedDict):
+    """The result of a query; `base64` also has those answers that are not UTF-8."""
+
+    answers: dict[str, str]
+    silent: list[str]
+    no_handler: list[str]
+    failed: dict[str, str]
+    not_asked: dict[str, str]
+    base64: dict[str, str]
+
+
+@late_dataclass(frozen=True, slots=True)
+class QueryResult:
+    """The result of a query. Each chosen member is in `answers`, `silent` or `not_asked`."""
+
+    answers: Mapping[str, bytes]
+    """By member."""
+    silent: tuple[str, ...]
+    """The members that were asked and gave no answer, for whatever reason."""
+    no_handler: tuple[str, ...]
+    """Those of `silent` that have no handler for this name."""
+    failed: Mapping[str, str]
+    """Those of `silent` whose handler raised an error, took too long or said too much, and why."""
+    not_asked: Mapping[str, str]
+    """The members that could not be asked, and why: `earlier release` or `dead`."""
+
+    @property
+    def texts(self) -> dict[str, str]:
+        """The answers as text; bytes that are not UTF-8 become U+FFFD."""
+        return {name: data.decode(errors="replace") for name, data in self.answers.items()}
+
+    @classmethod
+    def from_json(cls, shown: QueryResultJson) -> Self:
+        """Read the document that `to_json` returns."""
+        answers = {name: text.encode() for name, text in shown["answers"].items()}
+        answers |= {name: b64decode(text) for name, text in shown["base64"].items()}
+        silent, no_handler = tuple(shown["silent"]), tuple(shown["no_handler"])
+        return cls(answers, silent, no_handler, shown["failed"], shown["not_asked"])
+
+    def to_json(self) -> QueryResultJson:
+        """Return the document of `gossamer query --json`."""
+        texts = self.texts
+        return {
+            "answers": texts,
+            "silent": list(self.silent),
+            "no_handler": list(self.no_handler),
+            "failed": dict(self.failed),
+            "not_asked": dict(self.not_asked),
+            "base64": {
+                name: b64encode(data).decode()
+                for name, data in self.answers.items()
+                if texts[name].encode() != data
+            },
+        }
+
+
+set_module("gossamer", Query, QueryResult)

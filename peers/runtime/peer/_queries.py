@@ -1,0 +1,201 @@
+"""Asks the chosen members, and runs this peer's handlers of queries; loaded on first use.
+
+Handlers run where the functions of health checks run, so a plain one never blocks the peer.
+A handler is cancelled when its asker stops waiting. A thread cannot be cancelled: it counts
+against `RUNNING` until it returns.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
+from fnmatch import fnmatchcase
+from typing import TYPE_CHECKING
+
+import trio
+
+from gossamer.gossip import Capability, Gossip, Status
+from gossamer.gossip.messages import QueryRequest, ReplyKind
+from gossamer.gossip.sync.queries import Finish, QueryCall
+from gossamer.peers.model import (
+    BadInput,
+    GossamerError,
+    NotFound,
+    TooLarge,
+    Unavailable,
+    check_name,
+    check_seconds,
+    check_text,
+    check_value,
+    check_zone,
+    read_duration,
+)
+from gossamer.peers.model.queries import (
+    QUERY_BYTES,
+    QUERY_NAME_BYTES,
+    REACHABILITY,
+    Query,
+    QueryResult,
+)
+from gossamer.peers.system.log import logger
+
+from ._lifecycle import Lifecycle
+
+if TYPE_CHECKING:
+    from gossamer.peers.runtime.health import FunctionCheck
+
+# Queries of this peer at the same time, and calls of the handler of one name.
+OPEN = 64
+RUNNING = 16
+_LONGEST = 60.0
+_PATTERNS = 256
+_UNFINISHED = {
+    ReplyKind.WORKING: "its handler did not return in time",
+    ReplyKind.BUSY: f"its handler was busy with {RUNNING} other queries",
+}
+
+
+class QueryRunner:
+    """The queries and handlers of one peer."""
+
+    def __init__(self, gossip: Gossip, life: Lifecycle) -> None:
+        self._gossip, self._life = gossip, life
+        self._handlers: dict[str, FunctionCheck] = {}
+        self._running = Counter[str]()
+        gossip.queries.starter = self._start
+
+    def choose(
+        self, patterns: str | Sequence[str] | None, zone: str | None, owners: Collection[str] | None
+    ) -> dict[str, str]:
+        """Return the members that match all choices, each with a reason not to ask it, or ''."""
+        gossip, zone = self._gossip, check_zone(zone)
+        found = {gossip.name: ""} if zone in (None, gossip.config.zone) else {}
+        for name, row in gossip.members.items():
+            if row.status is not Status.LEFT and zone in (None, row.zone):
+                knows = Capability.QUERIES in row.capabilities
+                found[name] = ("" if knows else "earlier release") if row.status.living else "dead"
+        names = set(found) if owners is None else found.keys() & owners
+        if patterns is not None:
+            given = [patterns] if isinstance(patterns, str) else patterns
+            if not isinstance(given, Collection):
+                raise BadInput("members", "members must be a list of names or patterns")
+            exact = {check_text("members", each, _PATTERNS) for each in given}
+            wild = [each for each in exact if not set(each).isdisjoint("*?[")]
+            if len(wild) > 16:  # each is tried on all members
+                raise BadInput("members", "members may have at most 16 patterns: use fewer")
+            names = {n for n in names if n in exact or any(fnmatchcase(n, each) for each in wild)}
+        if not names:
+            raise NotFound("no member matches this choice: see which members there are", "members")
+        return {name: found[name] for name in sorted(names)}
+
+    async def ask(
+        self, name: str, payload: bytes | str, seconds: float, chosen: dict[str, str]
+    ) -> QueryResult:
+        """Ask the members that `choose` has returned."""
+        queries, data = self._gossip.queries, _checked("payload", payload)
+        within = check_seconds("timeout", read_duration(seconds), 0.001, _LONGEST) / 1000
+        if len(queries.open) >= OPEN:
+            raise Unavailable(f"this peer has {OPEN} open queries: wait for one", "queries")
+        asked = [member for member, why in chosen.items() if not why]
+        with self._life.acting() as now:
+            call = queries.ask(_checked_name(name), data, asked, within, now)
+        completed = trio.Event()
+        call.completed = completed.set
+        try:
+            await trio.lowlevel.checkpoint()
+            while True:
+                with self._life.acting() as now:
+                    wake = queries.advance(call, now)
+                if wake is None:
+                    break
+                with trio.move_on_at(wake):
+                    await completed.wait()
+        finally:
+            queries.close(call, self._life.now)
+        return _result(call, chosen)
+
+    def answer(self, name: str, handler: "FunctionCheck") -> Callable[[], None]:
+        """Set the handler of a name; return a function that removes it, in any thread."""
+        if _checked_name(name) == REACHABILITY:
+            raise BadInput("name", f"{name} is the name of a built-in query: choose another")
+        self._life.check_running()
+        self._handlers[name] = handler
+
+        def remove() -> None:
+            if self._handlers.get(name) is handler:
+                self._handlers.pop(name, None)
+
+        return remove
+
+    def _start(self, request: QueryRequest, sender: str, finish: Finish) -> ReplyKind:
+        handler = self._handlers.get(request.name)
+        if handler is None or not self._life.is_running:
+            return ReplyKind.NO_HANDLER
+        if self._running[request.name] >= RUNNING:
+            return ReplyKind.BUSY
+        self._running[request.name] += 1
+        query = Query(request.name, request.payload, sender)
+        within = min(request.budget / 1000, _LONGEST)
+        self._life.start_soon(lambda: self._run(handler.apart(query), query, within, finish))
+        return ReplyKind.WORKING
+
+    async def _run(
+        self, handler: "FunctionCheck", query: Query, within: float, finish: Finish
+    ) -> None:
+        from gossamer.peers.runtime.health import CheckFailed, describe
+
+        why = _UNFINISHED[ReplyKind.WORKING]
+        kind, data = ReplyKind.FAILED, why.encode()
+        with trio.move_on_after(within):
+            try:
+                found = await handler.call()
+                kind, data = ReplyKind.ANSWER, _checked("answer", b"" if found is None else found)
+            except Exception as error:  # noqa: BLE001 - the asker gets it
+                # Errors of commands and of limits are sentences.
+                is_plain = isinstance(error, GossamerError | CheckFailed)
+                why = ("" if is_plain else f"{type(error).__name__}: ") + describe(error)
+                data = why.encode(errors="replace")[:200]
+        if kind is ReplyKind.FAILED:
+            extra = {"peer": self._gossip.name, "event": "QueryFailed", "about": query.name}
+            logger.warning("query %r of %s failed: %r", query.name, query.sender, why, extra=extra)
+        finish(kind, data)
+        self._life.drain()
+        await handler.ended()
+        self._running -= Counter([query.name])
+
+
+def as_handler(function: Callable[[Query], object]) -> "FunctionCheck":
+    """Bind a function to the event loop that runs now: call this in the user's thread."""
+    from gossamer.peers.runtime.health import FunctionCheck
+
+    if not callable(function):
+        raise BadInput("function", f"function must be callable, not {type(function).__name__}")
+    return FunctionCheck(function)
+
+
+def _checked_name(name: str) -> str:
+    if len(check_name("name", name, QUERY_NAME_BYTES).encode()) > QUERY_NAME_BYTES:
+        raise BadInput("name", f"name must have at most {QUERY_NAME_BYTES} bytes in UTF-8")
+    return name
+
+
+def _checked(field: str, value: object) -> bytes:
+    try:
+        data = check_value(value)
+    except BadInput as error:
+        raise BadInput(field, str(error).replace("value", field, 1)) from None
+    if len(data) > QUERY_BYTES:
+        raise TooLarge(f"the {field} has {len(data)} bytes, and the limit is {QUERY_BYTES}", field)
+    return data
+
+
+def _result(call: QueryCall, chosen: dict[str, str]) -> QueryResult:
+    answers, no_handler, failed = {}, [], {}
+    for name, reply in sorted(call.replies.items()):
+        if reply.kind is ReplyKind.ANSWER:
+            answers[name] = reply.data
+        elif reply.kind is ReplyKind.NO_HANDLER:
+            no_handler.append(name)
+        else:
+            failed[name] = _UNFINISHED.get(reply.kind) or reply.data.decode(errors="replace")
+    silent = tuple(name for name, why in chosen.items() if not why and name not in answers)
+    not_asked = {name: why for name, why in chosen.items() if why}
+    return QueryResult(answers, silent, tuple(no_handler), failed, not_asked)

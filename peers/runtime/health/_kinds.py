@@ -1,11 +1,8 @@
 """Checks over TCP and UDP, of processes, by commands, of other services, and by reports."""
 
 import os
-import signal
 import ssl
-import subprocess
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
@@ -24,6 +21,7 @@ from gossamer.peers.model import (
     numeric,
 )
 from gossamer.peers.system.files import read_file
+from gossamer.peers.system.process.commands import describe_status, run_command
 
 from ._base import CheckAddress, CheckFailed, CheckWarning, show
 
@@ -277,9 +275,6 @@ def _look_up(number: int) -> tuple[str, int] | None:
 
 # In bytes: the part of the output that is kept.
 _OUTPUT_MOST = 4096
-_PIECE = 65_536
-# In seconds: after the end of the command, its children may keep the output open for this long.
-_DREGS = 0.1
 
 
 def _check_words(field: str, words: object, kind: str) -> None:
@@ -326,46 +321,18 @@ class CommandCheck:
 
     async def run(self, target: CheckTarget) -> str:
         """Run the command, and return the beginning of its output."""
+        kept = bytearray()
+
+        def keep(piece: bytes) -> None:
+            kept.extend(piece[: _OUTPUT_MOST - len(kept)])
+
         try:
-            process = await trio.lowlevel.open_process(
-                list(self.command),
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                start_new_session=True,
-                env={**os.environ, **self.environment},
-            )
+            code = await run_command(self.command, {**os.environ, **self.environment}, keep)
         except OSError as error:
             raise CheckFailed(f"cannot run {self.command[0]}: {error.strerror}") from None
-        assert process.stdout is not None
-        kept = bytearray()
-        try:
-            async with process.stdout, trio.open_nursery() as nursery:
-                nursery.start_soon(_read, process.stdout, kept)
-                code = await process.wait()
-                nursery.cancel_scope.deadline = trio.current_time() + _DREGS
-        finally:
-            # Else each run could leave processes behind. While one of them runs, no other group
-            # has this number; after the last, the number was free for a moment at most.
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            with trio.CancelScope(shield=True):
-                await process.wait()
         said = kept.decode(errors="replace").strip()
         if code == self.warning:
-            raise CheckWarning(said or _ending(code))
+            raise CheckWarning(said or describe_status(code))
         if code != 0:
-            raise CheckFailed(said or _ending(code))
+            raise CheckFailed(said or describe_status(code))
         return said
-
-
-async def _read(stream: trio.abc.ReceiveStream, kept: bytearray) -> None:
-    # Read beyond the limit too: a full pipe would stop the command.
-    async for piece in stream:
-        kept += piece[: _OUTPUT_MOST - len(kept)]
-
-
-def _ending(code: int) -> str:
-    if code < 0:
-        return f"ended by {signal.Signals(-code).name}"
-    return f"exit code {code}"

@@ -46,6 +46,7 @@ if TYPE_CHECKING:
         format_address as format_address,
         parse_address as parse_address,
     )
+    from .model.broadcasts import Broadcast as Broadcast
     from .model.queries import Query as Query, QueryResult as QueryResult
     from .model.regions import RegionInfo as RegionInfo
     from .runtime.encryption import (
@@ -72,6 +73,7 @@ if TYPE_CHECKING:
         SocketNetwork as SocketNetwork,
     )
     from .runtime.peer import (
+        BroadcastWatch as BroadcastWatch,
         EventWatch as EventWatch,
         KeyValues as KeyValues,
         KeyWatch as KeyWatch,
@@ -108,10 +110,11 @@ else:
             "ServiceSummary TooLarge Traffic Unavailable WaitTimeout WrongLoop format_address "
             "parse_address"
         ),
+        "model.broadcasts": "Broadcast",
         "model.queries": "Query QueryResult",
         "model.regions": "RegionInfo",
         "runtime.network": "Endpoint Network SocketNetwork",
-        "runtime.peer": "EventWatch KeyValues KeyWatch Peer Watch open_peer",
+        "runtime.peer": "BroadcastWatch EventWatch KeyValues KeyWatch Peer Watch open_peer",
         "system.process": "collect_rarely take_descriptors",
         "state.registry": "Registry Subscription",
         "balancing.policies": "Policy PolicyName RoundRobin WeightedRandom",

@@ -11,6 +11,7 @@ that at each peer on its way.
 The directory of regions starts with the first record of a bridge, or when a lookup names a region.
 It gets its events through the store, so that a mesh without bridges pays for no further follower.
 Fail-over starts when both are there.
+Broadcasts start with their first record or use, and get their events in the same way.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from gossamer.gossip import STRICT, Event, Gossip, Malformed, PreviousLife, Quar
 from gossamer.peers.model import KEYS_ON_DISK, RegistryConfig, one_name
 from gossamer.peers.state.kv import Core, KeyValueStore
 from gossamer.peers.state.records import (
+    BROADCASTS,
     KEY_NOTICE,
     KEY_VALUES,
     KEYS_RECORD,
@@ -35,6 +37,7 @@ from gossamer.peers.state.records import (
 from gossamer.peers.state.registry import OwnChange, Registry
 
 if TYPE_CHECKING:
+    from gossamer.peers.state.broadcasts import Broadcasts
     from gossamer.peers.state.kv.compare_and_set import CompareAndSet
     from gossamer.peers.state.regions.directory import Directory
     from gossamer.peers.state.regions.failover import Failover
@@ -139,11 +142,23 @@ def wire_stores(
         subscribers = regions.of_failover
         return Failover(registry, regions.start(), store, subscribers, quarantine, region_changed)
 
+    def make_broadcasts() -> Broadcasts:
+        from gossamer.peers.state.broadcasts import Broadcasts
+
+        return Broadcasts(gossip, began=now, joined=lambda: registry.readiness.joined)
+
     gossip.answer_with(answer)
+    broadcasts = LazyBroadcasts(make_broadcasts)
     first_index = int(wall() * 1000)
     regions = LazyDirectory(make_directory, make_failover, region, first_index)
     kv = LazyStore(
-        gossip, make_store, make_cas, kv_lock or nullcontext(), regions, instances=config.instances
+        gossip,
+        make_store,
+        make_cas,
+        kv_lock or nullcontext(),
+        regions,
+        broadcasts,
+        instances=config.instances,
     )
     registry = Registry(
         core,
@@ -156,6 +171,7 @@ def wire_stores(
             KEYS_RECORD: Ignored(),
             **dict.fromkeys((*KEY_VALUES, KEY_NOTICE), kv),
             **dict.fromkeys(OF_REGIONS, regions),
+            BROADCASTS: broadcasts,
             **(families or {}),
         },
         notify=notify,
@@ -175,6 +191,7 @@ class LazyStore:
         make_cas: Callable[[], CompareAndSet],
         starting: AbstractContextManager[object],
         regions: LazyDirectory,
+        broadcasts: LazyBroadcasts,
         *,
         instances: int,
     ) -> None:
@@ -187,6 +204,7 @@ class LazyStore:
         self._cas: CompareAndSet | None = None
         self._starting = starting
         self.regions = regions
+        self.broadcasts = broadcasts
 
     def start(self) -> KeyValueStore:
         """Return the store; any thread may be the first to need it."""
@@ -219,6 +237,8 @@ class LazyStore:
             deadline = min(deadline, self.regions.directory.deadline)
             if self.regions.failover is not None:
                 deadline = min(deadline, self.regions.failover.deadline)
+        if self.broadcasts.started is not None:
+            deadline = min(deadline, self.broadcasts.started.deadline)
         return deadline if self._cas is None else min(deadline, self._cas.deadline)
 
     def tick(self, now: float) -> None:
@@ -230,6 +250,8 @@ class LazyStore:
         if self.regions.directory is not None:
             self.regions.directory.tick(now)
             self.regions.fail_over(self._store, now)
+        if self.broadcasts.started is not None:
+            self.broadcasts.started.tick(now)
 
     def handle_all(self, events: Sequence[Event], now: float) -> None:
         """As `KeyValueStore.handle_all`."""
@@ -242,6 +264,8 @@ class LazyStore:
         if self.regions.directory is not None:
             self.regions.directory.handle_all(events, now)
             self.regions.fail_over(self._store, now)
+        if self.broadcasts.started is not None or any(map(_returns_broadcasts, events)):
+            self.broadcasts.start().handle_all(events, now)
 
     def restore_from_disk(self, now: float) -> None:
         """As `KeyValueStore.restore_from_disk`."""
@@ -253,6 +277,24 @@ class LazyStore:
         records = len(part.records)
         share = max(records / part.limit.records, part.size / part.limit.size)
         return share > _HARDLY or records > self._instances / 2
+
+
+class LazyBroadcasts:
+    """Receives the records of broadcasts, and starts their mechanism when it is needed."""
+
+    def __init__(self, make: Callable[[], Broadcasts]) -> None:
+        self._make = make
+        self.started: Broadcasts | None = None
+
+    def start(self) -> Broadcasts:
+        """Return the mechanism."""
+        if self.started is None:
+            self.started = self._make()
+        return self.started
+
+    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+        """As `Broadcasts.apply`."""
+        self.start().apply(owner, key, value, now)
 
 
 class LazyDirectory:
@@ -365,6 +407,10 @@ class FailoverSubscription:
         group.pop(self, None)
         if not group:
             self._regions.of_failover.pop(self._service, None)
+
+
+def _returns_broadcasts(event: Event) -> bool:
+    return type(event) is PreviousLife and BROADCASTS in map(family_of, event.records)
 
 
 def _returns_keys(event: Event) -> bool:

@@ -1,6 +1,7 @@
 """For programs on asyncio: `async with gossamer.asyncio.open_peer(config) as peer`."""
 
 from gossamer.peers.sdk.embedding.on_asyncio import (
+    AsyncioBroadcastWatch as AsyncioBroadcastWatch,
     AsyncioEventWatch as AsyncioEventWatch,
     AsyncioPeer as AsyncioPeer,
     AsyncioWatch as AsyncioWatch,

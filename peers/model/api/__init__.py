@@ -40,6 +40,8 @@ from ._operation_rules import (
     Scope as Scope,
 )
 from ._protocols import (
+    Broadcasting as Broadcasting,
+    BroadcastStream as BroadcastStream,
     Catalog as Catalog,
     ChangedKeys as ChangedKeys,
     Changing as Changing,

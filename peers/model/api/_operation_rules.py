@@ -181,6 +181,10 @@ PEER: Operations = {
     "deregister": _acts(_SERVICE, _deregistered, subject=Scope.SERVICE),
     "drain": _waits(late="this peer has not drained", after_end=True),
     "set_aside": _acts(ANYONE, subject=Scope.SEVERAL),
+    # Broadcasts
+    "broadcast": _acts("broadcast:{name}", "sent the broadcast {name}", subject=Scope.NONE),
+    "broadcasts": _acts("read", subject=Scope.NONE),
+    "kept_broadcasts": _asks("read", subject=Scope.NONE),
     # Waiting until a change is safe
     "securing": _acts(ANYONE, subject=Scope.NONE),
     "secure": _waits(late="the changes are not known to be secured"),

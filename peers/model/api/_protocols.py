@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 
     import trio
 
+    from gossamer.peers.model.broadcasts import Broadcast
     from gossamer.peers.model.queries import QueryResult
     from gossamer.peers.model.regions import RegionInfo
 
@@ -448,7 +449,47 @@ class Changing(Protocol):
         ...
 
 
-class Catalog(Reading, Changing, Protocol):
+class BroadcastStream(Protocol):
+    """An iterator of broadcasts, and of notices of missed ones, which have an empty name.
+
+    It ends when it is closed or the peer stops.
+    """
+
+    @property
+    def place(self) -> str:
+        """How far it has read at this peer: give it as `since` to continue there."""
+        ...
+
+    def __aiter__(self) -> Self: ...
+
+    async def __anext__(self) -> "Broadcast": ...
+
+    def take(self) -> "Broadcast | None":
+        """Return the next one if there is one, without waiting."""
+        ...
+
+    def close(self) -> None:
+        """End the iterator."""
+        ...
+
+
+class Broadcasting(Protocol):
+    """Sends and receives broadcasts."""
+
+    def broadcast(self, name: str, payload: bytes | str = b"") -> "Broadcast":
+        """As `Peer.broadcast`."""
+        ...
+
+    def broadcasts(self, name: str | None = None, *, since: str | None = None) -> BroadcastStream:
+        """As `Peer.broadcasts`. Fronts always give `since`: the first call is the program's."""
+        ...
+
+    def kept_broadcasts(self, name: str | None = None) -> "list[Broadcast]":
+        """As `Peer.kept_broadcasts`; `broadcasts(name, since="now")` waits for a change."""
+        ...
+
+
+class Catalog(Reading, Changing, Broadcasting, Protocol):
     """The registry as fronts and mounts use it; a `Peer` is one.
 
     It has the registry's own terms, without HTTP, DNS or sockets. A mount that has other rules for

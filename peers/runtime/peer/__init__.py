@@ -2,6 +2,7 @@
 
 from gossamer.gossip import set_module
 
+from ._broadcasts import BroadcastWatch as BroadcastWatch
 from ._driver import PauseSwitch as PauseSwitch
 from ._fronts_and_sources import (
     FRONTS as FRONTS,
@@ -30,4 +31,4 @@ from ._watches import (
     Watch as Watch,
 )
 
-set_module("gossamer", EventWatch, KeyValues, KeyWatch, Peer, Watch)
+set_module("gossamer", BroadcastWatch, EventWatch, KeyValues, KeyWatch, Peer, Watch)

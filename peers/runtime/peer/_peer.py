@@ -27,6 +27,7 @@ from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.wiring import LazyStore
 from gossamer.peers.system.process import when_forked
 
+from ._broadcasts import Broadcasting
 from ._durability import hand_over, securing
 from ._info import KEYS, each_member, identity, region_metrics, report
 from ._key_values import KeyValues
@@ -89,7 +90,7 @@ class Fronts:
             yield from each.metrics()
 
 
-class Peer(Lookups, Actions):
+class Peer(Lookups, Actions, Broadcasting):
     """One running peer; you get it from `open_peer`.
 
     Actions are plain calls that take effect immediately; the other peers receive them within
@@ -131,7 +132,9 @@ class Peer(Lookups, Actions):
         self._kv = kv
         self._restored = restored
         self._fronts = fronts
+        self._broadcasts = kv.broadcasts
         life.before_leaving(self._hand_over)
+        life.before_leaving(self._hand_over_broadcasts)
         when_forked(self, type(self)._after_fork)
 
     # Keys and permanent instances that no other peer has yet would end with this one.

@@ -27,6 +27,9 @@ from ._proxies import BlockingProxy
 from ._thread import Held, PeerThread, close_when_reloading, peer_thread
 from ._thread_bridge import ThreadBridge
 
+if TYPE_CHECKING:
+    from gossamer.peers.model.broadcasts import Broadcast  # noqa: F401 - a base class names it
+
 
 class _ThreadedFollowing(WatchMethods[Found], BlockingProxy):
     def __iter__(self) -> Self:
@@ -65,6 +68,10 @@ class ThreadedEventWatch(_ThreadedFollowing[HistoryEvent], EventWatchMethods):
 
     It ends as `ThreadedWatch` does.
     """
+
+
+class ThreadedBroadcastWatch(_ThreadedFollowing["Broadcast"], EventWatchMethods):
+    """An endless iterator of broadcasts, as `BroadcastWatch`; it ends as `ThreadedWatch` does."""
 
 
 class ThreadedKeyValues(RemoteKeyValues, BlockingProxy):
@@ -150,6 +157,13 @@ class ThreadedPeer(PeerMethods, BlockingProxy):
             lambda: self._target.watch_events(since=since, last=last, **filters)
         )
         return ThreadedEventWatch(watch, self._bridge)
+
+    def broadcasts(
+        self, name: str | None = None, *, since: str | None = None
+    ) -> ThreadedBroadcastWatch:
+        """Return an iterator of the broadcasts of a name, or of all, as `Peer.broadcasts` does."""
+        watch = self._bridge.call(partial(self._target.broadcasts, name, since=since))
+        return ThreadedBroadcastWatch(watch, self._bridge)
 
     @property
     def kv(self) -> ThreadedKeyValues:

@@ -141,6 +141,8 @@ class PeerMethods(ThreadProxy[Peer], Finder):
     check_runs = ProxiedMethod(Peer.check_runs)
     set_status = ProxiedMethod(Peer.set_status)
     clear_status = ProxiedMethod(Peer.clear_status)
+    broadcast = ProxiedMethod(Peer.broadcast)
+    kept_broadcasts = ProxiedMethod(Peer.kept_broadcasts)
     accept_loss = ProxiedMethod(Peer.accept_loss)
     forget = ProxiedMethod(Peer.forget)
     begin_maintenance = ProxiedMethod(Peer.begin_maintenance)
@@ -188,7 +190,7 @@ Found = TypeVar("Found")
 
 
 class EventWatchMethods:
-    """The additional members of a watch of events."""
+    """The additional members of a watch of events, or of broadcasts."""
 
     # The type of the events does not say that the target is an `EventWatch`.
     place = ProxiedProperty[Any, str](lambda watch: watch.place)

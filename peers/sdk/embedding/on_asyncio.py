@@ -28,6 +28,9 @@ from ._proxies import AsyncioProxy
 from ._thread import Held, PeerThread, peer_thread
 from ._thread_bridge import ThreadBridge
 
+if TYPE_CHECKING:
+    from gossamer.peers.model.broadcasts import Broadcast  # noqa: F401 - a base class names it
+
 
 class _AsyncioFollowing(WatchMethods[Found], AsyncioProxy):
     def __aiter__(self) -> Self:
@@ -65,6 +68,10 @@ class AsyncioEventWatch(_AsyncioFollowing[HistoryEvent], EventWatchMethods):
 
     It ends as `AsyncioWatch` does.
     """
+
+
+class AsyncioBroadcastWatch(_AsyncioFollowing["Broadcast"], EventWatchMethods):
+    """An endless iterator of broadcasts, as `BroadcastWatch`; it ends as `AsyncioWatch` does."""
 
 
 class AsyncioKeyValues(RemoteKeyValues, AsyncioProxy):
@@ -132,6 +139,13 @@ class AsyncioPeer(PeerMethods, AsyncioProxy):
         )
         return AsyncioEventWatch(watch, self._bridge)
 
+    def broadcasts(
+        self, name: str | None = None, *, since: str | None = None
+    ) -> AsyncioBroadcastWatch:
+        """Return an iterator of the broadcasts of a name, or of all, as `Peer.broadcasts` does."""
+        watch = self._bridge.call(partial(self._target.broadcasts, name, since=since))
+        return AsyncioBroadcastWatch(watch, self._bridge)
+
     @property
     def kv(self) -> AsyncioKeyValues:
         """The key-value store."""
@@ -191,4 +205,4 @@ async def _outlast(ended: Future[None]) -> None:
     ended.result()
 
 
-set_module("gossamer.asyncio", AsyncioEventWatch, AsyncioPeer, AsyncioWatch)
+set_module("gossamer.asyncio", AsyncioBroadcastWatch, AsyncioEventWatch, AsyncioPeer, AsyncioWatch)

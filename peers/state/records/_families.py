@@ -33,6 +33,8 @@ KEY_NOTICE = "u"
 """The only record of its family: its owner's disk has keys that the mesh may lack."""
 OF_REGIONS = "gb", "gr", "gp", "gg"
 """The families that bridges bring into a mesh; `../regions/_format.py` describes them."""
+BROADCASTS = "b"
+"""`../broadcasts/_format.py` describes its records."""
 
 
 # Instances outside the default namespace have families of their own, and the full name of their

@@ -1,0 +1,66 @@
+"""Broadcasts as users see them; only peers that send or get one import this."""
+
+import re
+
+from gossamer.gossip import late_dataclass, set_module
+
+from ._errors import BadInput, TooLarge, shorten
+
+PAYLOAD_BYTES = 16 * 1024
+NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:-]{0,127}")
+
+
+@late_dataclass(frozen=True, slots=True)
+class Broadcast:
+    """A message of one peer to all, or a notice that you have missed some.
+
+    A notice has `missed`, an empty name and no payload; it comes whichever name you watch.
+    """
+
+    name: str
+    payload: bytes = b""
+    sender: str = ""
+    """The name of the peer that sent it; empty in a notice that is not about one sender."""
+    id: str = ""
+    """The same at all peers; give it as `since` to continue behind it."""
+    at: float = 0.0
+    """When it was sent, in Unix seconds of the mesh's time."""
+    missed: int = 0
+    """How many broadcasts you have missed at this place; those of other names may count too."""
+
+    @property
+    def text(self) -> str:
+        """The payload as UTF-8; other bytes become U+FFFD."""
+        return self.payload.decode(errors="replace")
+
+
+def check_broadcast_name(name: object) -> str:
+    """Return the name of a broadcast, or raise `BadInput`."""
+    if not isinstance(name, str) or not NAME.fullmatch(name):
+        raise BadInput(
+            "name",
+            "name must have 1 to 128 letters, digits and _ . : -, and begin with a letter, a digit"
+            f" or _, not {shorten(repr(name))}",
+        )
+    return name
+
+
+def check_payload(payload: object) -> bytes:
+    """Return bytes, or a text as UTF-8; raises `BadInput` or `TooLarge`."""
+    if isinstance(payload, str):
+        try:
+            payload = payload.encode()
+        except UnicodeEncodeError:
+            raise BadInput("payload", "payload is not valid Unicode: give bytes") from None
+    if not isinstance(payload, bytes | bytearray | memoryview):
+        raise BadInput("payload", f"payload must be bytes or text, not {type(payload).__name__}")
+    if len(data := bytes(payload)) > PAYLOAD_BYTES:
+        raise TooLarge(
+            f"payload has {len(data)} bytes, and may have {PAYLOAD_BYTES}: write it to a key, and"
+            " send the key's name",
+            field="payload",
+        )
+    return data
+
+
+set_module("gossamer", Broadcast)

@@ -1,0 +1,113 @@
+"""A peer's operations on broadcasts; their mechanism is imported when one is sent or received."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING
+
+import trio
+
+from gossamer.gossip import Gossip
+from gossamer.peers.state.wiring import LazyBroadcasts
+from gossamer.peers.system.log import logger
+
+from ._lifecycle import Lifecycle
+from ._watches import Following, Waker, Watches
+
+if TYPE_CHECKING:
+    from gossamer.peers.model.broadcasts import Broadcast
+    from gossamer.peers.state.broadcasts import Reader
+
+# In seconds: how long a leaving peer waits until all members have its broadcasts, once one has.
+_FOR_ALL = 0.5
+_LOOK_AGAIN = 0.05
+
+
+class BroadcastWatch(Following["Broadcast"]):
+    """An endless iterator of broadcasts: each once, and those of one sender in their order.
+
+    Where you have missed some, it yields a notice, which has `missed` and an empty name.
+    It ends when you close it or the peer stops; it also closes when it is garbage collected.
+    """
+
+    __slots__ = ("_reader",)
+
+    def __init__(self, reader: Reader, alarm: Waker) -> None:
+        self._reader = reader
+        super().__init__(reader.subscribe, lambda _: reader.next(), alarm, ("",))
+
+    @property
+    def place(self) -> str:
+        """How far you have read at this peer, to continue from with `since`."""
+        return self._reader.place
+
+    def take(self) -> Broadcast | None:
+        """Return the next broadcast, if there is one; any thread may call this."""
+        found = super().take()
+        if found is not None:
+            self._mailbox.names[""] = None  # there may be more
+        return found
+
+    def skip(self) -> None:
+        """Skip all unread broadcasts."""
+        super().skip()
+        self._reader.skip()
+
+
+class Broadcasting:
+    """The methods of `Peer` for broadcasts."""
+
+    _gossip: Gossip
+    _life: Lifecycle
+    _watches: Watches
+    _broadcasts: LazyBroadcasts
+
+    def broadcast(self, name: str, payload: bytes | str = b"") -> Broadcast:
+        """Send a message to all peers of this region, this one included; text is sent as UTF-8.
+
+        Raises `BadInput`, `TooLarge` over 16 KiB, or `Unavailable` beyond the rate or the room.
+        """
+        with self._life.acting() as now:
+            return self._broadcasts.start().send(name, payload, now)
+
+    def broadcasts(self, name: str | None = None, *, since: str | None = None) -> BroadcastWatch:
+        """Return an iterator of the broadcasts of a name, or of all, and of notices of missed ones.
+
+        Your first call for a name begins at the peer's start, and later calls with the next one.
+        `since` begins behind an `id` or a `place`; "" with all that are kept; "now" with the next.
+        If this process does not know `since`, a notice comes first, and then all that are kept.
+        Raises `BadInput`.
+        """
+        reader = self._broadcasts.start().inbox.read(name, since)
+        return self._watches.open(lambda alarm: BroadcastWatch(reader, alarm))
+
+    def kept_broadcasts(self, name: str | None = None) -> list[Broadcast]:
+        """Return the broadcasts that this process got in the last five minutes, the oldest first.
+
+        Raises `BadInput`.
+        """
+        return self._broadcasts.start().inbox.kept(name)
+
+    async def _hand_over_broadcasts(self) -> None:
+        """Return when one member has this peer's broadcasts, and the others have had a moment."""
+        gossip, started = self._gossip, self._broadcasts.started
+        if started is None or not started.sender.has_kept:
+            return
+        receipt = None
+        try:
+            while not gossip.joined or (gossip.others_living and started.sender.is_holding):
+                with trio.move_on_after(_LOOK_AGAIN):
+                    await self._life.changed()
+            receipt = gossip.confirm(sys.maxsize, trio.current_time())
+            with trio.CancelScope() as patience:
+                while len(receipt.holders) < gossip.others_living:
+                    if receipt.holders:
+                        patience.deadline = min(patience.deadline, trio.current_time() + _FOR_ALL)
+                    with trio.move_on_after(_LOOK_AGAIN):
+                        await self._life.datagram()
+        finally:
+            if receipt is not None:
+                receipt.cancelled = True
+            if receipt is None or (gossip.others_living and not receipt.holders):
+                lost = "no other peer has confirmed the broadcasts of this one: they may be lost"
+                logger.warning(lost, extra={"peer": gossip.name})

@@ -1,0 +1,134 @@
+"""Reads the broadcasts in the parts of other peers into the inbox: each once, and in their order.
+
+For each sending process, this peer remembers the last number that it has read, and looks for the
+next one in the replica. So deltas, snapshots and repairs are all alike, and a disk plays no part.
+If the next one is missing and the mark is beyond it, the readers get a notice.
+
+Broadcasts from before this process are passed over. Clocks decide that, up to the first one that is
+later; `_is_after_start` says how.
+"""
+
+from collections.abc import Callable, Sequence
+from hashlib import blake2b
+from math import inf
+
+from gossamer.gossip import BoundedMap, Event, Gossip, PreviousLife
+from gossamer.peers.model.broadcasts import Broadcast, check_broadcast_name, check_payload
+from gossamer.peers.state.records import RecordRefused, RecordUnknown
+
+from ._format import Sent, key_of, parse_key, read_broadcast, read_mark
+from ._inbox import Inbox
+from ._sender import Sender
+
+SENDERS = 50_000
+"""The processes whose last number is remembered."""
+# The broadcasts that are read before other tasks run, which takes about 3 ms.
+_SLICE = 256
+# In milliseconds: a measured difference of two clocks that is smaller is the network's delay.
+_SAME_CLOCK = 20
+# In milliseconds: a time that is further in the future is from a clock that was set.
+_AHEAD = 1000
+
+
+class Broadcasts:
+    """The family of broadcasts at one peer, with its sender and its inbox."""
+
+    def __init__(self, gossip: Gossip, *, began: float, joined: Callable[[], bool]) -> None:
+        """The process `began` then; `joined` says whether it has read the state of its mesh."""
+        self._gossip, self._began, self._joined = gossip, began, joined
+        unique = f"{gossip.name} {gossip.epoch} {gossip.inside.context.me.nonce}".encode()
+        life = blake2b(unique, digest_size=6).hexdigest()
+        self.sender, self.inbox = Sender(gossip, life), Inbox(life)
+        # By owner and life: the last number that was read, and whether it is from after the start.
+        self._read = BoundedMap[tuple[str, str], tuple[int, bool]](SENDERS)
+        # Those with changed records, and whether this peer had joined before the change.
+        self._changed: dict[tuple[str, str], bool] = {}
+        self._now = began
+        self.received = self.missed = 0
+
+    def send(self, name: str, payload: bytes | str, now: float) -> Broadcast:
+        """As `Peer.broadcast`."""
+        sent = self.sender.send(check_broadcast_name(name), check_payload(payload), now)
+        self.inbox.add(sent, now)
+        return sent
+
+    def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
+        """Note a changed record, for the next `tick`; raises `RecordRefused` for a damaged key."""
+        if value is not None and (life := parse_key(key)[0]) != self.inbox.life:
+            self._changed.setdefault((owner, life), self._joined())
+            self._now = now
+
+    def handle_all(self, events: Sequence[Event], now: float) -> None:
+        """Handle the events of the core, after the registry has passed on their records."""
+        for event in events:
+            if type(event) is PreviousLife:
+                self.sender.inherit(event.records, now)
+        self.tick(now)
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `tick` must be called next."""
+        return min(self._now if self._changed else inf, self.sender.deadline, self.inbox.deadline)
+
+    def tick(self, now: float) -> None:
+        """Read some of the new broadcasts, and drop old ones."""
+        self.sender.tick(now)
+        self.inbox.tick(now)
+        left = _SLICE
+        while self._changed and left:
+            source = next(iter(self._changed))
+            had_joined = self._changed.pop(source)
+            while left and self._read_next(source, had_joined, now):
+                left -= 1
+            if not left:
+                self._changed[source] = had_joined  # behind the other senders
+
+    def _read_next(self, source: tuple[str, str], had_joined: bool, now: float) -> bool:
+        """Read the next broadcast of a process, or the gap; return False if there is neither."""
+        owner, life = source
+        part = self._gossip.parts.get(owner)
+        if part is None:
+            return False
+        last, is_new = self._read.get(source, (0, False))
+        number, name, payload = last + 1, "", b""
+        value = part.records.get(key_of(life, number))
+        try:
+            if value is not None:
+                sent, name, payload = read_broadcast(value)
+            elif (mark := part.records.get(key_of(life))) is not None:
+                sent, number = read_mark(mark)
+            else:
+                return False
+        except (RecordRefused, RecordUnknown):
+            if value is None:
+                return False
+            sent = Sent(1 << 60, 1 << 60)  # it is missed, and its time is unknown
+        if number <= last:
+            return False
+        is_new = is_new or self._is_after_start(owner, sent, had_joined, now)
+        self._read.keep(source, (number, is_new))
+        if is_new:
+            missed = 0 if name else number - last
+            self.received += bool(name)
+            self.missed += missed
+            at = min(sent.mesh, self._gossip.clock.time(now)) if missed else sent.mesh
+            found = Broadcast(name, payload, owner, f"{life}-{number}", at / 1000, missed)
+            self.inbox.add(found, now)
+        return True
+
+    def _is_after_start(self, owner: str, sent: Sent, had_joined: bool, now: float) -> bool:
+        """Whether a broadcast was sent after this process began.
+
+        Two ways lead from the sender's clock to ours: the mesh's time, which jumps when the median
+        moves, and the measured clock of the sender, which is wrong for a while after it is set.
+        If they disagree, what came with the join is old, and what came later is new.
+        """
+        clock = self._gossip.clock
+        ahead_of_mesh = [float(sent.wall - sent.mesh)]
+        if (measured := clock.offset_of(owner)) is not None:
+            ahead_of_mesh.append(measured * 1000)
+        skews = [each - clock.offset * 1000 for each in ahead_of_mesh]
+        times = [sent.wall - (skew if abs(skew) > _SAME_CLOCK else 0) for skew in skews]
+        began, latest = clock.wall(self._began), clock.wall(now) + _AHEAD
+        verdicts = {each > began for each in times if each != began and each <= latest}
+        return verdicts.pop() if len(verdicts) == 1 else had_joined

@@ -1,0 +1,175 @@
+"""Writes this peer's broadcasts into its part, and withdraws them after five minutes.
+
+A peer that has met no other one holds its broadcasts back: it does not know the mesh's time yet.
+Beyond the rate or the room it refuses new ones, and withdraws none early.
+Only when other records need the room of the part do the oldest give way.
+The mark is written before the withdrawals, so no replica lacks a broadcast without saying so.
+A new process takes over no broadcast of an earlier one, but writes marks for them.
+"""
+
+from collections import deque
+from collections.abc import Mapping
+from contextlib import suppress
+from math import inf
+from typing import NamedTuple
+
+from gossamer.gossip import Capacity, Gossip, RecordTooLarge
+from gossamer.peers.model import Unavailable
+from gossamer.peers.model.broadcasts import Broadcast
+from gossamer.peers.state.records import BROADCASTS, RecordRefused, RecordUnknown, family_of
+
+from ._format import KEPT_FOR, Sent, encode_record, key_of, parse_key, read_broadcast, read_mark
+
+BURST, RATE = 1000, 200
+"""Broadcasts at once, and then in each second."""
+ROOM = Capacity(5000, 4 * 1024 * 1024)
+EARLIER_LIVES = 16
+# The most bytes of a record besides its name and payload.
+_OVERHEAD = 80
+# The rest of a peer's room for all replicas is left to registrations and keys.
+_STORE_SHARE = 3 / 4
+# In seconds: old ones are withdrawn together, in one change.
+_LATE = 10.0
+
+
+class _Kept(NamedTuple):
+    number: int
+    when: float
+    size: int
+
+
+class Sender:
+    """The broadcasts of this process."""
+
+    def __init__(self, gossip: Gossip, life: str) -> None:
+        self._gossip, self._life = gossip, life
+        self._kept: deque[_Kept] = deque()
+        self._held: dict[int, tuple[float, str, bytes]] = {}
+        self._size = 0
+        self._allowed = float(BURST)
+        self.sent = self.refused = 0
+        self.last_at = -inf
+        """When the latest one was sent."""
+
+    def send(self, name: str, payload: bytes, now: float) -> Broadcast:
+        """Send a broadcast; raises `Unavailable`, with nothing changed."""
+        allowed = min(BURST, self._allowed + (now - self.last_at) * RATE)
+        size = len(name) + len(payload) + _OVERHEAD
+        if (refusal := self._refusal(allowed, size)) is not None:
+            self.refused += 1
+            raise refusal
+        self._allowed, self.last_at = allowed - 1, now
+        self.sent += 1
+        self._kept.append(_Kept(self.sent, now, size))
+        self._size += size
+        self._held[self.sent] = now, name, payload
+        self._publish(now)
+        at = self._gossip.clock.time(now) / 1000
+        return Broadcast(name, payload, self._gossip.name, f"{self._life}-{self.sent}", at)
+
+    def _refusal(self, allowed: float, size: int) -> Unavailable | None:
+        gossip = self._gossip
+        if allowed < 1:
+            why = (
+                f"a peer sends {BURST} broadcasts at once, and then {RATE} a second: wait a moment"
+            )
+            return Unavailable(why, field="rate")
+        if len(self._kept) >= ROOM.records or self._size + size > ROOM.size:
+            why = f"a peer sends {ROOM.records} broadcasts or {ROOM.size >> 20} MiB in five minutes"
+            return Unavailable(f"{why}: wait, or send fewer", field="broadcasts")
+        part = gossip.parts[gossip.name]
+        # With room for the mark.
+        is_full = len(part.records) + 2 > part.limit.records
+        is_full |= part.size + size + _OVERHEAD > part.limit.size
+        if (
+            is_full
+            or gossip.inside.context.store.size + size > gossip.config.store_bytes * _STORE_SHARE
+        ):
+            why = "the remaining room of this peer is for registrations and keys"
+            return Unavailable(f"{why}: delete some, or wait", field="broadcasts")
+        return None
+
+    @property
+    def has_kept(self) -> bool:
+        """Whether it has sent any that are not withdrawn yet."""
+        return bool(self._kept)
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether some wait for the first other peer."""
+        return bool(self._held)
+
+    @property
+    def deadline(self) -> float:
+        """The time at which `tick` must be called next."""
+        return self._kept[0].when + KEPT_FOR + _LATE if self._kept else inf
+
+    def tick(self, now: float) -> None:
+        """Publish the broadcasts that were held back, and withdraw the old ones."""
+        self._publish(now)
+        if now >= self.deadline:
+            self._withdraw(sum(each.when + KEPT_FOR <= now for each in self._kept), now)
+
+    def give_way(self, room: Capacity, now: float) -> None:
+        """Withdraw the oldest broadcasts until that much room is free, or all of them."""
+        part = self._gossip.parts[self._gossip.name]
+        records, size = room.records + 1, room.size + _OVERHEAD  # the mark
+        count = 0
+        for each in self._kept:
+            value = part.records.get(key_of(self._life, each.number))
+            if value is None or (records <= 0 and size <= 0):
+                break
+            records, size, count = records - 1, size - len(value), count + 1
+        self._withdraw(count, now)
+
+    def inherit(self, records: Mapping[str, bytes], now: float) -> None:
+        """Write marks for the broadcasts of earlier processes, which some peers may lack."""
+        last: dict[str, tuple[int, Sent]] = {}
+        own = self._gossip.parts[self._gossip.name].records
+        for key, value in (*own.items(), *records.items()):
+            if family_of(key) == BROADCASTS:
+                with suppress(RecordRefused, RecordUnknown):
+                    life, n = parse_key(key)
+                    sent, n = read_mark(value) if n is None else (read_broadcast(value)[0], n)
+                    last[life] = max((n, sent), last.get(life, (n, sent)))
+        last.pop(self._life, None)
+        latest = sorted(last, key=lambda life: last[life][1])[-EARLIER_LIVES:]
+        marks = {
+            key_of(life): encode_record(sent, number) if life in latest else None
+            for life, (number, sent) in last.items()
+        }
+        with suppress(RecordTooLarge):
+            self._gossip.publish_all({k: v for k, v in marks.items() if own.get(k) != v}, now)
+
+    def _sent(self, when: float) -> Sent:
+        return Sent(self._gossip.clock.time(when), self._gossip.clock.wall(when))
+
+    def _publish(self, now: float) -> None:
+        gossip = self._gossip
+        if not self._held or gossip.clock.is_alone or not gossip.joined:
+            return
+        held, self._held = self._held, {}
+        records: dict[str, bytes | None] = {
+            key_of(self._life, number): encode_record(self._sent(when), name, payload)
+            for number, (when, name, payload) in held.items()
+        }
+        if gossip.parts[gossip.name].admits(list(records.items())):
+            gossip.publish_all(records, now)
+        else:  # other records have taken the room meanwhile
+            self._withdraw(len(self._kept), now)
+
+    def _withdraw(self, count: int, now: float) -> None:
+        if not count:
+            return
+        gone = [self._kept.popleft() for _ in range(count)]
+        self._size -= sum(each.size for each in gone)
+        for each in gone:
+            self._held.pop(each.number, None)
+        mark = key_of(self._life), encode_record(self._sent(gone[-1].when), gone[-1].number)
+        changes = dict.fromkeys(key_of(self._life, each.number) for each in gone)
+        if self._gossip.parts[self._gossip.name].accepts(*mark):
+            self._gossip.publish(*mark, now)
+        else:  # the withdrawals make room for it
+            changes[mark[0]] = mark[1]
+        with suppress(RecordTooLarge):
+            self._gossip.publish_all(changes, now)

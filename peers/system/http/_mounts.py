@@ -31,6 +31,9 @@ class Remedies:
     takes_multipart: bool = False
     """Whether the API reads forms of the type `multipart/form-data`."""
 
+    any_type_below: tuple[tuple[str, str], ...] = ()
+    """The first two segments of paths whose body is a payload, and so may have any type."""
+
     own_hosts: bytes = b""
     """A pattern of names for `Host` that only this peer's own DNS answers, and no public one."""
 

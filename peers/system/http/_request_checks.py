@@ -80,6 +80,7 @@ class RequestAdmission:
             self._client,
             remedy=mounted.remedies.foreign_host,
             takes_multipart=mounted.remedies.takes_multipart,
+            takes_any_type=segments[:2] in mounted.remedies.any_type_below,
             own_hosts=mounted.remedies.own_hosts,
         )
         if for_all:
@@ -162,7 +163,8 @@ def _answer_for_all(request: Request) -> Response:
 # 3. Such a request must not have the type `text/plain` or `multipart/form-data`. Only pages send
 #    these types, and browsers let them do so without asking the server first. The third type of
 #    forms is the one that curl declares, and is accepted; so is the second one, by an API whose
-#    clients send it. Else 415.
+#    clients send it. Else 415. A route that takes any bytes as a payload gains nothing from this
+#    rule, since a page could send them as the third type; rule 2 protects it.
 #
 # Browsers prevent pages from reading answers of another origin, since no answer has CORS headers.
 
@@ -178,6 +180,7 @@ def check_origin(
     *,
     remedy: str,
     takes_multipart: bool = False,
+    takes_any_type: bool = False,
     own_hosts: bytes = b"",
 ) -> None:
     """Raise 403 or 415 for a request that a web page of another site made.
@@ -214,6 +217,8 @@ def check_origin(
             " send the request without a browser.",
             "origin",
         )
+    if takes_any_type:
+        return
     # With other methods, a browser first asks the server whether the page may send the request.
     kind = content_type.split(b";")[0].strip().lower() if method == "POST" else b""
     if kind == b"text/plain" or (kind == b"multipart/form-data" and not takes_multipart):

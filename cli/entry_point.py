@@ -38,6 +38,7 @@ SECTIONS: dict[str, dict[str, str]] = {
         "watch": "gossamer.cli.commands.watch:watch",
         "events": "gossamer.cli.commands.events:events",
         "members": "gossamer.cli.commands.mesh:members",
+        "rtt": "gossamer.cli.commands.rtt:rtt",
         "regions": "gossamer.cli.commands.regions:regions",
         "info": "gossamer.cli.commands.info:info",
         "top": "gossamer.cli.top.command:top",

@@ -47,6 +47,7 @@ if TYPE_CHECKING:
         parse_address as parse_address,
     )
     from .model.broadcasts import Broadcast as Broadcast
+    from .model.distances import Distances as Distances
     from .model.queries import Query as Query, QueryResult as QueryResult
     from .model.regions import RegionInfo as RegionInfo
     from .runtime.encryption import (
@@ -112,6 +113,7 @@ else:
         ),
         "model.broadcasts": "Broadcast",
         "model.queries": "Query QueryResult",
+        "model.distances": "Distances",
         "model.regions": "RegionInfo",
         "runtime.network": "Endpoint Network SocketNetwork",
         "runtime.peer": "BroadcastWatch EventWatch KeyValues KeyWatch Peer Watch open_peer",

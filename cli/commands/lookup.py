@@ -26,6 +26,8 @@ from gossamer.cli.common.output import Column, Row, moment, natural, note, print
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
 from gossamer.peers.system.inputs import Json, routes
 
+from .rtt import milliseconds, without_coordinates
+
 
 @click.command(cls=Command, short_help="Show the instances of a service.")
 @service_argument
@@ -52,6 +54,11 @@ from gossamer.peers.system.inputs import Json, routes
     callback=not_empty,
     help="Show the instances in this zone first.",
 )
+@click.option(
+    "--nearest",
+    is_flag=True,
+    help="Order instances by their estimated round trip, and show it.",
+)
 @region_option("Show the instances of this region, or with '*' those of all regions.")
 @click.option("--all", is_flag=True, help="Include instances that are not UP.")
 @click.option("--portless", is_flag=True, help="Include instances without a port.")
@@ -64,6 +71,7 @@ def lookup(
     metadata: dict[str, str],
     zone: str | None,
     near: str | None,
+    nearest: bool,
     region: str | None,
     all: bool,
     portless: bool,
@@ -76,9 +84,11 @@ def lookup(
     \b
     gossamer lookup orders
     gossamer lookup orders --tag v2 --tag '!canary' --near z1
+    gossamer lookup orders --nearest
     gossamer lookup orders --region '*'
     curl "http://$(gossamer lookup orders --one)/"
 
+    With --nearest, --one prints the nearest instance.
     --one follows the traffic rule 'failover'; --region @failover shows what it chooses from.
 
     The exit code is 1 if there is no such service or no matching instance. If the service has
@@ -91,7 +101,7 @@ def lookup(
     asked = partial(routes.lookup, service, metadata=metadata, tags=tags, zone=zone, near=near)
     client = PeerClient(peer)
     find_regions(client, region)
-    line = asked(all=all, portless=portless, region=region)
+    line = asked(all=all, portless=portless, nearest=nearest, region=region)
     try:
         found = _ask_for_caller(client, line) if one and region is None else client.ask(line)
     except NegativeAnswer as answer:
@@ -112,10 +122,23 @@ def lookup(
         if not (is_degraded or as_json) and (better := mistyped_service(service, client)):
             raise better from None
         raise
+    except UserError as error:
+        if nearest and "'nearest'" in error.message:
+            raise without_coordinates(client) from None
+        raise
     listed = found.get("instances", [])
     if one:
-        found["instances"] = choose(listed, near)
-    _print(found, IN_REGIONS if region else INSTANCE, one=one, near=near, as_json=as_json)
+        found["instances"] = choose(listed, near, nearest=nearest)
+    columns: Sequence[Column] = IN_REGIONS if region else INSTANCE
+    if nearest:
+        columns = (*columns[:3], _RTT, *columns[3:])
+    _print(
+        found,
+        columns,
+        one=one,
+        near=near,
+        as_json=as_json,
+    )
     if not found.get("instances"):
         if listed:
             raise NegativeAnswer(f"No instance of {service} there is routed; {_ROUTE}.")
@@ -173,7 +196,9 @@ def _print(
             say(address(instances[0]))
         else:
             regions = [*dict.fromkeys(each.get("region") for each in instances)]
-            show(columns, sorted(instances, key=partial(_place, near=near, regions=regions)))
+            if _RTT not in columns:
+                instances = sorted(instances, key=partial(_place, near=near, regions=regions))
+            show(columns, instances)
             if any(each.get("routed") is False for each in instances):
                 note(f"You cannot call an instance that is not routed; {_ROUTE}.")
     note_doubt(found)
@@ -187,7 +212,7 @@ def _place(instance: Json, near: str | None, regions: Sequence[str]) -> tuple[An
 
 
 # The same rules as `peer.choose`, whose import would take longer than the rest of the command.
-def choose(instances: Sequence[Json], near: str | None) -> list[Json]:
+def choose(instances: Sequence[Json], near: str | None, *, nearest: bool = False) -> list[Json]:
     """Return a list with one of the instances, or an empty one."""
     import random
 
@@ -198,6 +223,8 @@ def choose(instances: Sequence[Json], near: str | None) -> list[Json]:
     candidates = [each for each in candidates if each.get("weight")] or candidates
     if near:
         candidates = [each for each in candidates if each.get("zone") == near] or candidates
+    if nearest and candidates[0].get("rtt") is not None:
+        candidates = [each for each in candidates if each["rtt"] == candidates[0]["rtt"]]
     weights = [each.get("weight") or 1 for each in candidates]
     return random.choices(candidates, weights)
 
@@ -331,6 +358,8 @@ INSTANCE = (
     Column("PORTS", _mapping("ports"), ordinary="", below=True),
     Column("REMARK", remark, ordinary="", below=True),
 )
+
+_RTT = Column("RTT", lambda row: milliseconds(row.get("rtt")), right=True)
 
 # Scripts count the fields of a plain lookup, so only `--region` adds these.
 IN_REGIONS = (

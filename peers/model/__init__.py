@@ -35,6 +35,7 @@ from ._arguments import (
 from ._certificate_names import TLS_MARK as TLS_MARK, certificate_name as certificate_name
 from ._dns import DnsConfig as DnsConfig, has_dns_name as has_dns_name
 from ._documents import (
+    DistancesJson as DistancesJson,
     DoubtJson as DoubtJson,
     InfoJson as InfoJson,
     InstanceJson as InstanceJson,
@@ -43,10 +44,12 @@ from ._documents import (
     KeysJson as KeysJson,
     LookupJson as LookupJson,
     MaintenanceJson as MaintenanceJson,
+    MemberDistanceJson as MemberDistanceJson,
     MemberJson as MemberJson,
     OverrideJson as OverrideJson,
     ReasonJson as ReasonJson,
     RegionJson as RegionJson,
+    RttJson as RttJson,
     SummaryJson as SummaryJson,
 )
 from ._errors import (

@@ -117,6 +117,8 @@ class InstanceJson(TypedDict):
     output: NotRequired[str]
     checks: NotRequired[list[CheckJson]]
     override: NotRequired[OverrideJson]
+    rtt: NotRequired[float | None]
+    """Only with `nearest`: the estimated seconds of a round trip; null without an estimate."""
 
 
 class LookupJson(DoubtJson):
@@ -124,6 +126,28 @@ class LookupJson(DoubtJson):
 
     service: str
     instances: list[InstanceJson]
+
+
+RttJson = TypedDict("RttJson", {"from": str, "to": str, "rtt": float})
+RttJson.__doc__ = "The estimated seconds of a round trip between two members."
+
+
+class MemberDistanceJson(TypedDict):
+    """A member with its IP address, and the seconds of a round trip; null without an estimate."""
+
+    name: str
+    host: str
+    rtt: float | None
+
+
+class DistancesJson(TypedDict):
+    """The estimated round trips from the member `name`, which is in `region`."""
+
+    name: str
+    members: list[MemberDistanceJson]
+    region: str | None
+    regions: dict[str, float | None]
+    """The seconds of a round trip to each other region, between the bridges."""
 
 
 class SummaryJson(TypedDict):

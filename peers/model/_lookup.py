@@ -47,6 +47,7 @@ class LookupFields(FilterFields, total=False):
     """The keyword arguments of `lookup`, which alone can show instances that nobody can call."""
 
     portless: Annotated[bool | None, "Return instances without a port too; their `port` is 0."]
+    nearest: Annotated[bool | None, "Return instances in the order of their estimated round trips."]
 
 
 class Filter(NamedTuple):

@@ -20,6 +20,7 @@ from gossamer.peers.balancing.policies import (
     PoolRules,
     Target,
     by_region,
+    distances_of,
     home_of,
     name_of,
     name_slip,
@@ -280,6 +281,9 @@ class Balancer:
             failures=eject_after,
             slow_start=slow_start,
             home=self._home,
+            distances=distances_of(peer) if policy == "nearest" else None,
+            # Else the last of the near instances could keep all calls, however many of them fail.
+            ejected_share=1.0 if policy == "nearest" else 0.5,
         )
         self._clock = clock
         self._rng = rng or Random()

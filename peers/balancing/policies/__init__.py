@@ -2,7 +2,12 @@
 
 from gossamer.gossip import set_module
 
-from ._chooser import Chooser as Chooser, home_of as home_of, name_slip as name_slip
+from ._chooser import (
+    Chooser as Chooser,
+    distances_of as distances_of,
+    home_of as home_of,
+    name_slip as name_slip,
+)
 from ._picker import Target as Target, name_of as name_of
 from ._policies import (
     PICKERS as PICKERS,

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from random import Random
 from string import ascii_lowercase
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from gossamer.peers.model import (
     ALL_REGIONS,
@@ -16,8 +16,11 @@ from gossamer.peers.model import (
     read_region,
 )
 
-from ._picker import Picker, Target
+from ._picker import Target
 from ._policies import Policy, PolicyName, read_policy
+
+if TYPE_CHECKING:
+    from gossamer.peers.model.distances import Distances
 
 # The share of calls that leave the caller's zone, and their destinations.
 # Callers call their own zone, as long as it has the capacity. The rules assume that callers are
@@ -79,6 +82,26 @@ def prefer(targets: Sequence[Target], now: float) -> list[Target]:
     return [each for each in best if each.ejected_until <= now] or best
 
 
+# An instance is about as near as the nearest up to this factor of its round trip, and these seconds
+# more. Smaller differences are noise, and would send all calls in a LAN to one instance.
+_NEAR_FACTOR, _NEAR_SECONDS = 1.5, 0.003
+
+
+def nearest(targets: Sequence[Target], distances: "Distances | None") -> list[Target]:
+    """Return the targets that are about as near as the nearest; all if none has an estimate."""
+    rtts = [] if distances is None else distances.to([each.instance for each in targets])
+    least = min((each for each in rtts if each is not None), default=None)
+    if least is None:
+        return list(targets)
+    most = least * _NEAR_FACTOR + _NEAR_SECONDS
+    return [x for x, rtt in zip(targets, rtts, strict=True) if rtt is not None and rtt <= most]
+
+
+def distances_of(peer: object) -> "Callable[[], Distances | None]":
+    """Return `distances` of a peer; in tests of users, it may be an object with `lookup` alone."""
+    return getattr(peer, "distances", lambda: None)
+
+
 def home_of(peer: object, region: str | None) -> str | None:
     """Return the region of the caller's zone: the one that it asks for by name, or its own."""
     region = read_region(region)
@@ -102,7 +125,8 @@ def nothing(found: Lookup, wished: Filter) -> NoInstanceError:
 _LIMIT = 4096
 
 # A lookup, and what chooses among its instances.
-_Prepared = tuple[Lookup, Callable[[float, None], Target]]
+_Pick = Callable[[float, None], Target]
+_Prepared = tuple[Lookup, _Pick]
 
 
 class Chooser:
@@ -112,7 +136,7 @@ class Chooser:
     """
 
     def __init__(self, rng: Random | None = None, peer: object = None) -> None:
-        """`peer` knows the name of the own region."""
+        """`peer` knows the name of the own region, and the distances."""
         self._rng = rng or Random()
         self._peer = peer
         self._prepared: dict[object, dict[object, _Prepared]] = {}
@@ -137,7 +161,7 @@ class Chooser:
         else:
             if known is found or known == found:
                 return pick(0.0, None).instance
-        pick = self._prepare(found, policy, region).pick
+        pick = self._prepare(found, policy, region)
         if not isinstance(policy, str):
             return pick(0.0, None).instance
         prepared = self._prepared.setdefault(policy, {})
@@ -146,7 +170,7 @@ class Chooser:
         prepared[key] = found, pick
         return pick(0.0, None).instance
 
-    def _prepare(self, found: Lookup, policy: PolicyName | Policy, region: str | None) -> Picker:
+    def _prepare(self, found: Lookup, policy: PolicyName | Policy, region: str | None) -> _Pick:
         make = read_policy(policy)
         home = home_of(self._peer, region) if any(each.region for each in found) else None
         best = prefer([Target(each, 0.0, home) for each in found if each.routed], 0.0)
@@ -155,7 +179,19 @@ class Chooser:
         near = found.filter.near
         if near is not None:
             best = [each for each in best if each.zone == near] or best
-        return make(best, self._rng)
+        if policy != "nearest":
+            return make(best, self._rng).pick
+        present = distances_of(self._peer)
+        kept: tuple[Distances | None, _Pick] | None = None
+
+        def pick(now: float, key: None) -> Target:
+            nonlocal kept
+            distances = present()
+            if kept is None or kept[0] is not distances:
+                kept = distances, make(nearest(best, distances), self._rng).pick
+            return kept[1](now, key)
+
+        return pick
 
 
 # A shorter name is one letter away from too many others; a longer one takes too long.

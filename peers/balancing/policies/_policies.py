@@ -390,6 +390,7 @@ PolicyName = Literal[
     "least-outstanding",
     "p2c",
     "peak-ewma",
+    "nearest",
     "ring",
     "maglev",
     "weighted",
@@ -412,17 +413,20 @@ PICKERS: dict[str, PickerMaker] = {
 }
 
 
+# The spelling of the first version; and `nearest`, whose pickers get only the nearest instances.
+_SAME_PICKER = {"round_robin": "round-robin", "nearest": "p2c"}
+
+
 def read_policy(policy: object) -> PickerMaker:
     """Return what makes the pickers of a policy; raises `BadInput` if there is no such policy."""
     if isinstance(policy, str):
-        # The spelling of the first version.
-        found = PICKERS.get("round-robin" if policy == "round_robin" else policy)
+        found = PICKERS.get(_SAME_PICKER.get(policy, policy))
         if found is not None:
             return found
     elif callable(policy):
         return lambda targets, rng: _Own(targets, rng, policy)
     shown = repr(shorten(policy)) if isinstance(policy, str) else type(policy).__name__
-    raise BadInput("policy", f"policy must be one of {', '.join(PICKERS)}, not {shown}")
+    raise BadInput("policy", f"policy must be one of {', '.join(PICKERS)}, nearest, not {shown}")
 
 
 class _Own(Picker):

@@ -5,7 +5,7 @@ A call gets its instance in these steps:
 1. Only instances that are routed, and that the filter selects, are there.
 2. Verified ones come before others, and those that failed again and again rest.
 3. A canary gets its share of the calls, and in each version the caller's own zone comes first.
-4. Of many instances a caller uses a few, always the same ones.
+4. With the policy `nearest`, only the nearest stay. Of many, a caller always uses the same few.
 5. The policy chooses.
 
 All but the last is prepared when the registry changes, or an instance is ejected, returns or warms
@@ -19,6 +19,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from math import exp, frexp, inf, ldexp
 from random import Random
+from typing import TYPE_CHECKING
 
 from gossamer.gossip import frozen
 from gossamer.peers.model import (
@@ -31,9 +32,12 @@ from gossamer.peers.model import (
     NoInstanceError,
 )
 
-from ._chooser import ZoneGroup, nothing, prefer, spread
+from ._chooser import ZoneGroup, nearest, nothing, prefer, spread
 from ._picker import Picker, Target, WeightedDraw, name_of
 from ._policies import BITS, PickerMaker, hash_of
+
+if TYPE_CHECKING:
+    from gossamer.peers.model.distances import Distances
 
 
 def subset(targets: Sequence[Target], size: int | None, caller: str) -> list[Target]:
@@ -186,6 +190,8 @@ class Ejection:
 
 # The number of steps in which an instance warms up.
 _STEPS = 20
+# In seconds: how often the policy `nearest` looks at the distances.
+_DISTANCES_LAST = 1.0
 
 
 @frozen
@@ -208,6 +214,8 @@ class PoolRules:
     """Seconds in which the calls of a new instance grow to its share; 0 for at once."""
     home: Callable[[], str | None] | None = None
     """Returns the name of the region that has the caller's zone."""
+    distances: "Callable[[], Distances | None] | None" = None
+    """Returns the present distances; only for the policy `nearest`."""
 
 
 def by_region(found: Lookup, failover: tuple[str, ...]) -> list[Lookup]:
@@ -324,7 +332,11 @@ class Pool:
                 " are excluded: give up, or wait for one",
                 field="exclude",
             )
-        return self._rules.make(prefer(rest, now), self._rng).pick(now, key)
+        return self._rules.make(self._near(prefer(rest, now)), self._rng).pick(now, key)
+
+    def _near(self, targets: list[Target]) -> list[Target]:
+        find = self._rules.distances
+        return targets if find is None else nearest(targets, find())
 
     def _zone(self, key: str | None) -> int:
         """Return the group of a call; a key always has the same one."""
@@ -339,7 +351,7 @@ class Pool:
         warming = [each.warm_up(now, self._rules.slow_start) for each in targets]
         rules = self._rules
         groups = self._group(prefer(list(targets), now)) if targets else []
-        some = [subset(each.targets, rules.subset, rules.caller) for each in groups]
+        some = [subset(self._near(each.targets), rules.subset, rules.caller) for each in groups]
         self._pickers = [self._picker(each) for each in some]
         self._lot = (
             WeightedDraw([each.share for each in groups], self._rng) if len(groups) > 1 else None
@@ -347,6 +359,8 @@ class Pool:
         returns = [each.ejected_until for each in targets if each.ejected_until > now]
         if any(warming):
             returns.append(now + self._rules.slow_start / _STEPS)
+        if rules.distances is not None:
+            returns.append(now + _DISTANCES_LAST)
         pause = max((each.pause * len(each.targets) for each in self._pickers), default=0.0)
         self._rests_until = now + pause
         self._stale_at = max(min(returns, default=inf), self._rests_until)

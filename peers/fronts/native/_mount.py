@@ -27,6 +27,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._batch import Batch
+from ._distance_routes import DistanceRoutes
 from ._encryption_routes import KeyRoutes
 from ._event_summary import SummaryRoutes
 from ._events import EventRoutes
@@ -63,6 +64,7 @@ class NativeMount:
         routes = [
             *self._description.routes(),
             *ReadRoutes(catalog, operator, self._limits).routes(),
+            *DistanceRoutes(catalog).routes(),
             *SearchRoutes(catalog, self._limits).routes(),
             *EventRoutes(catalog, self._limits).routes(),
             *OverviewRoutes(catalog, operator).routes(),

@@ -1,7 +1,7 @@
 """Read-only routes: the peer itself, its members, its regions, its services."""
 
 import re
-from collections.abc import Generator, Hashable, Mapping
+from collections.abc import Callable, Generator, Hashable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
@@ -55,6 +55,7 @@ from gossamer.peers.system.http import (
     shorten,
 )
 
+from ._distance_routes import nearest_first
 from ._lookup_json import AnswerCache, ChangeThrottle, EncodedLookup, send_events, wait_for_change
 from ._shared import NAMESPACE, OF_LISTS, NativeLimits, read_wait, wait_parameter
 
@@ -72,6 +73,7 @@ _FILTERS = (
 )
 _ALL = Parameter("all", "Whether to include instances that are not UP.", bool)
 _PORTLESS = Parameter("portless", "Whether to include instances without a port.", bool)
+_NEAREST = Parameter("nearest", "Whether to order instances by their estimated round trip.", bool)
 _REGION = Parameter(
     "region",
     "The name of a region; * for all; @failover for the one that callers should use now."
@@ -164,7 +166,7 @@ class ReadRoutes:
                 "/v1/services/{service}",
                 self._lookup,
                 Contract(
-                    query=(*_FILTERS, _ALL, _PORTLESS, wait, INDEX, _REGION),
+                    query=(*_FILTERS, _NEAREST, _ALL, _PORTLESS, wait, INDEX, _REGION),
                     answer=LookupJson,
                     refusals={404: "The service has no instance, or there is no such region."},
                 ),
@@ -288,10 +290,13 @@ class ReadRoutes:
         wait = read_wait(query, self._limits.wait)
         found = look_up()  # also before a wait: the registry checks the filters
         key = (service, found.filter, every, portless, region)
+        reply: Callable[[EncodedLookup], Response] = respond
+        if "nearest" in query and read_flag(query, "nearest"):
+            reply = partial(self._respond_nearest, found)
 
         async def encode() -> Response:
             self._check_known(look_up(), region)
-            return respond(await self._answers.wait(key, look_up))
+            return reply(await self._answers.wait(key, look_up))
 
         async def poll() -> Response:
             await wait_for_change(self._catalog, service, index, wait, region)
@@ -303,7 +308,12 @@ class ReadRoutes:
             return Pending(poll, abandoned=True)
         self._check_known(found, region)
         answer = self._answers.at_once(key, found)
-        return Pending(encode, abandoned=False) if answer is None else respond(answer)
+        return Pending(encode, abandoned=False) if answer is None else reply(answer)
+
+    # The order changes without the index, so no cache may keep it.
+    def _respond_nearest(self, found: Lookup, answer: EncodedLookup) -> Response:
+        headers = (*_index_header(answer.index), (b"Cache-Control", b"no-store"))
+        return Response(200, nearest_first(self._catalog, found, answer), headers=headers)
 
     def _check_known(self, found: Lookup, region: str | None) -> None:
         """Raise 404 for a service without any instance."""

@@ -143,6 +143,7 @@ PEER: Operations = {
     "members": _asks(ANYONE, subject=Scope.NONE),
     "each_member": _asks(ANYONE, subject=Scope.NONE),
     "rtt": _reads(ANYONE, subject=Scope.NONE),
+    "distances": _reads(ANYONE, subject=Scope.NONE),
     "coordinates": _reads(ANYONE, subject=Scope.NONE),
     "check_runs": _asks(ANYONE, subject=Scope.SERVICE),
     "condition": _reads(ANYONE, subject=Scope.NONE),

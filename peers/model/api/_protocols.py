@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     import trio
 
     from gossamer.peers.model.broadcasts import Broadcast
+    from gossamer.peers.model.distances import Distances
     from gossamer.peers.model.queries import QueryResult
     from gossamer.peers.model.regions import RegionInfo
 
@@ -310,6 +311,13 @@ class Reading(Protocol):
 
     def coordinates(self) -> Mapping[str, Coordinate]:
         """Return the network coordinates that this peer knows, by member, its own included."""
+        ...
+
+    def distances(self) -> "Distances":
+        """Return what estimates the round trips to instances: `distances().to(instances)`.
+
+        Ask again for each use: it has the members of this moment.
+        """
         ...
 
     def names_at(self, owner: str) -> Sequence[tuple[str, str]]:

@@ -38,6 +38,7 @@ from ._traffic_rules import TrafficRules
 from ._write_api import Actions
 
 if TYPE_CHECKING:
+    from gossamer.peers.model.distances import Distances
     from gossamer.peers.model.queries import Query, QueryResult
     from gossamer.peers.model.regions import RegionInfo
     from gossamer.peers.runtime.encryption import KeyActions, Keys
@@ -132,6 +133,7 @@ class Peer(Lookups, Actions, Broadcasting):
         self._kv = kv
         self._restored = restored
         self._fronts = fronts
+        self._distances: tuple[float, Distances] | None = None
         self._broadcasts = kv.broadcasts
         life.before_leaving(self._hand_over)
         life.before_leaving(self._hand_over_broadcasts)
@@ -232,6 +234,25 @@ class Peer(Lookups, Actions, Broadcasting):
 
     def coordinates(self) -> dict[str, Coordinate]:
         return self._gossip.coordinates()
+
+    def distances(self) -> Distances:
+        # A new one tells `choose` to look again; in a large mesh, it takes a millisecond.
+        now, kept = self._life.now, self._distances
+        if kept is None or now >= kept[0]:
+            from gossamer.peers.model.distances import Distances
+
+            members = [*self._gossip.members.values()]
+            hosts = {each.name: each.address[0] for each in members if each.status.living}
+            hosts[self.name] = self.address[0]
+            made = Distances(
+                self.name,
+                self.rtt,
+                hosts,
+                self.region,
+                lambda: {each.name: each.rtt for each in self.regions()},
+            )
+            kept = self._distances = now + 1, made
+        return kept[1]
 
     def convergence(self) -> tuple[Sample, ...]:
         return self._course.samples

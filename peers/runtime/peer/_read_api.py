@@ -174,6 +174,9 @@ class Lookups(Reading):
                 if snapshot is not None:
                     snapshot = snapshot.with_portless or snapshot
                     return snapshot.every if all else snapshot.up
+            if "nearest" in filters and filters.pop("nearest"):
+                self._lookups -= 1
+                return self.distances().order(self.lookup(service, all=all, **filters))
             if "namespace" in filters:
                 service = full_name(service, filters.pop("namespace"))
             if "region" in filters and (answers := self._answers(filters.pop("region"), service)):
@@ -288,6 +291,8 @@ class Lookups(Reading):
             # Earlier versions took it, and then chose what was not UP.
             filters.pop("all", None)  # type: ignore[typeddict-item]
             filters.pop("portless", None)  # type: ignore[typeddict-item]
+            if filters.pop("nearest", None):  # type: ignore[typeddict-item]
+                policy = "nearest"
             found, region = self.lookup(service, **filters), filters.get("region")
         else:
             found, region = self.lookup(service), None

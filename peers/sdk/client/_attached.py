@@ -162,6 +162,7 @@ class AttachedMethods(AttachedServices):
             self._lists[key] = found
         return found  # type: ignore[no-any-return]
 
+    rtt = request_method(questions.rtt)
     regions = request_method(questions.regions)
     info = request_method(questions.info)
     events = request_method(questions.events)

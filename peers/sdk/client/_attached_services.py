@@ -6,9 +6,11 @@
 import random
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import fields as fields_of
+from contextlib import suppress
+from dataclasses import fields as fields_of, replace
 from functools import partial, wraps
 from ipaddress import ip_address
+from math import inf
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Unpack, cast
 
@@ -22,12 +24,14 @@ from gossamer.peers.model import (
     Instance,
     KnownStatus,
     Lookup,
+    LookupFields,
     NoInstanceError,
     NotFound,
     Registration,
     RegistrationFields,
     ServiceFields,
     Traffic,
+    Unavailable,
     WaitTimeout,
     check_grace,
     check_namespace,
@@ -50,10 +54,15 @@ from ._requests import ApiRequest, Result
 if TYPE_CHECKING:
     from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
     from gossamer.peers.model.api import DeregisterFields
+    from gossamer.peers.model.distances import Distances
 
 
 # In seconds: between two looks at an instance that drains.
 _DRAIN_POLL = 0.05
+# In seconds: between two requests for distances, at least and for each member of the mesh;
+# and the longest wait for new ones.
+_DISTANCES_POLL, _FOR_MEMBER = 2.0, 0.01
+_DISTANCES_WAIT = 0.25
 # The most instances that a line of the log names.
 _NAMED = 5
 
@@ -74,10 +83,12 @@ class AttachedServices:
         self._replica = replica = attachment.replica
         self._up, self._every, self._rules = replica.up, replica.every, replica.rules
         self._chooser: Chooser | None = None
+        self._distances: Distances | None = None
+        self._distances_due = -inf
 
     # From memory
 
-    def lookup(self, service: str, *, all: bool = False, **filters: Unpack[FilterFields]) -> Lookup:
+    def lookup(self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]) -> Lookup:
         """Return the instances of a service that are `UP`, as `Peer.lookup` does.
 
         The first lookup of a service waits for the peer; without an answer it is empty and
@@ -87,6 +98,8 @@ class AttachedServices:
             found = (self._every if all else self._up).get(service)
             if found is not None:
                 return found
+        if filters.pop("nearest", None):
+            return self.distances().order(self.lookup(service, all=all, **filters))
         service = full_name(service, filters.pop("namespace", None))
         region = read_region(filters.pop("region", None))
         wanted = Filter.read(**filters) if filters else None
@@ -106,6 +119,32 @@ class AttachedServices:
             filter=wanted,
             meant=found.meant,
         )
+
+    def distances(self) -> "Distances":
+        """Return what estimates the round trips from its peer to instances.
+
+        While you use it, it is renewed in the background. The first call, and one after a pause,
+        wait up to 0.25 s for that. Without a peer, you get the last one.
+        """
+        now = monotonic()
+        if self._distances is None:
+            from gossamer.peers.model.distances import UNKNOWN
+
+            self._distances = UNKNOWN
+        if (late := now - self._distances_due) >= 0:
+            pause = max(_DISTANCES_POLL, _FOR_MEMBER * len(self._distances.hosts))
+            self._distances_due = now + pause
+            question = questions.distances()
+
+            def keep(reply: questions.Reply) -> None:
+                self._distances = question.read(reply)
+
+            with suppress(Unavailable):
+                link = self._attachment.link
+                job = link.submit(replace(question, read=keep), pause)  # type: ignore[arg-type]
+                if late > pause and link.failure is None:
+                    job.done.wait(_DISTANCES_WAIT)
+        return self._distances
 
     def _topic(self, service: str, region: str | None, *, wait: bool) -> Topic:
         """Return the topic that answers about a service in a region."""
@@ -127,6 +166,8 @@ class AttachedServices:
         """Return one instance that is `UP`, as `Peer.choose` does; raises `NoInstanceError`."""
         if filters:
             filters.pop("all", None)  # type: ignore[typeddict-item]
+            if filters.pop("nearest", None):  # type: ignore[typeddict-item]
+                policy = "nearest"
             found, region = self.lookup(service, **filters), filters.get("region")
         else:
             found, region = self.lookup(service), None

@@ -136,6 +136,8 @@ class _Methods:
     services = RequestMethod(questions.services)
     regions = RequestMethod(questions.regions)
     members = RequestMethod(questions.members)
+    rtt = RequestMethod(questions.rtt)
+    distances = RequestMethod(questions.distances)
     events = RequestMethod(questions.events)
     info = RequestMethod(questions.info)
     register = RequestMethod(questions.register)

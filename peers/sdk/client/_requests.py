@@ -43,6 +43,7 @@ from gossamer.peers.model.api import DeregisterFields, StatusFields
 from gossamer.peers.system.inputs import Json, routes
 
 if TYPE_CHECKING:
+    from gossamer.peers.model.distances import Distances
     from gossamer.peers.model.regions import RegionInfo
 
 Result = TypeVar("Result")
@@ -80,6 +81,7 @@ def lookup(
     service: str, *, all: bool = False, **filters: Unpack[LookupFields]
 ) -> ApiRequest[Lookup]:
     portless = bool(filters.pop("portless", False))
+    nearest = bool(filters.pop("nearest", False))
     asked = Filter.read(**filters)
     line = routes.lookup(
         service,
@@ -90,6 +92,7 @@ def lookup(
         namespace=None if "/" in service else filters.get("namespace"),  # a full name wins
         all=all,
         portless=portless,
+        nearest=nearest,
         region=read_region(filters.get("region")),
     )
 
@@ -129,6 +132,21 @@ def regions() -> ApiRequest[list["RegionInfo"]]:
         return list(map(RegionInfo.from_json, reply.document["regions"]))
 
     return ApiRequest(routes.REGIONS, accepts=(404,), read=read)
+
+
+def rtt(a: str, b: str | None = None) -> ApiRequest[float | None]:
+    """`b` is the peer that answers; one before 0.11.0 has no estimates."""
+    return ApiRequest(routes.rtt(a, b), accepts=(404,), read=lambda got: got.document.get("rtt"))
+
+
+def distances() -> ApiRequest["Distances"]:
+    """They begin at the peer that answers; one before 0.11.0 has no estimates."""
+    from gossamer.peers.model.distances import UNKNOWN, Distances
+
+    def read(reply: Reply) -> Distances:
+        return UNKNOWN if reply.status == 404 else Distances.from_json(reply.document)  # type: ignore[arg-type]
+
+    return ApiRequest(routes.distances(), accepts=(404,), read=read)
 
 
 def without_regions() -> Unavailable:

@@ -98,6 +98,7 @@ class PeerMethods(ThreadProxy[Peer], Finder):
     condition = ProxiedMethod(Peer.condition)
     convergence = ProxiedMethod(Peer.convergence)
     rtt = ProxiedMethod(Peer.rtt)
+    distances = ProxiedMethod(Peer.distances)
     coordinates = ProxiedMethod(Peer.coordinates)
 
     if TYPE_CHECKING:

@@ -56,13 +56,22 @@ def lookup(
     namespace: str | None = None,
     all: bool = False,
     portless: bool = False,
+    nearest: bool = False,
     region: str | None = None,
 ) -> RequestLine:
     """Peers before 0.6.0 refuse `portless`; those before 0.10.0 refuse `region`, in every route."""
     query: dict[str, object] = {f"meta.{key}": value for key, value in metadata.items()}
     query |= {"tag": tags, "zone": zone, "near": near, "namespace": namespace, "all": _flag(all)}
-    query |= {"portless": _flag(portless), "region": region}
+    query |= {"portless": _flag(portless), "nearest": _flag(nearest), "region": region}
     return RequestLine("GET", _path("services", service), query)
+
+
+def rtt(a: str, b: str | None = None) -> RequestLine:
+    return RequestLine("GET", "/v1/rtt", {"from": a, "to": b})
+
+
+def distances(origin: str | None = None) -> RequestLine:
+    return RequestLine("GET", "/v1/distances", {"from": origin})
 
 
 def watch(service: str | None, *, all: bool = False, region: str | None = None) -> RequestLine:

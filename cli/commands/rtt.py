@@ -1,0 +1,54 @@
+"""`gossamer rtt`: the estimated round trip between two members."""
+
+from __future__ import annotations
+
+import click
+
+from gossamer.cli.common.click_classes import Command
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.completion import suggest_members
+from gossamer.cli.common.failures import NegativeAnswer, harmless
+from gossamer.cli.common.options import not_empty, peer_options
+from gossamer.cli.common.output import print_json, say
+from gossamer.peers.system.inputs import routes
+
+
+@click.command(cls=Command, short_help="Estimate the round trip between two members.")
+@click.argument("a", callback=not_empty, shell_complete=suggest_members)
+@click.argument("b", required=False, callback=not_empty, shell_complete=suggest_members)
+@peer_options
+def rtt(a: str, b: str | None, peer: PeerAt, as_json: bool) -> None:
+    """Estimate the round trip between the members A and B, from their network coordinates.
+
+    \b
+    gossamer rtt web-1
+    gossamer rtt web-1 db-2
+
+    Without B, it is the peer that you ask. No packet is sent to measure it.
+
+    The exit code is 1 if a member is unknown, or has no coordinate.
+    """
+    client = PeerClient(peer)
+    try:
+        found = client.ask(routes.rtt(a, b))
+    except NegativeAnswer as answer:
+        if answer.document.get("field") in {"from", "to"}:
+            raise
+        raise without_coordinates(client) from None
+    if as_json:
+        print_json(found)
+    else:
+        say(harmless(f"{found['from']} <-> {found['to']}: about {milliseconds(found['rtt'])}"))
+
+
+def milliseconds(seconds: float | None) -> str:
+    """Return an estimate as users read it."""
+    return "" if seconds is None else f"{seconds * 1000:.1f}ms"
+
+
+def without_coordinates(client: PeerClient) -> NegativeAnswer:
+    """Return the error for a peer that is too old."""
+    return NegativeAnswer(
+        f"The peer at {client.authority} is of a release before 0.11.0, which has no coordinates;"
+        " upgrade it, or ask another with --http HOST:PORT."
+    )

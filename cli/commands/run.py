@@ -41,6 +41,7 @@ _SECTIONS = {
         "http_token_file", "http_cert", "http_key", "http_client_ca", "allow_scripts",
     ),
     "Sources of services": ("services_dir", "containers", "kubernetes"),
+    "Handlers": ("on", "on_timeout"),
     "DNS and other interfaces": ("dns", "dns_domain", "dns_recursor", "consul", "nacos", "xds"),
     "Output": ("log_level", "log_format", "as_json"),
 }  # fmt: skip
@@ -232,6 +233,19 @@ _SECTIONS = {
     default=None,
     help="Register the labelled services of the Kubernetes cluster around the peer"
     " (docs/guides/run/sources.md).",
+)
+@click.option(
+    "--on",
+    multiple=True,
+    metavar="EVENT=COMMAND",
+    help="Run a shell command for broadcast:NAME, query:NAME, member or service:NAME; repeatable."
+    "  It needs --key-file, or --bind on loopback (docs/guides/run/broadcasts.md).",
+)
+@click.option(
+    "--on-timeout",
+    type=SECONDS,
+    metavar="SECONDS",
+    help="End a command of --on after this time.  [default: 30]",
 )
 @click.option(
     "--data-dir",

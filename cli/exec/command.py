@@ -42,7 +42,7 @@ _OF_PEER = (
     "profile", "log_format",
 )  # fmt: skip
 # Settings that only one peer can have. A command that embeds a peer must not inherit them.
-_NOT_PASSED_ON = ("name", "bind", "advertise", "data_dir")
+_NOT_PASSED_ON = ("name", "bind", "advertise", "data_dir", "on")
 # The values of options that are not given.
 _NOTHING: tuple[object, ...] = (None, (), {})
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -211,6 +211,8 @@ def exec_command(
     # This also cancels the other settings of a bridge, and those in a file that the command reads.
     if variable_for("bridge") in os.environ or getattr(spec.peer, "bridge", None):
         os.environ[variable_for("bridge")] = "off"
+    if variable_for("config") in os.environ:  # the file may have handlers
+        os.environ[variable_for("on")] = "off"
     return supervise(spec)
 
 

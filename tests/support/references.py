@@ -34,6 +34,10 @@ _OTHER_VARIABLES: Final = {
     "GOSSAMER_TOKEN": "Your token for the peer, unless you give `--token-file`.",
     "GOSSAMER_DEBUG": "If it is set, a command that fails also prints the traceback.",
     "GOSSAMER_SERVICE": "`gossamer watch --exec` sets it for your command: the service's name.",
+    "GOSSAMER_EVENT GOSSAMER_EVENT_NAME GOSSAMER_EVENT_SENDER GOSSAMER_EVENT_SELF"
+    " GOSSAMER_EVENT_MISSED": (
+        "A peer sets them for its [handlers](../guides/run/broadcasts.md#handlers)."
+    ),
     "NO_COLOR": "If it is set, messages and the log have no colours.",
     "CONSUL_HTTP_TOKEN CONSUL_CACERT CONSUL_CLIENT_CERT CONSUL_CLIENT_KEY CONSUL_NAMESPACE": (
         "How `gossamer import` calls Consul."
@@ -76,6 +80,7 @@ The command line wins, then variables, then the file.
 in any letter case |
 | a table | `GOSSAMER_REGISTRY=instances=15000,durable=true`; other values of the file's table \
 stay |
+| handlers | `GOSSAMER_ON='member=./hosts,query:load=cut -d, -f3 load.csv'`, or one on each line |
 
 An empty variable counts as not set, and spaces and quotation marks around a value are removed.
 Unknown variables are ignored, such as `GOSSAMER_PORT`, which Kubernetes sets for a service called \
@@ -86,7 +91,7 @@ running peer is.
 The peer of `exec` and `sidecar` serves no HTTP, and `exec` with a running peer ignores these \
 variables.
 Their command inherits all but `GOSSAMER_NAME`, `GOSSAMER_BIND`, `GOSSAMER_ADVERTISE` and \
-`GOSSAMER_DATA_DIR`, which only one peer can use, and is never a bridge."""
+`GOSSAMER_DATA_DIR`, which only one peer can use, is never a bridge, and gets no handlers."""
 
 
 def reference_pages() -> dict[Path, str]:

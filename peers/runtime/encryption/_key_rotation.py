@@ -164,6 +164,8 @@ class Keys:
         self.heard = KeysOfOthers(gossip, quarantine)
         self._published: bytes | None = None
         self.refused = 0
+        self.has_handlers = False
+        """Whether plain text would let strangers start commands at this peer."""
         self._clock.observe(decisions.latest, round(wall() * 1000))
         self._held.carry_out(decisions)
         self._tell(now)
@@ -189,7 +191,13 @@ class Keys:
         self._readmit(ring, [(key.id, key.fingerprint) for key in keys], now)
 
     def add_plain(self, now: float) -> None:
-        """Make this peer also accept plain text."""
+        """Make this peer also accept plain text; raises `Conflict` if it has handlers."""
+        if self.has_handlers:
+            raise Conflict(
+                "with plain text, any host could start the handlers of this peer: first start it"
+                " without the setting on",
+                field="id",
+            )
         self._readmit(replace(self.ring, plain=True), [PLAIN_NAMED], now)
 
     def use(self, key_id: int, now: float, *, force: bool = False) -> None:

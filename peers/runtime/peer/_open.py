@@ -50,6 +50,10 @@ async def open_peer(
     require_trio("open_peer")
     check_config(config)
     config = config.for_one_peer()
+    if config.on:
+        from ._handlers import check_handlers
+
+        await check_handlers(config)
     rng = rng or random.SystemRandom()
     fronts, sources = Fronts(), make_sources(config)
     parts = await build_peer(
@@ -116,6 +120,10 @@ async def _serve(
                     await nursery.start(life.serve)
                     nursery.start_soon(peer.supervisor.keep, "host names", host_names.serve)
                     nursery.start_soon(peer.supervisor.keep, "checks", checks.follow_permanent)
+                    if peer.config.on:
+                        from ._handlers import Handlers
+
+                        await nursery.start(Handlers(peer).serve)
                     await serve_sources(peer, sources, fronts, nursery)
                 except BaseException:
                     await life.aclose()

@@ -23,6 +23,7 @@ from gossamer.peers.model import (
     RegistryConfig,
     check_each,
     check_region,
+    check_seconds,
     check_text,
     check_visible,
     hide_self,
@@ -246,6 +247,14 @@ class PeerConfig:
     """Whether other regions can call the instances of this region at their own addresses; if not,
     they call only those with a `region_address`."""
 
+    on: Sequence[str] = ()
+    """Handlers: shell commands that the peer runs, each as `broadcast:NAME=COMMAND`,
+    `query:NAME=COMMAND`, `member=COMMAND` or `service:NAME=COMMAND`; "off" means none. They need
+    `key_file`, or gossip on loopback."""
+
+    on_timeout: float = 30.0
+    """The time limit of one run of a handler, in seconds."""
+
     if not TYPE_CHECKING:  # type checkers find a wrong name themselves
 
         def __new__(cls, *_, **given):
@@ -425,6 +434,7 @@ class PeerConfig:
             self._check_join,
             self._check_advertise,
             self._check_bridge,
+            self._check_handlers,
             self._check_served,
             self._check_choices,
             partial(check_paths, self),
@@ -452,6 +462,18 @@ class PeerConfig:
 
             for name, value in read_bridge(self).items():
                 self._set(name, value)
+
+    def _check_handlers(self) -> None:
+        given = (self.on,) if isinstance(self.on, str) else self.on
+        if given in (None, (), [], ("off",), ["off"]):
+            given = ()
+        else:
+            from .handlers import read_handlers
+
+            read_handlers(given)
+        self._set("on", tuple(given))
+        self._set("on_timeout", read_duration(self.on_timeout))
+        check_seconds("on_timeout", self.on_timeout, 0.001, 86_400)
 
     def _check_bind(self) -> None:
         parse_bind(self.bind)

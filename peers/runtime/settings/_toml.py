@@ -64,7 +64,7 @@ def _check(
 
 def _typed(key: str, value: object, path: str | os.PathLike[str]) -> object:
     match key, value:
-        case ("join" | "bridge_join" | "export" | "export_keys", list()) if all(
+        case ("join" | "bridge_join" | "export" | "export_keys" | "on", list()) if all(
             type(each) is str for each in value
         ):
             return tuple(value)
@@ -84,13 +84,13 @@ def _typed(key: str, value: object, path: str | os.PathLike[str]) -> object:
             wanted = "tables with two brackets, [[service]]"
         case ("kubernetes" | "routed", _):
             wanted = "true or false"
-        case "bootstrap_wait", int() | float() | str() if type(value) is not bool:
+        case "bootstrap_wait" | "on_timeout", int() | float() | str() if type(value) is not bool:
             return value
         case "allow_scripts", bool():
             return value
         case ("allow_scripts", _):
             wanted = "true or false"
-        case ("join" | "bridge_join" | "export" | "export_keys", _):
+        case ("join" | "bridge_join" | "export" | "export_keys" | "on", _):
             wanted = "a list of texts"
         case ("protocol" | "registry" | "dns_answers", _):
             wanted = "a table"
@@ -98,7 +98,7 @@ def _typed(key: str, value: object, path: str | os.PathLike[str]) -> object:
             wanted = "a table of addresses"
         case ("http" | "dns" | "consul" | "nacos" | "xds" | "dns_recursor", list()):
             wanted = "text in quotes, or a list of such"
-        case ("bootstrap_wait", _):
+        case ("bootstrap_wait" | "on_timeout", _):
             wanted = "a number of seconds, or a time such as 5m"
         case _ if type(value) is str:
             return value

@@ -62,6 +62,10 @@ def _parse(setting: Field[Any], text: str) -> object:
     kinds = {get_origin(each) or each for each in (setting.type, *get_args(setting.type))}
     if Mapping in kinds:
         return _parse_table(setting.name, text) or None
+    if setting.name == "on" and text.lower() != "off":  # commands may have commas
+        from .handlers import split_handlers
+
+        return split_handlers(text)
     if Sequence in kinds:
         return ("off",) if text.lower() == "off" else split_list(text) or None
     if bool in kinds:

@@ -1,0 +1,349 @@
+"""Runs the commands of the setting `on` for broadcasts, queries, members and services.
+
+- A command is the user's own text, run by `sh`. What comes from the mesh is only on its standard
+  input and in variables.
+- All handlers share one queue, and run one at a time. A full queue drops its oldest broadcast; the
+  next run of that handler is told.
+- A handler of members or of a service waits in the queue at most once, and gets all that has
+  changed until it starts. It pauses between runs, so a burst of changes starts few processes.
+- A query leaves the queue when its asker stops waiting. A command that has started goes on, since
+  it may be halfway through a change.
+- A peer on which strangers could start commands does not start.
+"""
+
+import os
+import re
+import shutil
+from collections import Counter, deque
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from gossamer.gossip import slotted
+from gossamer.peers.model import (
+    ConfigError,
+    GossamerError,
+    Instance,
+    Unavailable,
+    format_address,
+    is_loopback,
+    is_wildcard,
+    parse_address,
+)
+from gossamer.peers.model.broadcasts import Broadcast
+from gossamer.peers.model.queries import QUERY_BYTES, Query
+from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.runtime.settings.handlers import Handler, read_handlers
+from gossamer.peers.system.inputs import at_home
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process.commands import describe_status, run_command
+
+from ._peer import Peer
+
+QUEUE_LIMIT = 1024
+# The most changes of members that wait for one handler.
+CHANGE_LIMIT = 16_384
+# In bytes: the end of standard error that the log shows.
+_SHOWN = 500
+# In seconds: before and after a run for members or a service, and from SIGTERM to SIGKILL.
+_SETTLE, _PAUSE, _GRACE = 0.1, 1.0, 1.0
+_SHELL = "/bin/sh"
+_CHANGES = ("joined", "moved", "suspected", "died", "left", "returned", "forgotten")
+# Of the peer's variables, a handler gets only these: others are secrets, or settings of this peer.
+_PASSED_ON = ("GOSSAMER_HTTP", "GOSSAMER_CACERT", "GOSSAMER_NAMESPACE")
+# The first word of a command, if it is a program whose name the shell does not change.
+_PROGRAM = re.compile(r"""\s*(?:(['"])([\w ./+-]+)\1|((?:~/)?[\w./+-]+))(?=$|[\s;|&])(?!\s*\()""")
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
+
+
+async def check_handlers(config: PeerConfig) -> None:
+    """Raise `ConfigError` if strangers could start the handlers, or if a command cannot run."""
+    if not _is_local(config.listens_at[0]):
+        remedy = "or keep gossip on this host with 127.0.0.1 in the setting bind"
+        danger = "on lets each host that reaches the gossip port start commands here"
+        if config.key_file is None:
+            raise ConfigError("on", f"{danger}: give the setting key_file, {remedy}")
+        from gossamer.peers.runtime.encryption import read_key_file
+
+        if read_key_file(config.key_file).plain:
+            raise ConfigError(
+                "on",
+                f"{danger}, since the key file accepts plain text: first run 'gossamer keys remove"
+                f" plain', {remedy}",
+            )
+    if config.http_token_file is None and config.http_client_ca is None:
+        for front in ("http", "consul", "nacos"):
+            for text in config.fronts.get(front, ()):
+                if not _is_local(parse_address(text, front)[0]):
+                    raise ConfigError(
+                        "on",
+                        f"on lets each host that reaches {text} start commands here: give tokens"
+                        f" with the setting http_token_file, or 127.0.0.1 in the setting {front}",
+                    )
+    for handler in read_handlers(config.on):
+        if fault := await _find_fault(handler.command):
+            raise ConfigError("on", f"on {handler.event}: {fault}")
+
+
+def _is_local(host: str) -> bool:
+    return host.lower() == "localhost" or is_loopback(host)
+
+
+async def _find_fault(command: str) -> str | None:
+    said = bytearray()
+    if await run_command([_SHELL, "-n", "-c", command], os.environ, said.extend):
+        return f"the shell cannot read the command ({_last_words(said)})"
+    found = _PROGRAM.match(command)
+    program = found and (found[2] or at_home(found[3]))
+    if not program or shutil.which(program):
+        return None
+    if "/" in program:
+        return f"{program} does not exist, or is not executable"
+    # It may be a word of the shell, such as `cd` or `while`.
+    asking = [_SHELL, "-c", 'command -v -- "$0"', program]
+    return f"{program} is not in PATH" if await run_command(asking, os.environ, None) else None
+
+
+@slotted
+class _Run:
+    """One run of a handler."""
+
+    handler: Handler
+    read: Callable[[], bytes | None]
+    """Returns the input when it is the run's turn; None if there is nothing to do."""
+    sender: str
+    done: trio.Event
+    answer: bytes = b""
+    fault: str | None = None
+
+
+class Handlers:
+    """The handlers of one peer."""
+
+    def __init__(self, peer: Peer) -> None:
+        self._peer = peer
+        self._all = read_handlers(peer.config.on)
+        self._queue = deque[_Run]()
+        self._has_runs = trio.Event()
+        self._missed = Counter[Handler]()
+        self._environment = _environment(peer)
+        # A program that embeds the peer may change its directory later.
+        self._directory = ""
+        with suppress(OSError):
+            self._directory = str(Path.cwd())
+
+    async def serve(self, *, task_status: trio.TaskStatus[None]) -> None:
+        """Run the handlers until the peer begins to leave."""
+        peer = self._peer
+        if peer._keys is not None and not _is_local(peer.config.listens_at[0]):
+            peer._keys.has_handlers = True
+        async with trio.open_nursery() as nursery:
+            peer._life.when_leaving(lambda _: nursery.cancel_scope.cancel())
+            keep = partial(nursery.start_soon, peer.supervisor.keep, "handlers")
+            keep(self._work)
+            if any(each.kind == "broadcast" for each in self._all):
+                keep(partial(self._follow_broadcasts, peer.broadcasts(since="")))
+            for handler in self._all:
+                if handler.kind == "query":
+                    peer.answer(handler.name, partial(self._answer, handler))
+                elif handler.kind == "member":
+                    keep(partial(self._follow_members, handler))
+                elif handler.kind == "service":
+                    keep(partial(self._follow_service, handler))
+            task_status.started()
+
+    # Events
+
+    async def _follow_broadcasts(self, watch: AsyncIterable[Broadcast]) -> None:
+        # One watch for all names keeps their order.
+        handlers = [each for each in self._all if each.kind == "broadcast"]
+        async for found in watch:
+            for handler in handlers:
+                if found.missed:
+                    self._miss(handler, found.missed, "they did not reach this peer in time")
+                if found.name == handler.name:
+                    self._submit(handler, partial(bytes, found.payload), found.sender)
+
+    async def _answer(self, handler: Handler, query: Query) -> bytes:
+        run = self._submit(handler, lambda: query.payload, query.sender)
+        try:
+            await run.done.wait()
+        finally:
+            if run in self._queue:
+                self._queue.remove(run)
+                self._miss(handler, 1, "the asker stopped waiting while other handlers ran")
+        if run.fault is not None:
+            raise Unavailable(run.fault)
+        return run.answer
+
+    async def _follow_members(self, handler: Handler) -> None:
+        peer = self._peer
+        lines = deque([_line(peer.name, format_address(peer.address), "joined")], CHANGE_LIMIT)
+        changed = trio.Event()
+
+        async def wait() -> None:
+            nonlocal changed
+            while not lines:
+                changed = trio.Event()
+                await changed.wait()
+
+        def read() -> bytes:
+            return b"".join([lines.popleft() for _ in range(len(lines))])
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._repeat, handler, wait, read)
+            async for event in peer.watch_events(kind="member"):
+                if event.kind == "missed" or len(lines) == CHANGE_LIMIT:
+                    self._miss(handler, 1, "members change faster than it runs")
+                if event.change in _CHANGES:
+                    lines.append(_line(event.member, event.address, event.change))
+                    changed.set()
+
+    async def _follow_service(self, handler: Handler) -> None:
+        # Before that, the service would seem to have no instances.
+        while not self._peer.condition().joined:
+            with suppress(GossamerError):
+                await self._peer.joined()
+                break
+            await trio.sleep(_PAUSE)
+        last: bytes | None = None
+
+        def read() -> bytes | None:
+            nonlocal last
+            watch.skip()
+            earlier, last = last, b"".join(_instance_lines(self._peer.lookup(handler.name)))
+            return None if last == earlier else last
+
+        with self._peer.watch(handler.name) as watch:
+            await self._repeat(handler, watch.wait, read)
+
+    async def _repeat(
+        self,
+        handler: Handler,
+        wait: Callable[[], Awaitable[None]],
+        read: Callable[[], bytes | None],
+    ) -> None:
+        while self._peer.is_running:
+            await wait()
+            await trio.sleep(_SETTLE)
+            await self._submit(handler, read).done.wait()
+            await trio.sleep(_PAUSE)
+
+    # The queue
+
+    def _submit(self, handler: Handler, read: Callable[[], bytes | None], sender: str = "") -> _Run:
+        if len(self._queue) >= QUEUE_LIMIT:
+            # There is one, since the other kinds are fewer than the limit.
+            oldest = next(each for each in self._queue if each.sender)
+            self._queue.remove(oldest)
+            oldest.fault = f"{QUEUE_LIMIT} runs of handlers are waiting"
+            oldest.done.set()
+            self._miss(oldest.handler, 1, oldest.fault)
+        self._queue.append(run := _Run(handler, read, sender, trio.Event()))
+        self._has_runs.set()
+        return run
+
+    def _miss(self, handler: Handler, count: int, why: str) -> None:
+        self._missed[handler] += count
+        self._warn(handler, "missed", f"has missed events ({self._missed[handler]} so far): {why}")
+
+    def _warn(self, handler: Handler, topic: str, text: str) -> None:
+        extra = {"peer": self._peer.name, "event": "Handler", "about": handler, "topic": topic}
+        logger.warning("the handler of %s %s", handler.event, text, extra=extra)
+
+    async def _work(self) -> None:
+        while True:
+            while not self._queue:
+                self._has_runs = trio.Event()
+                await self._has_runs.wait()
+            run = self._queue.popleft()
+            try:
+                if (given := run.read()) is not None:
+                    await self._run(run, given)
+            finally:
+                run.done.set()
+
+    async def _run(self, run: _Run, given: bytes) -> None:
+        handler, limit = run.handler, self._peer.config.on_timeout
+        facts = {
+            "GOSSAMER_EVENT": handler.kind,
+            "GOSSAMER_EVENT_NAME": handler.name,
+            "GOSSAMER_EVENT_SENDER": _escape(run.sender),
+            "GOSSAMER_EVENT_SELF": self._peer.name,
+            "GOSSAMER_EVENT_MISSED": str(self._missed.pop(handler, 0)),
+        }
+        errors = b""
+        scope = trio.move_on_after(limit)
+
+        def keep_answer(piece: bytes) -> None:
+            run.answer += piece
+            if len(run.answer) > QUERY_BYTES:
+                scope.cancel()
+
+        def keep_errors(piece: bytes) -> None:
+            nonlocal errors
+            errors = (errors + piece)[-_SHOWN:]
+
+        run.fault = "the peer stops"
+        try:
+            with scope:
+                status = await run_command(
+                    [_SHELL, "-c", handler.command],
+                    self._environment | facts,
+                    keep_answer if handler.kind == "query" else None,
+                    keep_errors,
+                    given=given,
+                    directory=self._directory if os.access(self._directory, os.X_OK) else None,
+                    grace=_GRACE,
+                    leaves_children=True,
+                )
+                run.fault = describe_status(status) if status else None
+        except OSError as error:
+            run.fault = f"it cannot start ({error.strerror})"
+        if len(run.answer) > QUERY_BYTES:
+            run.fault = f"its answer is longer than {QUERY_BYTES} bytes"
+        elif scope.cancelled_caught:
+            run.fault = f"it was ended after {limit:g} s"
+        if run.fault is not None:
+            said = f": {_last_words(errors)}" if errors.strip() else ""
+            self._warn(handler, run.fault, f"has failed: {run.fault}{said}")
+
+
+def _environment(peer: Peer) -> dict[str, str]:
+    found = {
+        name: value
+        for name, value in os.environ.items()
+        if name in _PASSED_ON or not name.startswith(("GOSSAMER_", "NOTIFY_SOCKET"))
+    }
+    has_tls = peer.config.http_cert is not None
+    # Only the user knows the name in the certificate.
+    if peer.http_address is not None and not (has_tls and found.get("GOSSAMER_HTTP")):
+        host, port = peer.http_address
+        if is_wildcard(host):
+            host = "::1" if ":" in host else "127.0.0.1"
+        found["GOSSAMER_HTTP"] = ("https://" if has_tls else "") + format_address((host, port))
+    return found
+
+
+def _instance_lines(instances: Iterable[Instance]) -> Iterator[bytes]:
+    for each in sorted(instances, key=lambda each: each.id):
+        metadata = ",".join(f"{key}={value}" for key, value in sorted(each.metadata.items()))
+        tags = ",".join(each.tags)
+        yield _line(each.id, each.address, each.port, each.zone, each.weight, tags, metadata)
+
+
+def _line(*fields: object) -> bytes:
+    # The shell's `read` would skip an empty field.
+    texts = ("-" if each in (None, "") else _escape(str(each)) for each in fields)
+    return "\t".join(texts).encode(errors="replace") + b"\n"
+
+
+def _escape(text: str) -> str:
+    return _CONTROL.sub(lambda found: repr(found[0])[1:-1], text)
+
+
+def _last_words(said: bytes | bytearray) -> str:
+    return _escape(" ".join(said[-_SHOWN:].decode(errors="replace").split()))

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import cache, partial
 
 import click
 
@@ -15,15 +16,23 @@ from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.options import several_peers
 from gossamer.cli.common.output import natural, note
 from gossamer.peers.system.inputs import Json, routes
-from gossamer.simulations.scenario import REGION_LIMIT
+from gossamer.simulations.scenario import REGION_LIMIT, ZONE_LIMIT
 
 from ._scenario_writer import Mesh, Peer, Region, RoundTrip, Service, left_out, mesh_file
+
+# Without zones, a group of members ends where the round trips from its first one become this many
+# times as long, and longer than these seconds.
+_GAP, _GROUP_LEAST = 2.0, 0.005
+# The members of a zone from which round trips are estimated.
+_ORIGINS = 3
+
+_Estimates = Callable[[str], Mapping[str, float]]
 
 
 @click.command("from-mesh", cls=Command, short_help="Print your running mesh as a scenario.")
 @several_peers(
-    "Each peer knows only its own round trips: give a peer of each zone to have those between all"
-    " zones."
+    "Each peer measures only its own round trips, and estimates the others: give a peer of each"
+    " zone to have all measured."
 )
 def from_mesh(peers: Sequence[PeerAt]) -> None:
     """Print the members, zones, services and round trips of a running mesh as a scenario.
@@ -34,6 +43,8 @@ def from_mesh(peers: Sequence[PeerAt]) -> None:
 
     The file has comments, and is yours to change. Peers do not know which programs call a service,
     so the file has callers in every zone.
+
+    In a mesh without zones, members that are near each other become the zones of the file.
 
     With regions, ask peers of one region. The file has the others as these see them: their bridges,
     their round trips, and the instances to which your services fail over.
@@ -72,6 +83,9 @@ def _ask(peers: Sequence[PeerAt]) -> Mesh:
             )
     running = {each["name"]: each for each in listed["members"] if _runs(each)}
     zones = {name: each["zone"] or "" for name, each in running.items()}
+    estimates = cache(partial(_estimates, client))
+    groups = {} if any(zones.values()) else _groups(sorted(zones, key=natural), info, estimates)
+    zones |= groups
     regions = _regions(client)
     abroad = _Abroad(client, regions)
     services, down = _services(client, zones, abroad)
@@ -84,12 +98,55 @@ def _ask(peers: Sequence[PeerAt]) -> Mesh:
         regions=[abroad.describe(each) for each in regions],
         asked=[theirs["name"] for _, theirs, _ in answers],
         round_trips=[
-            RoundTrip(theirs["zone"] or "", zones[member["name"]], member["rtt"])
+            RoundTrip(zones.get(theirs["name"], ""), zones[member["name"]], member["rtt"])
             for _, theirs, found in answers
             for member in found["members"]
             if member["name"] in zones and member["rtt"] is not None
         ],
+        estimates=[*_between(zones, estimates(info["name"]), estimates)],
+        has_groups=bool(groups),
     )
+
+
+def _estimates(client: PeerClient, origin: str) -> dict[str, float]:
+    """Return the round trips from a member to those others that have an estimate."""
+    try:
+        found = client.ask(routes.distances(origin))["members"]
+    except NegativeAnswer:  # a peer before 0.11.0, or the member is gone
+        return {}
+    return {x["name"]: x["rtt"] for x in found if x["rtt"] is not None and x["name"] != origin}
+
+
+def _groups(names: Sequence[str], asked: Json, estimates: _Estimates) -> dict[str, str]:
+    """Return a zone for each member that has an estimate; none if the members form no groups."""
+    known = [each for each in names if each == asked["name"] or each in estimates(asked["name"])]
+    groups: dict[str, str] = {}
+    count = 0
+    for first in known:
+        if first in groups or not (row := estimates(first)):
+            continue
+        if (count := count + 1) > ZONE_LIMIT:
+            return {}
+        zone = groups[first] = f"near-{first}"
+        last = 0.0
+        for rtt, name in sorted((row[x], x) for x in known if x in row and x not in groups):
+            if rtt > max(_GAP * last, _GROUP_LEAST):
+                break
+            groups[name], last = zone, rtt
+    return groups if 1 < count < len(groups) else {}
+
+
+def _between(
+    zones: Mapping[str, str], known: Mapping[str, float], estimates: _Estimates
+) -> Iterator[RoundTrip]:
+    """Yield estimates from a few of the `known` members of each zone to all members."""
+    if not 1 < len(set(zones.values())) <= ZONE_LIMIT:
+        return
+    origins = Counter[str]()
+    for origin, zone in zones.items():
+        if origin in known and origins[zone] < _ORIGINS and (row := estimates(origin)):
+            origins[zone] += 1
+            yield from (RoundTrip(zone, zones[x], rtt) for x, rtt in row.items() if x in zones)
 
 
 def _runs(member: Json) -> bool:

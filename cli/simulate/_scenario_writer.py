@@ -112,6 +112,10 @@ class Mesh:
     round_trips: Sequence[RoundTrip]
     regions: Sequence[Region] = ()
     """The own region, and then at least one other; or none."""
+    estimates: Sequence[RoundTrip] = ()
+    """Round trips from network coordinates; they count where none was measured."""
+    has_groups: bool = False
+    """Whether the mesh has no zones, and those here are groups of members near each other."""
 
 
 def mesh_file(mesh: Mesh) -> str:
@@ -201,6 +205,8 @@ def _rate(services: int, zones: Sequence[int]) -> float:
 def _heading(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
     where = f" in {number(len(names), 'zone')}" if names else ""
     yield f"# Your mesh: {number(len(mesh.peers), 'peer')}{where}, as {mesh.asked[0]} sees it."
+    if mesh.has_groups:
+        yield "# The zones are estimated: your mesh has none, so members near each other form one."
     yield "#"
     if mesh.regions:
         yield "# What happens if a service stops here, and the nearest region is lost?"
@@ -231,7 +237,8 @@ def _peers(mesh: Mesh, names: Mapping[str, str], region: str) -> Iterator[str]:
         yield ""
         yield f"# p{first}{f' to p{last}' if inside[1:] else ''}: {_listed(inside)}"
         yield "[[zone]]"
-        yield f"name = {_text(name)}{_renamed(zone, name)}"
+        remark = "  # estimated" if zone and mesh.has_groups else _renamed(zone, name)
+        yield f"name = {_text(name)}{remark}"
         yield f"share = {len(inside)}"
         if region:
             yield f"region = {_text(region)}"
@@ -378,12 +385,19 @@ class _Latency(NamedTuple):
         return f'{{ kind = "lognormal", low_ms = {low}, high_ms = {high} }}'
 
 
+def _by_zones(round_trips: Iterable[RoundTrip]) -> dict[tuple[str, str], list[float]]:
+    found: dict[tuple[str, str], list[float]] = {}
+    for zone, other, seconds in round_trips:
+        one, two = sorted((zone, other), key=natural)
+        found.setdefault((one, two), []).append(seconds)
+    return found
+
+
 def _network(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
     """Yield the usual latency between two zones, and the paths with another one."""
-    measured: dict[tuple[str, str], list[float]] = {}
-    for zone, other, seconds in mesh.round_trips:
-        one, two = sorted((zone, other), key=natural)
-        measured.setdefault((one, two), []).append(seconds)
+    measured, estimated = _by_zones(mesh.round_trips), _by_zones(mesh.estimates)
+    estimated = {pair: each for pair, each in estimated.items() if pair not in measured}
+    measured |= estimated
     if not measured:
         return
     ways = {pair: _Latency.of(each) for pair, each in measured.items()}
@@ -395,6 +409,8 @@ def _network(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
     shared = [zone for zone in names if sum(peer.zone == zone for peer in mesh.peers) > 1]
     yield ""
     yield f"# The time of a packet: half of the round trips that {_listed(mesh.asked)} measured."
+    if estimated:
+        yield "# For the other paths, it is estimated from the network coordinates."
     if len(names.keys() - {zone for zone, _, _ in mesh.round_trips}) > 1:
         yield "# To have all paths measured, ask a peer of each zone: from-mesh --http … --http …"
     if shared and not inside:
@@ -407,7 +423,8 @@ def _network(mesh: Mesh, names: Mapping[str, str]) -> Iterator[str]:
         yield "path = ["
         for (one, two), latency in others.items():
             pair = f"{_text(names[one])}, {_text(names[two])}"
-            yield f"  {{ zones = [{pair}], latency = {latency} }},"
+            remark = "  # estimated" if (one, two) in estimated else ""
+            yield f"  {{ zones = [{pair}], latency = {latency} }},{remark}"
         yield "]"
 
 

@@ -409,6 +409,7 @@ class Gossip:
         first = table.rows.get(table.ring[0])
         self._components.mesh_ids.share([self._context.me.nonce if first is None else first.nonce])
         self._components.joining.acquainted()
+        self._components.coordinates.is_new = False
         self._components.local_member.name_conflict.joined(now)
 
     def move(self, address: Address, now: float, *, second: Address | None = None) -> None:

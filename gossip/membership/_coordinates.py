@@ -4,13 +4,14 @@ Each peer has a point and a height. The round trip between two is about the dist
 points plus both heights. A direct answer to a probe moves the prober towards the place that fits
 its round trip; the surer of the two gives way less. Gravity (as in Serf) stops a common drift.
 
-A delay only ever makes a round trip longer. So a sample is the shorter of a member's last two,
-one sample alone moves a sure peer little, and those of overloaded peers do not count.
+A delay only ever makes a round trip longer. So a sample is the shorter of a member's last two.
+The first sample of a member, if it is much longer than expected, counts only after another such one
+from its zone. With an overloaded peer at either end, such a sample never counts.
 
 Coordinates need no packets of their own. A probe asks for those of a run of members in the ring,
 and the next one for the next run. A checksum of the names shows that both peers mean the same.
 Each comes with its age, and the younger one wins. It is kept in the member's row, and ends with it.
-A peer asks in each probe while it is new or has met a new member, and later in one of four.
+A peer asks in each probe while it is new or seeks a new member's, and later in one of eight.
 
     coordinate   x, y, z, height, error
     in a ping    the sender's coordinate, the start of the run, its length
@@ -26,6 +27,7 @@ from zlib import crc32
 from gossamer.gossip.context import Component, Context
 from gossamer.gossip.envelope import BRIDGE_CLUSTER
 from gossamer.gossip.state import Capability, Coordinate, Member, MemberFlags, Status, read_tail
+from gossamer.gossip.util import BoundedMap
 
 _COORDINATE = Struct("<3f2e")
 _PING = Struct("<16sIB")
@@ -35,34 +37,37 @@ _ENTRY = Struct("<16sH")
 _OLDEST = 0xFFFF
 _EMPTY = _ENTRY.pack(b"", _OLDEST)
 
-# The paper's c_c and c_e.
-_STEP = 0.25
+# The paper's c_c and c_e. An unsure peer takes longer steps, so that it finds its place soon.
+_STEP, _LONGEST_STEP, _STEP_BY_ERROR = 0.25, 1.2, 3.0
 _ERROR_STEP = 0.25
-_LEAST_ERROR, _MOST_ERROR = 0.01, 1.5
+# Only a peer without any sample has the last one.
+_LEAST_ERROR, _MOST_ERROR, _UNPLACED = 0.01, 1.4, 1.5
+# Heights grow more slowly than in the paper: else they take up the distances between data centers.
+_HEIGHT_GROWTH = 0.2
+# A sample is surprising if it is this many times the estimate, plus the noise.
+_SURPRISE = 1.25
 # In seconds.
-_LEAST_HEIGHT = 10e-6
-_FARTHEST = 10.0
-_NOISE = 0.002
-# The share of its distance from the origin that a point loses with each sample, for each second.
+_LEAST_HEIGHT, _NOISE, _FARTHEST = 10e-6, 0.002, 10.0
+# With each sample a point loses this share of its distance from the origin, per second of it.
 _GRAVITY = 0.001
 
-# Members in a run, while this peer hurries and later. Even the longer ack needs no large datagram.
-_LONG_RUN, _SHORT_RUN = 24, 8
-_CALM_PERIODS = 4
-# Probes that hurry after the start, and after a member has come.
-_HURRY = 30
+# Members in a run, while this peer is new and later. Even the longer ack is no large datagram.
+_LONG_RUN, _SHORT_RUN = 24, 16
+_CALM_PERIODS = 8
+# In probes. A peer is new for one more with every third member, to learn the coordinates of all.
+_NEW_FOR, _SEEKS_FOR = 60, 30
 _NEWCOMERS_LIMIT = 8
+_ZONES_LIMIT = 64
 
 _Values = tuple[float, float, float, float, float]
 
 
-def _read(packed: bytes) -> _Values | None:
-    """Return the values of a coordinate; None if there is none, or it is damaged."""
-    if not packed:
-        return None
+def _read(packed: bytes, errors_below: float = _UNPLACED) -> _Values | None:
+    """Return the values of a coordinate; None if it is damaged, or rests on no sample."""
     x, y, z, height, error = values = _COORDINATE.unpack(packed)
     # No comparison with NaN is true.
-    return values if hypot(x, y, z, height) < _FARTHEST and height > 0 and 0 < error < 2 else None
+    is_sound = hypot(x, y, z, height) < _FARTHEST and height > 0 and 0 < error < errors_below
+    return values if is_sound else None
 
 
 class Coordinates(Component):
@@ -70,13 +75,16 @@ class Coordinates(Component):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._is_used = context.config.cluster != BRIDGE_CLUSTER
-        self._values: _Values = (0.0, 0.0, 0.0, _LEAST_HEIGHT, _MOST_ERROR)
-        self._own = _COORDINATE.pack(*self._values)
-        self._samples = self._probes = self._next = 0
         self.is_new = True
-        """Whether this peer hurries until it has had the time to learn all coordinates."""
-        self._hurry_until = 0
+        """False for a simulated peer that stands for one that has run for long."""
+        self._is_used = context.config.cluster != BRIDGE_CLUSTER
+        self._values: _Values = (0.0, 0.0, 0.0, _LEAST_HEIGHT, _UNPLACED)
+        self._own = _COORDINATE.pack(*self._values)
+        # The zones whose last sample was surprising.
+        self._surprised = BoundedMap[str, bool](_ZONES_LIMIT)
+        self._probes = self._seeks_until = 0
+        # Peers ask for different runs, so that each has something new for the others.
+        self._run = self._me.nonce
         self._newcomers = deque[str](maxlen=_NEWCOMERS_LIMIT)
         context.signals.revived.listen(self._revived)
 
@@ -86,10 +94,13 @@ class Coordinates(Component):
         """Return the coordinate of a member or this peer; None if it has none, or has left."""
         row = self._table.get(name)
         if row is None:
-            values = _read(self._own) if name == self._me.name and self._is_used else None
+            packed = self._own if name == self._me.name and self._is_used else b""
         else:
-            values = None if row.status is Status.LEFT else _read(row.coordinate)
-        return None if values is None else Coordinate(values[:3], values[3], values[4])
+            packed = b"" if row.status is Status.LEFT else row.coordinate
+        if not packed:
+            return None
+        x, y, z, height, error = _COORDINATE.unpack(packed)
+        return Coordinate((x, y, z), height, error)
 
     def estimate(self, a: str, b: str) -> float | None:
         """Return the round trip between two members; None if it is unknown."""
@@ -97,7 +108,7 @@ class Coordinates(Component):
         if a == b:
             return 0.0 if a == me or a in self._table.rows else None
         one, other = self.of(a), self.of(b)
-        if one is not None and other is not None and (self._samples or me not in (a, b)):
+        if one is not None and other is not None and max(one.error, other.error) < _UNPLACED:
             return one.distance(other)
         row = self._table.get(b if a == me else a) if me in (a, b) else None
         return None if row is None or row.status is Status.LEFT else row.rtt
@@ -108,19 +119,20 @@ class Coordinates(Component):
         """Return the item for a probe of this member; empty if the probe does not ask."""
         probes = self._probes = self._probes + 1
         ring = self._table.ring
-        hurries = probes < self._hurry_until or (self.is_new and probes < _HURRY + len(ring) // 3)
-        if not hurries and probes % _CALM_PERIODS:
+        is_new = self.is_new and probes < _NEW_FOR + len(ring) // 3
+        if not is_new and probes % _CALM_PERIODS and probes >= self._seeks_until:
             return b""
         if not self._is_used or Capability.TAILS not in row.capabilities:
             return b""
-        length = _LONG_RUN if hurries else _SHORT_RUN
-        if probes < self._hurry_until and probes % 2:
-            self._newcomers.rotate()
-            start = bisect_left(ring, self._newcomers[0]) // length * length
+        length = _LONG_RUN if is_new else _SHORT_RUN
+        if is_new or not probes % _CALM_PERIODS:
+            self._run += 1
+            start = self._run % -(-len(ring) // length) * length
         else:
-            start = self._next if self._next < len(ring) else 0
-            self._next = start + length
-        return _PING.pack(self._own if self._samples else b"", start, length)
+            # All peers ask for the same few members, whose coordinates so spread like a rumor.
+            self._newcomers.rotate()
+            start, length = bisect_left(ring, self._newcomers[0]), 1
+        return _PING.pack(self._own, start, length)
 
     def answer(self, asked: bytes, row: Member, now: float) -> bytes:
         """Return the item for the ack to a member's ping."""
@@ -145,56 +157,57 @@ class Coordinates(Component):
         if length < 0 or rest:
             return
         packed, start, checksum = _ACK.unpack_from(told)
-        if theirs := _read(packed):
-            row.coordinate, row.located = packed, now
-            if not (row.about.marks | read_tail(self._me.tail).marks) & MemberFlags.OVERLOADED:
-                self._move(theirs, now - sent_at, row.rtt)
+        if theirs := _read(packed, 2 * _UNPLACED):
+            if theirs[4] < _UNPLACED:
+                row.coordinate, row.located = packed, now
+            self._sample(row, theirs, now - sent_at)
         names = self._table.ring[start : start + length]
         if len(names) != length or crc32("\0".join(names).encode()) != checksum:
             return
         entries = _ENTRY.iter_unpack(told[_ACK.size :])
-        for each, (packed, age) in zip(map(self._table.rows.get, names), entries, strict=True):
-            if (
-                each
-                and age < _OLDEST
-                and (at := sent_at - age / 10) > each.located
-                and _read(packed)
-            ):
-                each.coordinate, each.located = packed, at
+        for name, (packed, age) in zip(names, entries, strict=True):
+            if age < _OLDEST and (each := self._table.rows.get(name)):
+                located = sent_at - age / 10
+                if located > each.located and _read(packed):
+                    each.coordinate, each.located = packed, located
 
     def _revived(self, name: str, epoch: int, now: float) -> None:
-        if self._probes >= self._hurry_until:
+        if self._probes >= self._seeks_until:
             self._newcomers.clear()
         self._newcomers.append(name)
-        self._hurry_until = self._probes + _HURRY
+        self._seeks_until = self._probes + _SEEKS_FOR
 
     # Vivaldi
 
-    def _move(self, theirs: _Values, took: float, before: float | None) -> None:
+    def _sample(self, row: Member, theirs: _Values, took: float) -> None:
         x, y, z, height, error = self._values
         their_x, their_y, their_z, their_height, their_error = theirs
         dx, dy, dz = x - their_x, y - their_y, z - their_z
-        apart = hypot(dx, dy, dz)
-        expected = apart + height + their_height
-        if before is not None:
-            took = min(took, before)
+        apart, heights = hypot(dx, dy, dz), height + their_height
+        expected = apart + heights
+        if row.rtt is not None:
+            took = min(took, row.rtt)
+        if took > _SURPRISE * expected + _NOISE:
+            if (row.about.marks | read_tail(self._me.tail).marks) & MemberFlags.OVERLOADED:
+                return
+            if row.rtt is None and row.zone not in self._surprised:
+                self._surprised.keep(row.zone, True)
+                return
+        elif self._surprised:
+            self._surprised.pop(row.zone, None)
         weight = error / (error + their_error)
+        force = max(_STEP, min(_STEP_BY_ERROR * error, _LONGEST_STEP)) * weight * (took - expected)
         wrong = min(abs(took - expected) / max(took, _NOISE), _MOST_ERROR)
         error = max(error + _ERROR_STEP * weight * (wrong - error), _LEAST_ERROR)
-        force = _STEP * weight * (took - expected) / expected
+        rise = force * heights / expected * (_HEIGHT_GROWTH if force > 0 else 1)
         if apart < _LEAST_HEIGHT:
-            # Any direction will do. The protocol's random numbers stay as they are.
-            angle = self._me.nonce % 1000 + self._samples
-            dx, dy, dz = expected * cos(angle), expected * sin(angle), expected * cos(7 * angle)
-        keep = 1 - _GRAVITY * hypot(x, y, z)
-        height = max(height + force * (height + their_height), _LEAST_HEIGHT)
-        values = (
-            x * keep + force * dx,
-            y * keep + force * dy,
-            z * keep + force * dz,
-            height,
-            error,
-        )
-        if hypot(*values[:4]) < _FARTHEST:
-            self._values, self._own = values, _COORDINATE.pack(*values)
-            self._samples += 1
+            # Any direction will do; to draw one would change the protocol's random numbers.
+            angle = self._me.nonce % 1000 + self._probes
+            dx, dy, dz = cos(angle), sin(angle), cos(7 * angle)
+            apart = hypot(dx, dy, dz)
+        push, keep = (force - rise) / apart, 1 - _GRAVITY * hypot(x, y, z)
+        x, y, z = x * keep + push * dx, y * keep + push * dy, z * keep + push * dz
+        height = max(height + rise, _LEAST_HEIGHT)
+        if hypot(x, y, z, height) < _FARTHEST:
+            self._values = (x, y, z, height, error)
+            self._own = _COORDINATE.pack(x, y, z, height, error)

@@ -217,6 +217,7 @@ def test_the_command_inherits_only_variables_that_peers_can_share(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     own = {"NAME": "a", "BIND": "127.0.0.1:0", "ADVERTISE": "127.0.0.1", "DATA_DIR": tmp_path / "d"}
+    own["ON"] = "broadcast:deploy=true"
     for name, value in {**own, "ZONE": "z1"}.items():
         monkeypatch.setenv(f"GOSSAMER_{name}", str(value))
     seen = tmp_path / "seen"

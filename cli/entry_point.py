@@ -70,8 +70,12 @@ SECTIONS: dict[str, dict[str, str]] = {
     "Key-value store": {
         "kv": "gossamer.cli.commands.kv:kv",
     },
+    "Broadcasts and queries": {
+        "query": "gossamer.cli.commands.queries:query",
+    },
     "Mesh": {
         "ready": "gossamer.cli.commands.mesh:ready",
+        "reachability": "gossamer.cli.commands.queries:reachability",
         "join": "gossamer.cli.commands.mesh:join",
         "leave": "gossamer.cli.commands.mesh:leave",
         "part": "gossamer.cli.commands.mesh:part",

@@ -47,12 +47,14 @@ class _Pace:
         self._counts = Counter[str]()
         self.ends = -inf
 
-    def take(self, now: float, member: str = "") -> bool:
+    def take(self, now: float, member: str = "", share: float = 1) -> bool:
         if now >= self.ends:
             self.ends = now + self._window
             self._counts.clear()
+        if self._counts[member] >= share * self._limit:
+            return False
         self._counts[member] += 1
-        return self._counts[member] <= self._limit
+        return True
 
 
 class QueryCall:
@@ -141,7 +143,8 @@ class Queries:
             # A later process with this name would run the handler a second time.
             del call.awaited[name]
             call.replies.pop(name, None)
-        elif self._to_one.take(now, name):
+        # Waiting for slow handlers must leave room for new queries.
+        elif self._to_one.take(now, name, 0.5 if name in call.replies else 1):
             self._send(row, request)
 
     def _send(self, row: Member, message: QueryRequest | QueryReply) -> None:

@@ -47,6 +47,7 @@ from ._documents import (
     MemberDistanceJson as MemberDistanceJson,
     MemberJson as MemberJson,
     OverrideJson as OverrideJson,
+    QueryResultJson as QueryResultJson,
     ReasonJson as ReasonJson,
     RegionJson as RegionJson,
     RttJson as RttJson,

@@ -335,3 +335,15 @@ class InfoJson(DoubtJson):
     """Only if its region has a name, from its bridges or its setting."""
     regions: NotRequired[list[RegionJson]]
     """Only if its mesh has bridges."""
+
+
+class QueryResultJson(TypedDict):
+    """The result of a query; `base64` also has those answers that are not UTF-8."""
+
+    answers: dict[str, str]
+    silent: list[str]
+    no_handler: list[str]
+    failed: dict[str, str]
+    no_reply: dict[str, str]
+    not_asked: dict[str, str]
+    base64: dict[str, str]

@@ -2,15 +2,30 @@
 
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
-from typing import Self, TypedDict
+from typing import Self
 
 from gossamer.gossip import late_dataclass, set_module
+
+from ._documents import QueryResultJson
+from ._errors import BadInput, TooLarge
+from ._key_value import check_value
 
 QUERY_BYTES = 1024
 """The limit of a payload, and of an answer: each travels in one datagram."""
 QUERY_NAME_BYTES = 128
 REACHABILITY = "gossamer-reachability"
 """The name of a query that can have no handler: each member replies so at once."""
+
+
+def check_data(field: str, value: object) -> bytes:
+    """Return the bytes of a payload or an answer; raises `BadInput` or `TooLarge`."""
+    try:
+        data = check_value(value)
+    except BadInput as error:
+        raise BadInput(field, str(error).replace("value", field, 1)) from None
+    if len(data) > QUERY_BYTES:
+        raise TooLarge(f"the {field} has {len(data)} bytes, and the limit is {QUERY_BYTES}", field)
+    return data
 
 
 @late_dataclass(frozen=True, slots=True)
@@ -28,17 +43,6 @@ class Query:
         return self.payload.decode(errors="replace")
 
 
-class QueryResultJson(TypedDict):
-    """The result of a query; `base64` also has those answers that are not UTF-8."""
-
-    answers: dict[str, str]
-    silent: list[str]
-    no_handler: list[str]
-    failed: dict[str, str]
-    not_asked: dict[str, str]
-    base64: dict[str, str]
-
-
 @late_dataclass(frozen=True, slots=True)
 class QueryResult:
     """The result of a query. Each chosen member is in `answers`, `silent` or `not_asked`."""
@@ -51,8 +55,10 @@ class QueryResult:
     """Those of `silent` that have no handler for this name."""
     failed: Mapping[str, str]
     """Those of `silent` whose handler raised an error, took too long or said too much, and why."""
+    no_reply: Mapping[str, str]
+    """The rest of `silent`, with the faults that this peer knows, such as `suspect`; or ''."""
     not_asked: Mapping[str, str]
-    """The members that could not be asked, and why: `earlier release` or `dead`."""
+    """The members that could not be asked, and why: `earlier release`, `dead` or `no member`."""
 
     @property
     def texts(self) -> dict[str, str]:
@@ -65,7 +71,9 @@ class QueryResult:
         answers = {name: text.encode() for name, text in shown["answers"].items()}
         answers |= {name: b64decode(text) for name, text in shown["base64"].items()}
         silent, no_handler = tuple(shown["silent"]), tuple(shown["no_handler"])
-        return cls(answers, silent, no_handler, shown["failed"], shown["not_asked"])
+        return cls(
+            answers, silent, no_handler, shown["failed"], shown["no_reply"], shown["not_asked"]
+        )
 
     def to_json(self) -> QueryResultJson:
         """Return the document of `gossamer query --json`."""
@@ -75,6 +83,7 @@ class QueryResult:
             "silent": list(self.silent),
             "no_handler": list(self.no_handler),
             "failed": dict(self.failed),
+            "no_reply": dict(self.no_reply),
             "not_asked": dict(self.not_asked),
             "base64": {
                 name: b64encode(data).decode()

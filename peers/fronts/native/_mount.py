@@ -34,6 +34,7 @@ from ._events import EventRoutes
 from ._instance_routes import InstanceRoutes
 from ._operator_routes import OperatorRoutes
 from ._overview import OverviewRoutes
+from ._query_routes import query_route
 from ._read_routes import ReadRoutes
 from ._search_routes import SearchRoutes
 from ._shared import NativeLimits, as_http, error_document, in_namespace
@@ -51,6 +52,7 @@ class NativeMount:
         f" and each metadata value {METADATA_VALUE_LENGTH} characters",
         foreign_host="use 127.0.0.1 or localhost, which a proxy must send as Host, or"
         " listen at another address with the setting http",
+        any_type_below=(("v1", "queries"),),
     )
 
     def __init__(self, operator: Operator, limits: NativeLimits = NativeLimits()) -> None:
@@ -72,6 +74,7 @@ class NativeMount:
             *(_only_here(each, catalog) for each in InstanceRoutes(catalog).routes()),
             *(_only_here(each, catalog) for each in Batch(catalog).routes()),
             *OperatorRoutes(catalog, operator).routes(),
+            query_route(operator),
             *KeyRoutes(operator).routes(),
         ]
         return [

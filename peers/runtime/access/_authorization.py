@@ -469,6 +469,14 @@ class GuardedOperator(Guarded):
     def __init__(self, operator: Operator, peer: str) -> None:
         super().__init__(operator, _OPERATOR, peer)
 
+    def _require(self, caller: Caller, scope: str, given: Mapping[str, Any]) -> None:
+        if scope.startswith("broadcast:") and caller.scopes.allow("operate"):
+            from gossamer.peers.model.queries import REACHABILITY
+
+            if given["name"] == REACHABILITY:  # it runs no handler
+                return
+        super()._require(caller, scope, given)
+
     def info(self) -> PeerInfo:
         """As the peer's, without the names of services that the caller may not read."""
         caller = current_caller()

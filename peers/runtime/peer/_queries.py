@@ -12,28 +12,27 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.gossip import Capability, Gossip, Status
+from gossamer.gossip import Capability, Gossip, Member, Status
 from gossamer.gossip.messages import QueryRequest, ReplyKind
+from gossamer.gossip.state import MemberFlags
 from gossamer.gossip.sync.queries import Finish, QueryCall
 from gossamer.peers.model import (
     BadInput,
     GossamerError,
     NotFound,
-    TooLarge,
     Unavailable,
     check_name,
     check_seconds,
     check_text,
-    check_value,
     check_zone,
     read_duration,
 )
 from gossamer.peers.model.queries import (
-    QUERY_BYTES,
     QUERY_NAME_BYTES,
     REACHABILITY,
     Query,
     QueryResult,
+    check_data,
 )
 from gossamer.peers.system.log import logger
 
@@ -46,7 +45,8 @@ if TYPE_CHECKING:
 OPEN = 64
 RUNNING = 16
 _LONGEST = 60.0
-_PATTERNS = 256
+_PATTERNS = 16
+_PATTERN_LENGTH = 256
 _UNFINISHED = {
     ReplyKind.WORKING: "its handler did not return in time",
     ReplyKind.BUSY: f"its handler was busy with {RUNNING} other queries",
@@ -73,29 +73,34 @@ class QueryRunner:
                 knows = Capability.QUERIES in row.capabilities
                 found[name] = ("" if knows else "earlier release") if row.status.living else "dead"
         names = set(found) if owners is None else found.keys() & owners
+        strangers = {}
         if patterns is not None:
             given = [patterns] if isinstance(patterns, str) else patterns
             if not isinstance(given, Collection):
                 raise BadInput("members", "members must be a list of names or patterns")
-            exact = {check_text("members", each, _PATTERNS) for each in given}
-            wild = [each for each in exact if not set(each).isdisjoint("*?[")]
-            if len(wild) > 16:  # each is tried on all members
-                raise BadInput("members", "members may have at most 16 patterns: use fewer")
+            exact = {check_text("members", each, _PATTERN_LENGTH) for each in given}
+            wild = {each for each in exact if not set(each).isdisjoint("*?[")}
+            if len(wild) > _PATTERNS:  # each is tried on all members
+                raise BadInput("members", f"members may have {_PATTERNS} patterns: use fewer")
             names = {n for n in names if n in exact or any(fnmatchcase(n, each) for each in wild)}
+            unknown = (name for name in exact - wild - {gossip.name} if name not in gossip.members)
+            strangers = dict.fromkeys(unknown, "no member")
         if not names:
-            raise NotFound("no member matches this choice: see which members there are", "members")
-        return {name: found[name] for name in sorted(names)}
+            choices = {"name": patterns, "zone": zone, "service": owners}
+            by = " and ".join(word for word, value in choices.items() if value is not None)
+            raise NotFound(f"no member matches the {by} that you gave: nobody was asked", "members")
+        return dict(sorted(({name: found[name] for name in names} | strangers).items()))
 
     async def ask(
         self, name: str, payload: bytes | str, seconds: float, chosen: dict[str, str]
     ) -> QueryResult:
         """Ask the members that `choose` has returned."""
-        queries, data = self._gossip.queries, _checked("payload", payload)
+        queries, data = self._gossip.queries, check_data("payload", payload)
         within = check_seconds("timeout", read_duration(seconds), 0.001, _LONGEST) / 1000
-        if len(queries.open) >= OPEN:
-            raise Unavailable(f"this peer has {OPEN} open queries: wait for one", "queries")
         asked = [member for member, why in chosen.items() if not why]
         with self._life.acting() as now:
+            if len(queries.open) >= OPEN:
+                raise Unavailable(f"this peer has {OPEN} open queries: wait for one", "queries")
             call = queries.ask(_checked_name(name), data, asked, within, now)
         completed = trio.Event()
         call.completed = completed.set
@@ -110,7 +115,22 @@ class QueryRunner:
                     await completed.wait()
         finally:
             queries.close(call, self._life.now)
-        return _result(call, chosen)
+        return self._result(call, chosen)
+
+    def _result(self, call: QueryCall, chosen: dict[str, str]) -> QueryResult:
+        answers, no_handler, failed = {}, [], {}
+        for name, reply in sorted(call.replies.items()):
+            if reply.kind is ReplyKind.ANSWER:
+                answers[name] = reply.data
+            elif reply.kind is ReplyKind.NO_HANDLER:
+                no_handler.append(name)
+            else:
+                failed[name] = _UNFINISHED.get(reply.kind) or reply.data.decode(errors="replace")
+        silent = tuple(name for name, why in chosen.items() if not why and name not in answers)
+        rows, paths = self._gossip.members, self._gossip.blocked_paths
+        no_reply = {n: _faults(rows.get(n), paths.get(n)) for n in silent if n not in call.replies}
+        not_asked = {name: why for name, why in chosen.items() if why}
+        return QueryResult(answers, silent, tuple(no_handler), failed, no_reply, not_asked)
 
     def answer(self, name: str, handler: "FunctionCheck") -> Callable[[], None]:
         """Set the handler of a name; return a function that removes it, in any thread."""
@@ -147,7 +167,7 @@ class QueryRunner:
         with trio.move_on_after(within):
             try:
                 found = await handler.call()
-                kind, data = ReplyKind.ANSWER, _checked("answer", b"" if found is None else found)
+                kind, data = ReplyKind.ANSWER, check_data("answer", b"" if found is None else found)
             except Exception as error:  # noqa: BLE001 - the asker gets it
                 # Errors of commands and of limits are sentences.
                 is_plain = isinstance(error, GossamerError | CheckFailed)
@@ -177,25 +197,9 @@ def _checked_name(name: str) -> str:
     return name
 
 
-def _checked(field: str, value: object) -> bytes:
-    try:
-        data = check_value(value)
-    except BadInput as error:
-        raise BadInput(field, str(error).replace("value", field, 1)) from None
-    if len(data) > QUERY_BYTES:
-        raise TooLarge(f"the {field} has {len(data)} bytes, and the limit is {QUERY_BYTES}", field)
-    return data
-
-
-def _result(call: QueryCall, chosen: dict[str, str]) -> QueryResult:
-    answers, no_handler, failed = {}, [], {}
-    for name, reply in sorted(call.replies.items()):
-        if reply.kind is ReplyKind.ANSWER:
-            answers[name] = reply.data
-        elif reply.kind is ReplyKind.NO_HANDLER:
-            no_handler.append(name)
-        else:
-            failed[name] = _UNFINISHED.get(reply.kind) or reply.data.decode(errors="replace")
-    silent = tuple(name for name, why in chosen.items() if not why and name not in answers)
-    not_asked = {name: why for name, why in chosen.items() if why}
-    return QueryResult(answers, silent, tuple(no_handler), failed, not_asked)
+def _faults(row: Member | None, path: str | None) -> str:
+    if row is None:
+        return ""
+    status = None if row.status is Status.ALIVE else row.status.label
+    load = "overloaded" if MemberFlags.OVERLOADED in row.about.marks else None
+    return ", ".join(filter(None, (status, path, load)))

@@ -53,6 +53,7 @@ from ._requests import ApiRequest
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from gossamer.peers.model.queries import QueryResult
     from gossamer.peers.model.regions import RegionInfo
 
     StrPath = str | os.PathLike[str]
@@ -172,6 +173,7 @@ class AttachedMethods(AttachedServices):
     end_maintenance = request_method(questions.end_maintenance)
     join = request_method(questions.join)
     part = request_method(questions.part)
+    answer = _for_members("answer", "embed a peer, or start its peer with --on query:NAME=COMMAND")
 
     def reasons_of(self, region: str | None) -> tuple[Reason, ...]:
         """Ask the peer why some answers about a region, or about all, may be out of date."""
@@ -354,6 +356,8 @@ class AttachedPeer(AttachedMethods):
             pass  # the peer has waited 5 s
         return found
 
+    query = request_method(questions.query)
+
     def left(self, timeout: float | None = None) -> None:
         """Wait until this program is no longer attached."""
         if not self._attachment.wait(bool, seconds(timeout)):
@@ -466,6 +470,11 @@ class AsyncAttachedPeer(AttachedMethods):
         while not (found := await _in_thread(ask, may_abandon=True)):
             pass  # the peer has waited 5 s
         return found
+
+    async def query(self, name: str, payload: bytes | str = b"", **choices: Any) -> "QueryResult":
+        """Ask members through the peer, with the arguments of `Peer.query`."""
+        question = questions.query(name, payload, **choices)
+        return await _in_thread(partial(self._attachment.ask, question), may_abandon=True)
 
     async def left(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
         """Wait until this program is no longer attached."""

@@ -208,6 +208,8 @@ class Attachment:
         """Send a request, and return its result."""
         if question.is_personal and len(self.peers.in_order()) > 1:
             raise BadInput("peers", "this operation is for one peer: attach to its address alone")
+        if question.waits:
+            return self.ask_aside(question)
         link = self.link
         if question.line.query.get("replicas") or question.line in (routes.JOIN, routes.PART):
             return self.ask_aside(question)
@@ -215,7 +217,7 @@ class Attachment:
 
     def ask_aside(self, question: ApiRequest[Result], timeout: float = math.inf) -> Result:
         """Send a request that may take long over a second connection, so that changes go on."""
-        with closing(self.connect(min(max(timeout, 0.001), _SLOW))) as connection:
+        with closing(self.connect(min(max(timeout, 0.001), _SLOW + question.waits))) as connection:
             try:
                 connection.send(question)
                 connection.read_head()

@@ -153,6 +153,7 @@ class _Methods:
     end_maintenance = RequestMethod(questions.end_maintenance)
     join = RequestMethod(questions.join)
     part = RequestMethod(questions.part)
+    query = RequestMethod(questions.query)
     leave = RequestMethod(questions.leave)
 
     _http: Any

@@ -67,6 +67,8 @@ def refusal(status: int, said: Mapping[str, Any]) -> GossamerError:
     return _KINDS.get(status, GossamerError)(sentence, field=field)
 
 
+# In seconds: how long an answer may take after the peer has waited.
+_AFTER_WAITING = 10.0
 _DEFAULT = "127.0.0.1:8761"
 # The fields of a 503 for a change that was made, but could not be secured as requested, and for a
 # compare-and-set that may have been made.
@@ -185,6 +187,7 @@ def request_of(question: ApiRequest[Any], server: Server) -> dict[str, Any]:
         "url": server.url + question.line.target,
         "headers": question.headers,
         "content" if isinstance(question.body, bytes) else "json": question.body,
+        **({"timeout": question.waits + _AFTER_WAITING} if question.waits else {}),
     }
 
 

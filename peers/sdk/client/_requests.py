@@ -5,7 +5,7 @@ methods of a client show. A docstring here says what else holds for a client.
 Method, path and query come from `routes`, which commands use too.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, Unpack
 
@@ -24,6 +24,7 @@ from gossamer.peers.model import (
     LookupFields,
     MemberInfo,
     MemberTuple,
+    NotFound,
     PartedMember,
     PeerInfo,
     Registration,
@@ -32,9 +33,12 @@ from gossamer.peers.model import (
     ServiceTuple,
     Unavailable,
     check_arguments,
+    check_name,
     check_region,
+    check_seconds,
     full_name,
     parse_address,
+    read_duration,
     read_reasons,
     read_region,
     spelled_out,
@@ -44,6 +48,7 @@ from gossamer.peers.system.inputs import Json, routes
 
 if TYPE_CHECKING:
     from gossamer.peers.model.distances import Distances
+    from gossamer.peers.model.queries import QueryResult
     from gossamer.peers.model.regions import RegionInfo
 
 Result = TypeVar("Result")
@@ -74,6 +79,8 @@ class ApiRequest(Generic[Result_co]):
     """Whether it is for one certain peer, and no other may answer."""
     accepts: tuple[int, ...] = ()
     """Statuses from 400 that are no error here."""
+    waits: float = 0.0
+    """For how many seconds the peer may wait before it answers."""
 
 
 @spelled_out(Filter.read)
@@ -343,6 +350,33 @@ def part(members: list[str] | tuple[str, ...]) -> ApiRequest[tuple[PartedMember,
         is_repeatable=False,
         read=lambda reply: tuple(map(PartedMember.from_json, reply.document["members"])),
     )
+
+
+def query(
+    name: str,
+    payload: bytes | str = b"",
+    *,
+    timeout: float = 2.0,
+    members: str | Sequence[str] | None = None,
+    zone: str | None = None,
+    service: str | None = None,
+) -> ApiRequest["QueryResult"]:
+    """Raises `Unavailable` if all peers are of a release before 0.11.0."""
+    from gossamer.peers.model.queries import QUERY_NAME_BYTES, QueryResult, check_data
+
+    def read(reply: Reply) -> QueryResult:
+        if reply.status != 404:
+            return QueryResult.from_json(reply.document)  # type: ignore[arg-type]
+        if reply.document.get("field") == "members":
+            raise NotFound(reply.document["error"], "members")
+        raise Unavailable("this peer is of a release before 0.11.0: upgrade it", "release")
+
+    if members is not None and not members:  # the peer would ask all
+        raise NotFound("no member matches an empty list: nobody was asked", "members")
+    waits = check_seconds("timeout", read_duration(timeout), 0.001, 60) / 1000
+    line = routes.query(check_name("name", name, QUERY_NAME_BYTES), waits, members, zone, service)
+    body = check_data("payload", payload)
+    return ApiRequest(line, body=body, read=read, is_repeatable=False, accepts=(404,), waits=waits)
 
 
 def leave() -> ApiRequest[None]:

@@ -206,6 +206,17 @@ def forget(
     return RequestLine("DELETE", path, {"dead": _flag(dead), "never_heard": _flag(never_heard)})
 
 
+def query(
+    name: str,
+    timeout: float,
+    members: Sequence[str] | None = None,
+    zone: str | None = None,
+    service: str | None = None,
+) -> RequestLine:
+    given = {"timeout": timeout, "member": members, "zone": zone, "service": service}
+    return RequestLine("POST", _path("queries", name), given)
+
+
 # Routes without arguments
 
 INFO = RequestLine("GET", "/v1/info")

@@ -199,7 +199,7 @@ def test_a_body_is_read_by_the_items_that_are_known(
     assert decode_body(encode([*items, *further])) == expected
 
 
-@pytest.mark.parametrize("message", [[200, 1], [255], [11, "anything", [], None], [200, -1]])
+@pytest.mark.parametrize("message", [[200, 1], [255], [13, "anything", [], None], [200, -1]])
 def test_a_message_of_a_later_kind_is_skipped(message: list[object]) -> None:
     """An unknown kind of message is skipped and counted as such; the others are read."""
     packet = decode_body(encode(["a", 1, [[8, 1], message, [8, 2]], []]))

@@ -1,0 +1,185 @@
+"""The commands that ask all members: `query` and `reachability`."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterable
+
+import click
+
+from gossamer.cli.common.click_classes import Command
+from gossamer.cli.common.client import TIMEOUT, PeerAt, PeerClient
+from gossamer.cli.common.completion import suggest_members, suggest_services
+from gossamer.cli.common.failures import NegativeAnswer
+from gossamer.cli.common.options import Seconds, namespace_option, not_empty, peer_options
+from gossamer.cli.common.output import Column, natural, note, number, print_json, say, show
+from gossamer.peers.system.inputs import Json, routes
+
+from .lookup import PLACE, text
+
+# As in `peers/model/queries.py`, which commands do not load.
+_REACHABILITY = "gossamer-reachability"
+_NAMED = 10
+
+_timeout_option = click.option(
+    "--timeout",
+    type=Seconds(0.001, 60),
+    default=2,
+    show_default=True,
+    metavar="SECONDS",
+    help="How long to wait at most.",
+)
+
+
+@click.command(cls=Command, short_help="Ask all members, and print their answers.")
+@click.argument("name", callback=not_empty)
+@click.argument("payload", default="")
+@click.option(
+    "--member",
+    "members",
+    metavar="NAME",
+    multiple=True,
+    callback=not_empty,
+    shell_complete=suggest_members,
+    help="Ask only this member, or those that match a pattern such as 'web-*'; repeatable.",
+)
+@click.option("--zone", metavar="ZONE", callback=not_empty, help="Ask only members in this zone.")
+@click.option(
+    "--service",
+    metavar="SERVICE",
+    callback=not_empty,
+    shell_complete=suggest_services,
+    help="Ask only members that own an instance of this service.",
+)
+@_timeout_option
+@peer_options
+@namespace_option
+def query(
+    name: str,
+    payload: str,
+    members: tuple[str, ...],
+    zone: str | None,
+    service: str | None,
+    timeout: float,
+    peer: PeerAt,
+    as_json: bool,
+) -> None:
+    """Run the handlers of NAME at all members, and print their answers.
+
+    \b
+    gossamer run --on 'query:load=cat /proc/loadavg'
+    gossamer query load
+
+    PAYLOAD is for the handlers; - reads it from standard input. It and each answer may have 1,024
+    bytes. Members without an answer are named on standard error. The exit code is 1 if no member
+    has answered.
+    """
+    client = PeerClient(peer, timeout=timeout + TIMEOUT)
+    data = sys.stdin.buffer.read(1 << 14) if payload == "-" else os.fsencode(payload)
+    line = routes.query(name, timeout, members, zone, service and client.full_name(service))
+    found = _ask(client, line, data)
+    answers = found["answers"]
+    if as_json:
+        print_json(found)
+    else:
+        rows = [
+            {"member": member, "answer": each}
+            for member in sorted(answers, key=natural)
+            for each in answers[member].rstrip("\r\n").expandtabs().split("\n")
+        ]
+        if rows:
+            show((Column("MEMBER", text("member")), Column("ANSWER", text("answer"))), rows)
+        _note("No handler", dict.fromkeys(found["no_handler"], ""))
+        _note("Failed", found["failed"])
+        _note("No reply", found["no_reply"])
+        _note("Not asked", found["not_asked"])
+    if not answers:
+        hint = f"; 'gossamer run --on query:{name}=COMMAND' sets a handler"
+        is_unknown = found["no_handler"] and not found["failed"]
+        raise NegativeAnswer(f"No member has answered{hint if is_unknown else ''}.")
+    if not as_json and (found["silent"] or found["not_asked"]):
+        chosen = len(answers) + len(found["silent"]) + len(found["not_asked"])
+        note(f"{len(answers)} of {number(chosen, 'member')} answered.")
+
+
+def _ask(client: PeerClient, line: routes.RequestLine, payload: bytes = b"") -> Json:
+    try:
+        return client.ask(line, payload)
+    except NegativeAnswer as error:
+        if error.document.get("field"):
+            raise
+        raise NegativeAnswer(
+            f"The peer at {client.authority} is of a release before 0.11.0, which has no queries;"
+            " upgrade it, or ask another with --http HOST:PORT."
+        ) from None
+
+
+def _note(label: str, reasons: dict[str, str]) -> None:
+    """Name members on stderr, in one line for each reason."""
+    for why in dict.fromkeys(reasons.values()):
+        names = _some(name for name, each in reasons.items() if each == why)
+        note(f"{label}: {names}{f' ({why})' if why else ''}")
+
+
+def _some(given: Iterable[str]) -> str:
+    names = sorted(given, key=natural)
+    more = f" and {len(names) - _NAMED} more; --json has all" if names[_NAMED:] else ""
+    return ", ".join(names[:_NAMED]) + more
+
+
+_PROBLEM = (
+    Column("NAME", text("name")),
+    Column("ADDRESS", text("address"), narrowest=PLACE),
+    Column("STATUS", text("status"), coloured=True),
+    Column("REPLY", text("reply"), coloured=True),
+    Column("WHY", text("why")),
+)
+_UNASKED = {
+    "dead": "it was declared dead; if it is gone for good, see 'gossamer forget'",
+    "earlier release": "it runs an earlier release, before 0.11.0",
+}
+_UNKNOWN = "no fault is known yet; it may have just stopped, or --timeout is too short"
+
+
+@click.command(cls=Command, short_help="Check that all members can be reached.")
+@_timeout_option
+@peer_options
+def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
+    """Ask all members for a reply over UDP, and explain who is missing; it needs no handler.
+
+    It tests the paths from one peer: choose that peer with --http. The exit code is 1 if a living
+    member is missing. Dead members, and those of releases before 0.11.0, are not asked.
+    """
+    client = PeerClient(peer, timeout=timeout + TIMEOUT)
+    found = _ask(client, routes.query(_REACHABILITY, timeout))
+    reached, missing = found["no_handler"], {n: w or _UNKNOWN for n, w in found["no_reply"].items()}
+    not_asked = {name: _UNASKED.get(why, why) for name, why in found["not_asked"].items()}
+    faults, rows, has_replied = {}, [], set(reached)
+    for each in client.ask(routes.MEMBERS)["members"]:
+        name, path = each["name"], each["path"]
+        if name in has_replied:
+            if not path:
+                continue
+            reply, why = "yes", faults.setdefault(name, path)
+        elif name in not_asked:
+            reply, why = "not asked", not_asked[name] + (f"; {path}" if path else "")
+        elif name in missing or (each["status"] == "suspect" and path):  # known from the disk
+            reply, why = "missing", missing.setdefault(name, path)
+        else:
+            continue
+        rows.append({**each, "reply": reply, "why": why})
+    counts = f"{len(reached)} of {number(len(reached) + len(missing), 'member')} replied"
+    if not_asked:
+        counts += f"; {len(not_asked)} more {'was' if len(not_asked) == 1 else 'were'} not asked"
+    if as_json:
+        print_json(
+            {"reached": reached, "missing": missing, "not_asked": not_asked, "faults": faults}
+        )
+    elif rows:
+        show(_PROBLEM, sorted(rows, key=lambda each: natural(each["name"])))
+    if missing:
+        hint = ". No other member did, so check the network of this peer first"
+        raise NegativeAnswer(f"Only {counts}{hint if len(missing) > len(reached) == 1 else ''}.")
+    if not as_json:
+        say(f"{counts}.")

@@ -44,6 +44,8 @@ class MeshClock:
         self._was_set = False
         # Number of clocks to receive again before the median can be trusted, since one was set.
         self._doubted = 0
+        self.slewing = 0.0
+        """The milliseconds by which the mesh's time has yet to be corrected gradually."""
 
     def read(self, wall: float, now: float) -> None:
         """Update this host's wall clock, in Unix seconds."""
@@ -51,7 +53,7 @@ class MeshClock:
         moved = own - self._own
         self._own = own
         if not self._clocks:
-            self._mesh, self._ahead = own, 0.0
+            self._mesh, self._ahead, self.slewing = own, 0.0, 0.0
         elif abs(moved) > _STEP:
             self._moved += moved
             self._note_set(None, moved)
@@ -161,6 +163,7 @@ class MeshClock:
             self._mesh = right
         else:
             self._mesh += (right - self._mesh) * _SLEWED
+        self.slewing = right - self._mesh
 
 
 # Plausible epochs: an epoch is the Unix time at which a life began, in milliseconds.

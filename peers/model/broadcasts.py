@@ -26,7 +26,7 @@ class Broadcast:
     at: float = 0.0
     """When it was sent, in Unix seconds of the mesh's time."""
     missed: int = 0
-    """How many broadcasts you have missed at this place; those of other names may count too."""
+    """How many you have missed here; it may count other names, and some from before your start."""
 
     @property
     def text(self) -> str:

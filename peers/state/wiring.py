@@ -296,6 +296,10 @@ class LazyBroadcasts:
         """As `Broadcasts.apply`."""
         self.start().apply(owner, key, value, now)
 
+    def last_mark(self) -> Mapping[str, bytes]:
+        """As `Sender.last_mark`."""
+        return {} if self.started is None else self.started.sender.last_mark
+
 
 class LazyDirectory:
     """Receives the records of regions, and starts the directory when it is needed."""

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.gossip import Gossip
+from gossamer.gossip import Gossip, Metric, counter, measured
 from gossamer.peers.state.wiring import LazyBroadcasts
 from gossamer.peers.system.log import logger
 
@@ -21,6 +22,13 @@ if TYPE_CHECKING:
 # In seconds: how long a leaving peer waits until all members have its broadcasts, once one has.
 _FOR_ALL = 0.5
 _LOOK_AGAIN = 0.05
+
+_STATISTICS = (
+    counter("broadcasts_sent", "broadcasts", "Broadcasts that this peer has sent."),
+    counter("broadcasts_refused", "broadcasts", "Broadcasts beyond this peer's rate or room."),
+    counter("broadcasts_received", "broadcasts", "Broadcasts of other peers that arrived here."),
+    counter("broadcasts_missed", "broadcasts", "Broadcasts that were gone before they arrived."),
+)
 
 
 class BroadcastWatch(Following["Broadcast"]):
@@ -73,7 +81,8 @@ class Broadcasting:
     def broadcasts(self, name: str | None = None, *, since: str | None = None) -> BroadcastWatch:
         """Return an iterator of the broadcasts of a name, or of all, and of notices of missed ones.
 
-        Your first call for a name begins at the peer's start, and later calls with the next one.
+        Your first watch of a name begins at the peer's start, and a later one where that was
+        closed; while it is open, another one begins with the next broadcast.
         `since` begins behind an `id` or a `place`; "" with all that are kept; "now" with the next.
         If this process does not know `since`, a notice comes first, and then all that are kept.
         Raises `BadInput`.
@@ -87,6 +96,13 @@ class Broadcasting:
         Raises `BadInput`.
         """
         return self._broadcasts.start().inbox.kept(name)
+
+    def _broadcast_metrics(self) -> Iterator[Metric]:
+        counts = (0, 0, 0, 0)
+        if (started := self._broadcasts.started) is not None:
+            counts = started.sender.sent, started.sender.refused, started.received, started.missed
+        keys = (each.key for each in _STATISTICS)
+        return measured(_STATISTICS, dict(zip(keys, counts, strict=True)))
 
     async def _hand_over_broadcasts(self) -> None:
         """Return when one member has this peer's broadcasts, and the others have had a moment."""

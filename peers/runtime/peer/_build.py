@@ -331,6 +331,7 @@ def _use_disk(
     kv.restore_from_disk(now)
     disk = DiskWriter(gossip, storage, earlier, wall=wall)
     disk.noops.follow(registry.noops, earlier.kept, now)
+    disk.last_mark = kv.broadcasts.last_mark
     restored.doubt = disk.doubt
     disk.preserved, disk.awaited = registry.preserved_owners, lambda: restored.awaited
     registry.drop_restored = restored.drop

@@ -282,6 +282,7 @@ class Peer(Lookups, Actions, Broadcasting):
         yield from self._kv.start().metrics()
         yield from self._fronts.metrics()
         yield from self._checks.metrics()
+        yield from self._broadcast_metrics()
         refused = 0 if self._keys is None else self._keys.refused
         yield from measured(KEYS, {"refused_key_records": refused})
 

@@ -7,6 +7,7 @@ synced; callers that come during this write share the batch after it.
 Lost members stay in the file while lookups show their instances, so a restart keeps these. Their
 parts are written soon after the loss.
 No-ops count as changes of the own part, but frequent ones may wait for a minute.
+Broadcasts are never written; the number of the last own one is, within a minute.
 
 Until this life has joined the mesh again, the own part is written with the epoch and version that
 the mesh had of it. So deletions in the mesh win later, however often the peer was started alone.
@@ -34,6 +35,7 @@ from gossamer.gossip import (
     Reason,
 )
 from gossamer.peers.model import Unavailable
+from gossamer.peers.state.records import BROADCASTS
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import Supervisor, when_forked
 
@@ -57,6 +59,17 @@ from ._restored_mesh import LayeredMapping
 
 # Keys noted for one part beyond its number of records, such as keys of deleted records.
 _SPARE_KEYS = 1000
+_OF_BROADCASTS = f"{BROADCASTS}\n"
+
+
+def _is_stored(key: str) -> bool:
+    """Whether a record belongs on the disk; of the family of broadcasts, only the marks do."""
+    # The empty key takes a place in the log of changes, and has no record.
+    return bool(key) and not (key.startswith(_OF_BROADCASTS) and key.count("\n") > 1)
+
+
+def _are_broadcasts(operations: Sequence[Operation]) -> bool:
+    return bool(operations) and all(key.startswith(_OF_BROADCASTS) for key, _ in operations)
 
 
 class DirtyKeys:
@@ -88,8 +101,7 @@ class DirtyKeys:
         keys = self._keys.setdefault(owner, {})
         if keys is None:
             return
-        # The empty key takes a place in the log of changes, and has no record.
-        keys.update((key, None) for key, _ in operations if key)
+        keys.update((key, None) for key, _ in operations if _is_stored(key))
         part = self._parts.get(owner)
         if len(keys) > _SPARE_KEYS + (0 if part is None else len(part.records)):
             self._keys[owner] = None
@@ -105,9 +117,8 @@ class DirtyKeys:
         if part is None:
             return None
         records = part.records
-        operations: list[Operation] = (
-            list(records.items()) if keys is None else [(key, records.get(key)) for key in keys]
-        )
+        changed = filter(_is_stored, records) if keys is None else keys
+        operations: list[Operation] = [(key, records.get(key)) for key in changed]
         return PartChange(owner, part.epoch, part.version, operations, whole=keys is None)
 
 
@@ -190,6 +201,8 @@ class DiskWriter:
         """Returns the dead members whose instances lookups show."""
         self.awaited: Callable[[], Mapping[str, Address]] = dict
         """Returns the members that only the file has, while lookups show their instances."""
+        self.last_mark: Callable[[], Mapping[str, bytes]] = dict
+        """Returns the record that stands for this peer's broadcasts."""
         when_forked(self, type(self)._after_fork)
 
     deadline = float("inf")
@@ -201,6 +214,9 @@ class DiskWriter:
         """Note the changes to write."""
         for event in events:
             match event:
+                case PartChanged(owner, operations) if _are_broadcasts(operations):
+                    if owner == self._gossip.name:
+                        self._unwritten.note(owner, operations)
                 case PartChanged(owner, operations):
                     if owner == self._gossip.name:
                         self._note_own(owner, operations)
@@ -380,7 +396,7 @@ class DiskWriter:
                 if view_at >= placed_at:
                     self._drop_unplaced()
                 self._collect_repeats()
-                if NOOPS in self._unwritten:
+                if NOOPS in self._unwritten or self._gossip.name in self._unwritten:
                     self._wanted.set()
                 await self._write_view()
                 view_at = trio.current_time() + _VIEW_EVERY
@@ -419,7 +435,7 @@ class DiskWriter:
         taken = [
             self._unwritten.pop_changes(owner) for owner in self._own if owner in self._unwritten
         ]
-        changes = [self._with_known_version(change) for change in taken if change is not None]
+        changes = [self._completed(change) for change in taken if change is not None]
         try:
             if await self._write(WriteBatch(changes, self._marked, synced=synced)):
                 self._marked = []
@@ -427,8 +443,13 @@ class DiskWriter:
         finally:
             tried.set()
 
-    def _with_known_version(self, change: PartChange) -> PartChange:
-        if self._head is None or change.owner != self._gossip.name:
+    def _completed(self, change: PartChange) -> PartChange:
+        """Give the own part its mark of broadcasts, and the version that the mesh knows."""
+        if change.owner != self._gossip.name:
+            return change
+        if mark := self.last_mark():
+            change = change._replace(operations=list((dict(change.operations) | mark).items()))
+        if self._head is None:
             return change
         epoch, version = self._head
         return change._replace(epoch=epoch, version=version)

@@ -34,7 +34,8 @@ class Inbox:
         self.lock = Lock()
         """Programs read in their own threads."""
         self._size = 0
-        self._watched = BoundedMap[str | None, None](_WATCHED_NAMES)
+        # By name: the latest reader without `since`.
+        self._watched = BoundedMap[str | None, Reader](_WATCHED_NAMES)
 
     def add(self, broadcast: Broadcast, now: float) -> None:
         """Append a broadcast or a notice, and wake its readers."""
@@ -46,6 +47,11 @@ class Inbox:
         for reader in list(self.readers):
             if reader.wants(broadcast):
                 reader.changed("")
+
+    @property
+    def is_crowded(self) -> bool:
+        """Whether the payloads of the last five minutes nearly fill it."""
+        return self._size > INBOX_BYTES * 3 / 4
 
     @property
     def deadline(self) -> float:
@@ -70,8 +76,12 @@ class Inbox:
         if name is not None:
             check_broadcast_name(name)
         if since is None:
-            since = "now" if name in self._watched else f"{self.life}.0"
-            self._watched.keep(name, None)
+            before = self._watched.get(name)
+            if before in self.readers:
+                return self.read(name, "now")
+            reader = self.read(name, f"{self.life}.0" if before is None else before.place)
+            self._watched.keep(name, reader)
+            return reader
         if not isinstance(since, str):
             raise BadInput("since", "since must be the id of a broadcast, or the place of a watch")
         place = self._place_behind(since)
@@ -139,7 +149,7 @@ class Reader:
             if self.missed:
                 missed, self.missed = self.missed, 0
                 return Broadcast("", id=f"{inbox.life}.{self.next_place}", missed=missed)
-            while self.next_place < inbox.end:
+            while inbox.first <= self.next_place < inbox.end:  # a closed one falls behind
                 found, _ = inbox.entries[self.next_place]
                 self.next_place += 1
                 if self.wants(found):

@@ -26,8 +26,8 @@ SENDERS = 50_000
 _SLICE = 256
 # In milliseconds: a measured difference of two clocks that is smaller is the network's delay.
 _SAME_CLOCK = 20
-# In milliseconds: a time that is further in the future is from a clock that was set.
-_AHEAD = 1000
+# In milliseconds: a larger error means that a clock has jumped.
+_JUMP = 1000
 
 
 class Broadcasts:
@@ -48,7 +48,8 @@ class Broadcasts:
 
     def send(self, name: str, payload: bytes | str, now: float) -> Broadcast:
         """As `Peer.broadcast`."""
-        sent = self.sender.send(check_broadcast_name(name), check_payload(payload), now)
+        name, payload = check_broadcast_name(name), check_payload(payload)
+        sent = self.sender.send(name, payload, now, is_crowded=self.inbox.is_crowded)
         self.inbox.add(sent, now)
         return sent
 
@@ -124,11 +125,11 @@ class Broadcasts:
         If they disagree, what came with the join is old, and what came later is new.
         """
         clock = self._gossip.clock
-        ahead_of_mesh = [float(sent.wall - sent.mesh)]
-        if (measured := clock.offset_of(owner)) is not None:
-            ahead_of_mesh.append(measured * 1000)
-        skews = [each - clock.offset * 1000 for each in ahead_of_mesh]
+        skews = [sent.wall - sent.mesh - clock.offset * 1000 + clock.slewing]
+        if (offset := clock.offset_of(owner)) is not None:
+            measured = (offset - clock.offset) * 1000
+            skews = [measured] if abs(measured - skews[0]) <= _JUMP else [measured, *skews]
         times = [sent.wall - (skew if abs(skew) > _SAME_CLOCK else 0) for skew in skews]
-        began, latest = clock.wall(self._began), clock.wall(now) + _AHEAD
+        began, latest = clock.wall(self._began), clock.wall(now) + _JUMP
         verdicts = {each > began for each in times if each != began and each <= latest}
         return verdicts.pop() if len(verdicts) == 1 else had_joined

@@ -2,7 +2,7 @@
 
 A peer that has met no other one holds its broadcasts back: it does not know the mesh's time yet.
 Beyond the rate or the room it refuses new ones, and withdraws none early.
-Only when other records need the room of the part do the oldest give way.
+Only when other records fill the part do the oldest give way, long before those would be refused.
 The mark is written before the withdrawals, so no replica lacks a broadcast without saying so.
 A new process takes over no broadcast of an earlier one, but writes marks for them.
 """
@@ -23,11 +23,13 @@ from ._format import KEPT_FOR, Sent, encode_record, key_of, parse_key, read_broa
 BURST, RATE = 1000, 200
 """Broadcasts at once, and then in each second."""
 ROOM = Capacity(5000, 4 * 1024 * 1024)
+CROWDED_BYTES = 256 * 1024
+"""The room while the inbox is nearly full: many senders then add little, and none is shut out."""
 EARLIER_LIVES = 16
 # The most bytes of a record besides its name and payload.
 _OVERHEAD = 80
-# The rest of a peer's room for all replicas is left to registrations and keys.
-_STORE_SHARE = 3 / 4
+# The rest of the own part, and of the room for all replicas, is left to registrations and keys.
+_PART_SHARE, _STORE_SHARE = 7 / 8, 3 / 4
 # In seconds: old ones are withdrawn together, in one change.
 _LATE = 10.0
 
@@ -51,11 +53,11 @@ class Sender:
         self.last_at = -inf
         """When the latest one was sent."""
 
-    def send(self, name: str, payload: bytes, now: float) -> Broadcast:
+    def send(self, name: str, payload: bytes, now: float, *, is_crowded: bool) -> Broadcast:
         """Send a broadcast; raises `Unavailable`, with nothing changed."""
         allowed = min(BURST, self._allowed + (now - self.last_at) * RATE)
         size = len(name) + len(payload) + _OVERHEAD
-        if (refusal := self._refusal(allowed, size)) is not None:
+        if (refusal := self._refusal(allowed, size, is_crowded)) is not None:
             self.refused += 1
             raise refusal
         self._allowed, self.last_at = allowed - 1, now
@@ -64,30 +66,34 @@ class Sender:
         self._size += size
         self._held[self.sent] = now, name, payload
         self._publish(now)
-        at = self._gossip.clock.time(now) / 1000
+        at = self._sent(now).mesh / 1000
         return Broadcast(name, payload, self._gossip.name, f"{self._life}-{self.sent}", at)
 
-    def _refusal(self, allowed: float, size: int) -> Unavailable | None:
+    def _refusal(self, allowed: float, size: int, is_crowded: bool) -> Unavailable | None:
         gossip = self._gossip
+        room = CROWDED_BYTES if is_crowded else ROOM.size
+        stored = gossip.inside.context.store.size
         if allowed < 1:
-            why = (
-                f"a peer sends {BURST} broadcasts at once, and then {RATE} a second: wait a moment"
-            )
-            return Unavailable(why, field="rate")
-        if len(self._kept) >= ROOM.records or self._size + size > ROOM.size:
-            why = f"a peer sends {ROOM.records} broadcasts or {ROOM.size >> 20} MiB in five minutes"
-            return Unavailable(f"{why}: wait, or send fewer", field="broadcasts")
-        part = gossip.parts[gossip.name]
-        # With room for the mark.
-        is_full = len(part.records) + 2 > part.limit.records
-        is_full |= part.size + size + _OVERHEAD > part.limit.size
-        if (
-            is_full
-            or gossip.inside.context.store.size + size > gossip.config.store_bytes * _STORE_SHARE
-        ):
+            why = f"a peer sends {BURST} broadcasts at once, and then {RATE} a second"
+            return Unavailable(f"{why}: wait a moment", field="rate")
+        if len(self._kept) >= ROOM.records or self._size + size > room:
+            why = f"a peer sends {ROOM.records} broadcasts or {room >> 10} KiB in five minutes"
+            why += " while the mesh has so many" if is_crowded else ""
+            return Unavailable(f"{why}: wait, or send less", field="broadcasts")
+        # The mark needs room too.
+        is_full = max(self._excess(Capacity(2, size + _OVERHEAD))) > 0
+        if is_full or stored + size > gossip.config.store_bytes * _STORE_SHARE:
             why = "the remaining room of this peer is for registrations and keys"
-            return Unavailable(f"{why}: delete some, or wait", field="broadcasts")
+            return Unavailable(f"{why}: delete some, or use another peer", field="broadcasts")
         return None
+
+    def _excess(self, more: Capacity) -> Capacity:
+        """Return by how much the part would exceed its share; earlier values of keys give way."""
+        part = self._gossip.parts[self._gossip.name]
+        records = len(part.records) - part.earlier.records + more.records
+        size = part.size - part.earlier.size + more.size
+        most = [int(each * _PART_SHARE) for each in part.limit]
+        return Capacity(records - most[0], size - most[1])
 
     @property
     def has_kept(self) -> bool:
@@ -104,22 +110,26 @@ class Sender:
         """The time at which `tick` must be called next."""
         return self._kept[0].when + KEPT_FOR + _LATE if self._kept else inf
 
+    @property
+    def last_mark(self) -> dict[str, bytes]:
+        """The mark as if all were withdrawn, for a disk: the next process publishes it."""
+        if not self.sent:
+            return {}
+        return {key_of(self._life): encode_record(self._sent(self.last_at), self.sent)}
+
     def tick(self, now: float) -> None:
-        """Publish the broadcasts that were held back, and withdraw the old ones."""
-        self._publish(now)
+        """Publish the broadcasts that were held back; withdraw old ones, and those in the way."""
+        if not self._kept:
+            return
         if now >= self.deadline:
             self._withdraw(sum(each.when + KEPT_FOR <= now for each in self._kept), now)
-
-    def give_way(self, room: Capacity, now: float) -> None:
-        """Withdraw the oldest broadcasts until that much room is free, or all of them."""
-        part = self._gossip.parts[self._gossip.name]
-        records, size = room.records + 1, room.size + _OVERHEAD  # the mark
+        self._publish(now)
+        records, size = self._excess(Capacity(0, 0))
         count = 0
         for each in self._kept:
-            value = part.records.get(key_of(self._life, each.number))
-            if value is None or (records <= 0 and size <= 0):
+            if records <= 0 and size <= 0:
                 break
-            records, size, count = records - 1, size - len(value), count + 1
+            records, size, count = records - 1, size - each.size + _OVERHEAD, count + 1
         self._withdraw(count, now)
 
     def inherit(self, records: Mapping[str, bytes], now: float) -> None:
@@ -142,18 +152,21 @@ class Sender:
             self._gossip.publish_all({k: v for k, v in marks.items() if own.get(k) != v}, now)
 
     def _sent(self, when: float) -> Sent:
-        return Sent(self._gossip.clock.time(when), self._gossip.clock.wall(when))
+        clock = self._gossip.clock
+        return Sent(clock.time(when) + round(clock.slewing), clock.wall(when))
 
     def _publish(self, now: float) -> None:
         gossip = self._gossip
-        if not self._held or gossip.clock.is_alone or not gossip.joined:
+        is_alone = gossip.clock.is_alone and not gossip.others_living
+        if not self._held or is_alone or not gossip.joined:
             return
         held, self._held = self._held, {}
         records: dict[str, bytes | None] = {
             key_of(self._life, number): encode_record(self._sent(when), name, payload)
             for number, (when, name, payload) in held.items()
         }
-        if gossip.parts[gossip.name].admits(list(records.items())):
+        size = sum(len(name) + len(payload) + _OVERHEAD for _, name, payload in held.values())
+        if max(self._excess(Capacity(len(held), size))) <= 0:
             gossip.publish_all(records, now)
         else:  # other records have taken the room meanwhile
             self._withdraw(len(self._kept), now)
@@ -165,11 +178,7 @@ class Sender:
         self._size -= sum(each.size for each in gone)
         for each in gone:
             self._held.pop(each.number, None)
-        mark = key_of(self._life), encode_record(self._sent(gone[-1].when), gone[-1].number)
-        changes = dict.fromkeys(key_of(self._life, each.number) for each in gone)
-        if self._gossip.parts[self._gossip.name].accepts(*mark):
-            self._gossip.publish(*mark, now)
-        else:  # the withdrawals make room for it
-            changes[mark[0]] = mark[1]
+        mark = encode_record(self._sent(gone[-1].when), gone[-1].number)
         with suppress(RecordTooLarge):
-            self._gossip.publish_all(changes, now)
+            self._gossip.publish(key_of(self._life), mark, now)
+        self._gossip.publish_all({key_of(self._life, each.number): None for each in gone}, now)

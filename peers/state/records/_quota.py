@@ -9,7 +9,7 @@ from gossamer.gossip import Capacity, OwnerState, RecordTooLarge
 from gossamer.peers.model import TooLarge, Unavailable
 
 from ._extensions import TailTooLarge
-from ._families import CHUNKS, INSTANCES, LARGE, NAMESPACED, OF_REGIONS, PACKED, VALUES
+from ._families import BROADCASTS, CHUNKS, INSTANCES, LARGE, NAMESPACED, OF_REGIONS, PACKED, VALUES
 
 # Peers of all versions accept 20,000 records and 32 MiB of one owner.
 # Each kind of record has a reserved quota, and all kinds share the rest:
@@ -25,6 +25,7 @@ from ._families import CHUNKS, INSTANCES, LARGE, NAMESPACED, OF_REGIONS, PACKED,
 # The first three are live data. When the shared quota is full, the peer refuses more of them.
 # The other two are history. They may use all of it, and are evicted when live data needs it:
 # earlier values first, then deletions, and of each kind the oldest first.
+# Broadcasts have no quota: they use free room, and give way (`../broadcasts/_sender.py`).
 # Records that a peer of an earlier version wrote beyond these limits stay.
 
 
@@ -67,6 +68,7 @@ def used_quota(part: OwnerState) -> Mapping[str, Capacity]:
     keys = _sum(part.taken(VALUES), part.taken(CHUNKS))
     packed = part.taken(PACKED)
     others = _minus(Capacity(len(part.records), part.size), instances, keys, packed)
+    others = _minus(others, part.taken(BROADCASTS))
     return {
         "instances": instances,
         "interventions": others,

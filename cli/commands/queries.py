@@ -177,7 +177,7 @@ def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
             {"reached": reached, "missing": missing, "not_asked": not_asked, "faults": faults}
         )
     elif rows:
-        show(_PROBLEM, sorted(rows, key=lambda each: natural(each["name"])))
+        show(_PROBLEM, sorted(rows, key=lambda it: (it["reply"], natural(it["name"]))))
     if missing:
         hint = ". No other member did, so check the network of this peer first"
         raise NegativeAnswer(f"Only {counts}{hint if len(missing) > len(reached) == 1 else ''}.")

@@ -89,6 +89,7 @@ STYLES = {
     "UNKNOWN": "yellow",
     "up": "green",
     "lost": "red",
+    "missing": "red",
 }
 
 # Characters that a folded column keeps, if its cells have that many.

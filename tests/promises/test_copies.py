@@ -96,6 +96,8 @@ def _given() -> Iterator[object]:
     yield gossamer.peers.Preserved("orders", 2, 1.5)
     yield gossamer.Traffic.read(b'canary = "v2 5%"')
     yield gossamer.PartedMember(name="b", parted=False, reason="unreached", text="b is silent")
+    yield gossamer.Query("load", b"", "a")
+    yield gossamer.QueryResult({"a": b"1"}, ("b",), (), {}, {"b": "suspect"}, {})
     yield gossamer.RegionInfo("us", "lost", reasons=(gossamer.Reason("region-lost", "it is cut"),))
 
 

@@ -1,0 +1,53 @@
+"""What `query` and `reachability` print."""
+
+import json
+from dataclasses import astuple
+
+from real import command_line
+from virtual.canned_peer import canned_peer
+
+from gossamer import QueryResult
+from gossamer.cli.common.failures import NegativeAnswer
+from gossamer.peers.model.queries import REACHABILITY
+
+
+def gossamer(*arguments):
+    return astuple(command_line.gossamer(*arguments))
+
+
+def test_answers_are_printed_without_control_characters(monkeypatch):
+    failed, not_asked = {"b": "\x1b[2J"}, {"c": "earlier release"}
+    found = QueryResult({"a": b"\x1b[2J\nnext\n"}, ("b",), (), failed, {}, not_asked)
+    canned_peer(monkeypatch, {"/v1/queries/load": found.to_json()})
+    code, out, err = gossamer("query", "load")
+    assert code == 0
+    assert [line.split() for line in out.splitlines()[1:]] == [["a", "\\x1b[2J"], ["a", "next"]]
+    assert err == "Failed: b (\\x1b[2J)\nNot asked: c (earlier release)\n1 of 3 members answered.\n"
+
+
+def test_a_query_without_any_answer_fails(monkeypatch):
+    found = QueryResult({}, ("a",), ("a",), {}, {}, {})
+    canned_peer(monkeypatch, {"/v1/queries/load": found.to_json()})
+    code, out, _ = gossamer("query", "load", "--json")
+    assert (code, json.loads(out)["silent"]) == (1, ["a"])
+
+
+def test_a_peer_without_queries_is_named_as_earlier(monkeypatch):
+    canned_peer(monkeypatch, {"/v1/queries/load": NegativeAnswer("No such path.", {"field": None})})
+    assert "before 0.11.0" in gossamer("query", "load")[2]
+
+
+def test_reachability_fails_for_living_members_only_and_explains_all(monkeypatch):
+    def ask(no_reply):
+        found = QueryResult({}, ("a", "b", *no_reply), ("a", "b"), {}, no_reply, {"d": "dead"})
+        answers[f"/v1/queries/{REACHABILITY}"] = found.to_json()
+        code, out, _ = gossamer("reachability", "--json")
+        return code, json.loads(out)
+
+    paths = {"a": None, "b": "tcp blocked", "c": None, "d": None}
+    members = [{"name": name, "status": "alive", "path": path} for name, path in paths.items()]
+    answers = canned_peer(monkeypatch, {"/v1/members": {"members": members}})
+    assert ask({})[0] == 0
+    code, shown = ask({"c": "overloaded"})
+    assert (code, shown["missing"], [*shown["not_asked"]]) == (1, {"c": "overloaded"}, ["d"])
+    assert shown["faults"] == {"b": "tcp blocked"}

@@ -7,6 +7,7 @@ its round trip; the surer of the two gives way less. Gravity (as in Serf) stops 
 A delay only ever makes a round trip longer. So a sample is the shorter of a member's last two.
 The first sample of a member, if it is much longer than expected, counts only after another such one
 from its zone. With an overloaded peer at either end, such a sample never counts.
+Within a zone, where samples are many, it counts only in part until the errors have risen.
 
 Coordinates need no packets of their own. A probe asks for those of a run of members in the ring,
 and the next one for the next run. A checksum of the names shows that both peers mean the same.
@@ -42,6 +43,8 @@ _STEP, _LONGEST_STEP, _STEP_BY_ERROR = 0.25, 1.2, 3.0
 _ERROR_STEP = 0.25
 # Only a peer without any sample has the last one.
 _LEAST_ERROR, _MOST_ERROR, _UNPLACED = 0.01, 1.4, 1.5
+# Two peers are sure of their places while the sum of their errors is less.
+_SURE = 0.6
 # Heights grow more slowly than in the paper: else they take up the distances between data centers.
 _HEIGHT_GROWTH = 0.2
 # A sample is surprising if it is this many times the estimate, plus the noise.
@@ -68,6 +71,13 @@ def _read(packed: bytes, errors_below: float = _UNPLACED) -> _Values | None:
     # No comparison with NaN is true.
     is_sound = hypot(x, y, z, height) < _FARTHEST and height > 0 and 0 < error < errors_below
     return values if is_sound else None
+
+
+def coordinate_bytes(members: int) -> float:
+    """Return the mean bytes that coordinates add to a probe and its answer, in an old mesh."""
+    run = members / -(-members // _SHORT_RUN)
+    framing = 11  # of both items, and of the empty ones before them
+    return (_PING.size + _ACK.size + _ENTRY.size * run + framing) / _CALM_PERIODS
 
 
 class Coordinates(Component):
@@ -195,9 +205,11 @@ class Coordinates(Component):
                 return
         elif self._surprised:
             self._surprised.pop(row.zone, None)
+        wrong = min(abs(took - expected) / max(took, _NOISE), _MOST_ERROR)
+        if error + their_error < _SURE and row.zone == self._me.zone:
+            took = min(took, 2 * expected + _NOISE)
         weight = error / (error + their_error)
         force = max(_STEP, min(_STEP_BY_ERROR * error, _LONGEST_STEP)) * weight * (took - expected)
-        wrong = min(abs(took - expected) / max(took, _NOISE), _MOST_ERROR)
         error = max(error + _ERROR_STEP * weight * (wrong - error), _LEAST_ERROR)
         rise = force * heights / expected * (_HEIGHT_GROWTH if force > 0 else 1)
         if apart < _LEAST_HEIGHT:

@@ -9,6 +9,7 @@ from random import Random
 
 from gossamer.gossip import Gossip, GossipConfig
 from gossamer.gossip.envelope import ChecksumSeal
+from gossamer.gossip.membership import coordinate_bytes
 from gossamer.gossip.messages import decode_body
 from gossamer.peers.model import Registration
 from gossamer.peers.state.registry import Registry
@@ -107,7 +108,7 @@ def traffic(
         eager_sent = (rule.arity + 1) / rule.gather
     datagrams = pings * (1 + arrives + legs) + eager_sent + rounds
     octets = (
-        pings * (sizes.ping * (1 + legs) + sizes.ack * arrives)
+        pings * (sizes.ping * (1 + legs) + sizes.ack * arrives + coordinate_bytes(peers))
         + sizes.bare * (eager_sent + rounds)
         + sizes.rumor * rule.rate * (eager + in_rounds)
     )

@@ -93,7 +93,7 @@ def _in_documents(theirs: Any, ours: Any, path: str) -> Iterator[str]:
 
 def _name(item: dict[str, Any]) -> str:
     """Return the name of a list's item in its path."""
-    names = ("CheckID", "ServiceID", "Key", "Name", "Node")
+    names = ("CheckID", "ServiceID", "Key", "Name", "Node", "Datacenter")
     if "Service" in item:
         return str(item["Service"]["ID"])
     return next(str(item[name]) for name in names if item.get(name))

@@ -15,6 +15,8 @@ _OF_PROXIES = {
     "health/connect": "health/service",
     "health/ingress": "health/service",
 }
+# The lists that take `near`.
+_SORTED = {*_OF_PROXIES, *_OF_PROXIES.values(), "catalog/nodes", "health/checks", "health/state"}
 
 
 class CatalogHandlers:
@@ -30,6 +32,7 @@ class CatalogHandlers:
         query = read_query(request)
         if not kind.startswith("agent"):  # an agent lists its own services without a leader
             check_joined(self._catalog)
+        near = query.get("near", "") if kind in _SORTED else ""
         question = ListQuery(
             _OF_PROXIES.get(kind, kind),
             request.namespace,
@@ -37,7 +40,7 @@ class CatalogHandlers:
             tags=tuple(sorted({each.lower() for each in query.every("tag")})),
             meta=_read_meta(query),
             passing=read_flag(query, "passing"),
-            near=query.get("near") in {"_agent", self._peer},
+            near=bool(near) and (near in {"_agent", self._peer} or near),
             where=query.get("filter", ""),
             is_empty=kind == "health/ingress" or bool(query.get("peer")),
             of_proxies=kind.endswith("/connect"),

@@ -63,8 +63,8 @@ class ListQuery(NamedTuple):
     meta: tuple[tuple[str, str], ...] = ()
     """Metadata that the node must have."""
     passing: bool = False
-    near: bool = False
-    """Whether the nearest instances come first."""
+    near: bool | str = False
+    """The node whose nearest come first; True is this peer, so that all peers have one index."""
     where: str = ""
     """A filter."""
     is_empty: bool = False
@@ -255,7 +255,8 @@ class ListCache:
         asked = question
         if question.kind in _OF_NODE:
             question = question._replace(name=self._node_name(question))
-        for number, item in enumerate(self._items(question), 1):
+        items = self._nearest_first(question) if question.near else self._items(question)
+        for number, item in enumerate(items, 1):
             if item is not None:
                 piece = encode_json(item.document)
                 piece = piece if item.name is None else encode_json(item.name) + b":" + piece
@@ -281,7 +282,7 @@ class ListCache:
         before, after = self._frame(question)
         body = b"%b%b%b" % (before, b",".join(pieces), after)
         shared += crc32(_LOCAL.sub(b"", before))
-        is_local = is_local or question.near or question.kind in _SERVICES_OF_NODE
+        is_local = is_local or bool(question.near) or question.kind in _SERVICES_OF_NODE
         version = self.indexes.of_list(asked, shared, crc32(body) if is_local else None)
         return EncodedList(version, seen, begun, body)
 
@@ -303,6 +304,16 @@ class ListCache:
         self._nodes.renew()
         found = self._nodes.find(question.namespace, question.name)
         return "" if found is None else found.name
+
+    def _nearest_first(self, question: ListQuery) -> Iterator[ListItem | None]:
+        near = question.near if isinstance(question.near, str) else self._nodes.own
+        distance, found = self._nodes.distances(near), []
+        for item in self._items(question):
+            if item is not None:
+                node = item.document["Node"]
+                found.append((distance(node if isinstance(node, str) else node["Node"]), item))
+            yield None
+        yield from (item for _, item in sorted(found, key=lambda each: each[0]))
 
     def _items(self, question: ListQuery) -> Iterator[ListItem | None]:
         """Yield the items of a list, and None after other work, such as an instance without any."""
@@ -345,9 +356,6 @@ class ListCache:
     def _of_services(
         self, services: Sequence[str], question: ListQuery, fits: Predicate
     ) -> Iterator[ListItem | None]:
-        if question.near and question.service is not None:
-            self._nodes.renew()
-        later: list[tuple[float, Sequence[ListItem]]] = []
         found_all: list[Iterable[Instance]] = [
             self._registry.lookup(each, all=True, portless=True) for each in services
         ]
@@ -364,12 +372,7 @@ class ListCache:
             except Exception as error:  # noqa: BLE001 - one instance must not hide the others
                 self._registry.set_aside(instance, error, by="consul")
                 found = ()
-            if found and question.near:
-                later.append((self._nodes.of(instance).distance, found))
-                found = ()
             yield from found or (None,)
-        for _, found in sorted(later, key=lambda each: each[0]):
-            yield from found
 
     def _show_own(self, instance: Instance, kind: str, fits: Predicate) -> Sequence[ListItem]:
         """Return the items for an instance that was registered at this peer."""

@@ -24,13 +24,11 @@ class Node(NamedTuple):
     address: str
     document: Document
     checks: Sequence[Document] = ()
-    distance: float = float("inf")
-    """The round trip from this peer in seconds, if it has measured one."""
     own_checks: Sequence[Document] = ()
     """The checks that clients have registered for it; `checks` are those that every peer has."""
 
 
-def show_peer(member: MemberInfo, *, is_self: bool, region: str) -> Node:
+def show_peer(member: MemberInfo, *, region: str) -> Node:
     """Return a peer as a node."""
     host, since = member.address[0], _moment(member.since)
     document = _show_node(member.name, host, member.zone, region, since)
@@ -48,8 +46,7 @@ def show_peer(member: MemberInfo, *, is_self: bool, region: str) -> Node:
                 since=_moment(member.maintenance.since),
             )
         )
-    distance = 0.0 if is_self else float("inf") if member.rtt is None else member.rtt
-    return Node(member.name, host, document, checks, distance)
+    return Node(member.name, host, document, checks)
 
 
 def show_owner(name: str, instance: Instance, region: str) -> Node:

@@ -29,7 +29,6 @@ from gossamer.peers.model.api import Catalog, KeyValueAccess, Metric, Reading
 from gossamer.peers.system.http import (
     Answer,
     Handler,
-    Headers,
     HttpError,
     NamespaceNames,
     Remedies,
@@ -44,7 +43,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._agent import Agent, Maintenance
-from ._catalog import CatalogHandlers, show_index
+from ._catalog import CatalogHandlers
 from ._catalog_json import ListCache
 from ._catalog_writes import CatalogWrites
 from ._datacenters import Datacenters, datacenter_of
@@ -95,6 +94,7 @@ _NO_ACL = "ACL support disabled: this peer has tokens in a file"
 _NO_LEAVING = "Clients of Consul cannot change the mesh: use 'gossamer join' or 'gossamer leave'"
 _NO_CONNECT = "Consul's service mesh is not here: use 'gossamer traffic' and Envoy with --xds"
 _EXECUTE = "/query/{name}/execute"
+_FIRE = "/event/fire/{name...}"
 _NO_QUERIES = (
     "Queries are not stored here: each service has /v1/query/SERVICE/execute, which follows"
     " 'gossamer traffic SERVICE --failover'"
@@ -105,7 +105,6 @@ _REFUSED = {
         501,
         "There are no transactions here: POST /v1/kv at the port of --http writes several keys",
     ),
-    "/event/{rest...}": (501, "There are no events here: write a key, and wait for its change"),
     "/query/{rest...}": (501, _NO_QUERIES),
     "/query": (501, _NO_QUERIES),
     "/acl/{rest...}": (401, _NO_ACL),
@@ -117,6 +116,7 @@ _REFUSED = {
     "/discovery-chain/{rest...}": (501, _NO_CONNECT),
     "/operator/{rest...}": (501, "There is no Raft here: 'gossamer members' lists the peers"),
     "/snapshot": (501, "There are no snapshots here: use 'gossamer kv export'"),
+    "/coordinate/update": (501, "Peers find their coordinates themselves; other hosts have none"),
     "/agent/join/{rest...}": (403, _NO_LEAVING),
     "/agent/force-leave/{rest...}": (403, _NO_LEAVING),
     "/agent/leave": (403, _NO_LEAVING),
@@ -130,6 +130,7 @@ _OF_SERVICE = replace(_NAMES, service=("name",))
 _OF_KEYS = replace(
     _NAMES, body=None, only_default="Keys have no namespaces: leave it out, and begin keys with it"
 )
+_OF_EVENTS = replace(_OF_KEYS, only_default="Events have no namespaces: leave it out")
 _OF_MAINTENANCE = replace(
     _NAMES,
     only_default="The maintenance of a node is for all namespaces: leave the namespace out, or use"
@@ -146,6 +147,7 @@ _NAMES_BY_PATH = {
     _EXECUTE: _OF_SERVICE,
     "/agent/maintenance": _OF_MAINTENANCE,
     "/kv/{key...}": _OF_KEYS,
+    **dict.fromkeys((_FIRE, "/event/list"), _OF_EVENTS),
     **dict.fromkeys(_REFUSED, replace(_NAMES, body=None)),
 }
 
@@ -213,9 +215,11 @@ class ConsulMount:
                 _EXECUTE,
                 in_slices(partial(execute, self._registry, self._nodes, self._others)),
             ),
-            # Peers measure round trips, but have no coordinates.
-            ("GET", "/coordinate/nodes", _always([], show_index(1))),
-            ("GET", "/coordinate/datacenters", _always([])),
+            ("PUT", _FIRE, partial(self._answer_events, catalog)),
+            ("GET", "/event/list", partial(self._answer_events, catalog)),
+            ("GET", "/coordinate/nodes", self._show_coordinates),
+            ("GET", "/coordinate/node/{name}", self._show_coordinates),
+            ("GET", "/coordinate/datacenters", self._show_coordinates),
             ("GET", "/status/leader", partial(_show_leader, self._registry, self._peer)),
             ("GET", "/status/peers", in_slices(partial(_show_peers, self._registry))),
             ("GET", "/agent/self", in_slices(self._self.show_self)),
@@ -266,6 +270,16 @@ class ConsulMount:
         other = self._others.find(datacenter_of(request))
         return own.read(request) if other is None else other.with_age(other.keys.read(request))
 
+    def _answer_events(self, catalog: Catalog, request: Request) -> Answer:
+        from ._events import answer
+
+        return answer(catalog, self._others, request)
+
+    def _show_coordinates(self, request: Request) -> Answer:
+        from ._coordinates import answer
+
+        return answer(self._registry, self._nodes, self._others, request)
+
     async def follow(self) -> None:
         """Wake requests that wait for a change, and look after this peer's services."""
         async with trio.open_nursery() as nursery:
@@ -288,7 +302,7 @@ class ConsulMount:
 def _route(others: Datacenters, method: str, path: str, handler: Handler) -> Route:
     # An agent answers for itself, whatever `dc` says; the other handlers find the region.
     is_told = method == "GET" and path in (*_LISTS, _EXECUTE, "/kv/{key...}")
-    if not is_told and not path.startswith(("/agent/", "/catalog/datacenters")):
+    if not is_told and not path.startswith(("/agent/", "/catalog/datacenters", "/event/")):
         check = others.other if method == "GET" or path in _REFUSED else others.check_writable
         handler = partial(_in_region, check, handler)
     answer = translating(handler, GossamerError, _as_http)
@@ -323,10 +337,6 @@ def _greet(_: Request) -> Response:
     """Answer as an agent does at its root, which probes and health checks ask."""
     said = b"A peer of Gossamer with Consul's API; its dashboard is at the port of --http\n"
     return Response(200, said, b"text/plain; charset=utf-8")
-
-
-def _always(document: object, headers: Headers = ()) -> Handler:
-    return lambda _: json_response(document, headers=headers)
 
 
 def _refusal(status: int, why: str) -> Handler:

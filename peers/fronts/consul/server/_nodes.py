@@ -2,7 +2,9 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import cache
 from itertools import chain
+from math import inf
 from typing import Any, Protocol
 
 import trio
@@ -155,7 +157,7 @@ class Nodes:
 
     def _show(self, member: MemberInfo) -> Node:
         name = member.name
-        node = self._complete(show_peer(member, is_self=name == self.own, region=self.region))
+        node = self._complete(show_peer(member, region=self.region))
         if self._peers.get(name, node).document["Meta"] != node.document["Meta"]:
             self._shared_version += 1
         self._peers[name] = node
@@ -171,7 +173,7 @@ class Nodes:
         return peer if checks is None else peer._replace(own_checks=checks)
 
     def renew(self) -> None:
-        """Let `peer` return the peers as they are at this moment, with the latest round trips."""
+        """Let `peer` return the peers as they are at this moment."""
         self.refresh()
         self._fresh.clear()
 
@@ -190,6 +192,22 @@ class Nodes:
             for each in () if name in self._fresh else self._registry.each_member([name]):
                 self._show(each)
         return self._peers.get(name)
+
+    def distances(self, near: str) -> Callable[[str], float]:
+        """Return the round trips from one node, by the other's name; infinite for unknown ones."""
+        self.refresh()
+        origin = self.peer(near)
+
+        @cache
+        def distance(name: str) -> float:
+            if name.lower() == near.lower():
+                return 0.0
+            if origin is None or (other := self.peer(name)) is None:
+                return inf
+            estimate = self._registry.rtt(other.name, origin.name)
+            return inf if estimate is None else estimate
+
+        return distance
 
     def every(self, namespace: str) -> Iterator[Node]:
         """Yield the peers, and then the other hosts of a namespace."""

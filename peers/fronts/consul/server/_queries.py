@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from random import sample
 
 from gossamer.peers.model import FAILOVER, NEAREST, Instance, Traffic, full_name
-from gossamer.peers.system.http import HttpError, Request, Response, encode_json
+from gossamer.peers.system.http import HttpError, Request, Response, current_caller, encode_json
 
 from ._catalog import check_joined, show_index
 from ._catalog_json import show_entry
@@ -36,10 +36,16 @@ def execute(registry: OwnRegistry, own: Nodes, others: Datacenters, request: Req
         yield
     nodes.renew()
     found = sample(found, len(found))
-    if query.get("near") in {"_agent", own.own}:
-        distances = {}
+    near = query.get("near", "")
+    if near == "_ip":  # the node of the client
+        near, address = "", current_caller().address
+        for node in own.every(request.namespace):
+            near = near or (node.name if node.address == address else "")
+            yield
+    if near:
+        distance, distances = nodes.distances(own.own if near == "_agent" else near), {}
         for each in found:
-            distances[each.id] = nodes.of(each).distance if nodes.is_readable(each) else 0.0
+            distances[each.id] = distance(nodes.of(each).name) if nodes.is_readable(each) else 0.0
             yield
         found.sort(key=lambda each: distances[each.id])
     pieces: list[bytes] = []

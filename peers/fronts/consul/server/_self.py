@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Callable
 from time import gmtime, strftime
+from typing import TYPE_CHECKING
 
 from gossamer.peers.model import Instance, MemberInfo, format_address
 from gossamer.peers.model.api import Reading
@@ -19,6 +20,9 @@ from ._documents import node_id
 from ._mapping import Document
 from ._nodes import Nodes
 from ._requests import Steps, done, read_flag, read_query
+
+if TYPE_CHECKING:
+    from gossamer.gossip import Coordinate
 
 SERVER = "consul"
 """The service of Consul's servers. It is not listed, or Prometheus would scrape it."""
@@ -44,6 +48,7 @@ class SelfHandlers:
             statuses[each.status] += 1
             yield
         own = next(self._registry.each_member([self._nodes.own]))
+        coordinate = self._registry.coordinates().get(own.name)
         leads = self._registry.condition().answers
         names = {
             "Datacenter": self._nodes.region,
@@ -70,7 +75,7 @@ class SelfHandlers:
             {
                 "Config": {**names, "Server": True},
                 "DebugConfig": names,
-                "Coord": None,
+                "Coord": None if coordinate is None else show_coordinate(coordinate),
                 "Member": self._show_member(own),
                 "Stats": stats,
                 "Meta": self._nodes.this_peer().document["Meta"],
@@ -126,6 +131,16 @@ class SelfHandlers:
         current_caller().require("operate")
         self._reload()
         return done()
+
+
+def show_coordinate(found: "Coordinate") -> Document:
+    """Return the coordinate of a peer."""
+    return {
+        "Vec": list(found.vec),
+        "Error": found.error,
+        "Adjustment": found.adjustment,
+        "Height": found.height,
+    }
 
 
 def server_instance(registry: Reading, peer: str) -> Instance:

@@ -64,11 +64,12 @@ _EVERYTHING = [*_READS, *_KEYS, "operate", "register:*", "register:*/*", "traffi
 
 _CONSTANT = re.compile(
     r"""
-    consul\ \w+\ /v1/(session|txn|event|query|acl|agent/(join|force-leave|leave|token)).*
-    | consul\ GET\ /
+    consul\ \w+\ /v1/(session|txn|query|acl|agent/(join|force-leave|leave|token)).*
+    | consul\ GET\ / | consul\ \w+\ /v1/coordinate/update
+    | consul\ \w+\ /v1/event/.*  # no markers; see consul/test_events.py
     | consul\ \w+\ /v1/(config|discovery-chain|operator|snapshot|agent/monitor).*
     | consul\ \w+\ /v1/(\w+/)?(connect|ingress)/.*
-    | .*/(peerreplication/.*|datacenters|coordinate/nodes|openapi.json|convergence|interfaces)
+    | .*/(peerreplication/.*|catalog/datacenters|openapi.json|convergence|interfaces)
     | nacos\ GET\ .*/(namespaces|namespace/list)  # no markers; see test_catalog_routes.py
     | http\ GET\ /v1/(summary|counts)/.*  # no markers; see test_service_page.py
     | http\ GET\ /v1/regions  # no markers; see test_regions.py

@@ -1,0 +1,93 @@
+"""Consul's events, which are broadcasts with the same name and payload.
+
+A watch of Consul computes an index from each `ID`, and takes the events behind the one with the
+index that it knows; if there is none, it takes all. So that it gets each event once:
+
+- The list is in the order of arrival, and loses only its oldest events.
+- An answer reaches back to the event of the client's index, however many have come since.
+- An empty list keeps the client's index, so events that leave the list wake nobody.
+"""
+
+from base64 import b64encode
+from contextlib import closing
+from functools import partial
+from hashlib import blake2b
+from uuid import UUID
+
+import trio
+
+from gossamer.peers.model.api import Broadcasting
+from gossamer.peers.model.broadcasts import Broadcast
+from gossamer.peers.system.http import Answer, HttpError, Pending, Request, Response, encode_json
+
+from ._datacenters import Datacenters, datacenter_of
+from ._requests import read_query, read_wait
+
+# An answer has as many events as an agent keeps, unless its client needs more.
+_LISTED = 256
+# Events that are encoded in one slice; a payload may have 16 KiB.
+_SLICE = 32
+
+
+def answer(catalog: Broadcasting, others: Datacenters, request: Request) -> Answer:
+    """Fire an event, or list them; with `index`, as soon as there is a later one."""
+    query = read_query(request)
+    if others.other(datacenter_of(request)) is not None:
+        raise HttpError(403, "Events stay in their datacenter: ask one of its peers", "dc")
+    if request.method != "PUT":
+        listing = partial(_list, catalog, query.get("name") or None, *read_wait(query))
+        return Pending(listing, abandoned=True)
+    if any(any(query.every(each)) for each in ("node", "service", "tag")):
+        raise HttpError(
+            501,
+            "The event was not sent: it would reach all nodes, whatever its filter says. Use"
+            " 'gossamer query' to run handlers on some members",
+        )
+    return Response(200, _encode(catalog.broadcast(request.parameters["name"], request.body)))
+
+
+async def _list(
+    catalog: Broadcasting, name: str | None, given: int | None, wait: float
+) -> Response:
+    with closing(catalog.broadcasts(name, since="now")) as later:
+        found = catalog.kept_broadcasts(name)
+        if given is not None and (not found or _index(found[-1]) == given):
+            with trio.move_on_after(wait):
+                async for each in later:
+                    if not each.missed:
+                        break
+            found = catalog.kept_broadcasts(name)
+    pieces, is_known = [], given is None
+    for each in reversed(found):
+        pieces.append(_encode(each))
+        is_known = is_known or _index(each) == given
+        if is_known and len(pieces) >= _LISTED:
+            break
+        if len(pieces) % _SLICE == 0:
+            await trio.lowlevel.checkpoint()
+    index = b"%d" % (_index(found[-1]) if found else given or 1)
+    body = b"[%b]" % b",".join(reversed(pieces))
+    return Response(200, body, headers=((b"X-Consul-Index", index),))
+
+
+def _id(broadcast: Broadcast) -> bytes:
+    return blake2b(broadcast.id.encode(), digest_size=16).digest()
+
+
+def _index(broadcast: Broadcast) -> int:
+    """Return the index that Consul's clients compute from the `ID`."""
+    whole = _id(broadcast)
+    return int.from_bytes(whole[:8]) ^ int.from_bytes(whole[8:])
+
+
+def _encode(broadcast: Broadcast) -> bytes:
+    return encode_json(
+        {
+            "ID": str(UUID(bytes=_id(broadcast))),
+            "Name": broadcast.name,
+            "Payload": b64encode(broadcast.payload).decode() or None,
+            **dict.fromkeys(("NodeFilter", "ServiceFilter", "TagFilter"), ""),
+            "Version": 1,
+            "LTime": round(broadcast.at * 1000),
+        }
+    )

@@ -142,7 +142,10 @@ class Handlers:
             peer._keys.has_handlers = True
         async with trio.open_nursery() as nursery:
             peer._life.when_leaving(lambda _: nursery.cancel_scope.cancel())
-            keep = partial(nursery.start_soon, peer.supervisor.keep, "handlers")
+
+            def keep(task: Callable[[], Awaitable[None]]) -> None:
+                nursery.start_soon(peer.supervisor.keep, "handlers", task)
+
             keep(self._work)
             if any(each.kind == "broadcast" for each in self._all):
                 keep(partial(self._follow_broadcasts, peer.broadcasts(since="")))

@@ -79,7 +79,7 @@ async def _write(stream: trio.abc.SendStream, given: bytes) -> None:
 async def _read(stream: trio.lowlevel.FdStream, reader: Reader) -> None:
     try:
         async for piece in stream:
-            reader(piece)
+            reader(bytes(piece))
             if len(piece) >= _FLOOD:
                 await trio.sleep(_PAUSE)
     except trio.Cancelled:

@@ -1,10 +1,14 @@
 """Broadcasts as users see them; only peers that send or get one import this."""
 
 import re
+from base64 import b64decode, b64encode
+from collections.abc import Mapping
+from typing import Any, Self
 
 from gossamer.gossip import late_dataclass, set_module
 
 from ._errors import BadInput, TooLarge, shorten
+from ._instance import read_moment, show_moment
 
 PAYLOAD_BYTES = 16 * 1024
 NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:-]{0,127}")
@@ -32,6 +36,22 @@ class Broadcast:
     def text(self) -> str:
         """The payload as UTF-8; other bytes become U+FFFD."""
         return self.payload.decode(errors="replace")
+
+    @classmethod
+    def from_json(cls, shown: Mapping[str, Any]) -> Self:
+        """Read the document that `to_json` returns."""
+        payload = b64decode(shown["base64"]) if "base64" in shown else shown["text"].encode()
+        at = read_moment(shown["at"]) if shown["at"] else 0.0
+        return cls(shown["name"], payload, shown["sender"], shown["id"], at, shown["missed"])
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the document of an event over HTTP; it has `base64` if the payload is no text."""
+        text, at = self.text, show_moment(self.at) if self.at else None
+        shown = {"name": self.name, "id": self.id, "sender": self.sender, "at": at}
+        exact = (
+            {} if text.encode() == self.payload else {"base64": b64encode(self.payload).decode()}
+        )
+        return {**shown, "text": text, **exact, "missed": self.missed}
 
 
 def check_broadcast_name(name: object) -> str:

@@ -27,6 +27,7 @@ from gossamer.peers.system.http import (
 )
 
 from ._batch import Batch
+from ._broadcast_routes import BroadcastRoutes
 from ._distance_routes import DistanceRoutes
 from ._encryption_routes import KeyRoutes
 from ._event_summary import SummaryRoutes
@@ -52,7 +53,10 @@ class NativeMount:
         f" and each metadata value {METADATA_VALUE_LENGTH} characters",
         foreign_host="use 127.0.0.1 or localhost, which a proxy must send as Host, or"
         " listen at another address with the setting http",
-        any_type_below=(("v1", "queries"),),
+        any_type_below=(
+            ("v1", "broadcasts"),
+            ("v1", "queries"),
+        ),
     )
 
     def __init__(self, operator: Operator, limits: NativeLimits = NativeLimits()) -> None:
@@ -69,6 +73,7 @@ class NativeMount:
             *DistanceRoutes(catalog).routes(),
             *SearchRoutes(catalog, self._limits).routes(),
             *EventRoutes(catalog, self._limits).routes(),
+            *BroadcastRoutes(catalog, self._limits).routes(),
             *OverviewRoutes(catalog, operator).routes(),
             *SummaryRoutes(catalog).routes(),
             *(_only_here(each, catalog) for each in InstanceRoutes(catalog).routes()),

@@ -185,6 +185,7 @@ PEER: Operations = {
     # Broadcasts
     "broadcast": _acts("broadcast:{name}", "sent the broadcast {name}", subject=Scope.NONE),
     "broadcasts": _acts("read", subject=Scope.NONE),
+    "members_without_broadcasts": _asks(ANYONE, subject=Scope.NONE),
     "kept_broadcasts": _asks("read", subject=Scope.NONE),
     # Waiting until a change is safe
     "securing": _acts(ANYONE, subject=Scope.NONE),

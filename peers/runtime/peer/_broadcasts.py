@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from gossamer.gossip import Gossip, Metric, counter, measured
+from gossamer.gossip import Capability, Gossip, Metric, counter, measured
 from gossamer.peers.state.wiring import LazyBroadcasts
 from gossamer.peers.system.log import logger
 
@@ -89,6 +89,14 @@ class Broadcasting:
         """
         reader = self._broadcasts.start().inbox.read(name, since)
         return self._watches.open(lambda alarm: BroadcastWatch(reader, alarm))
+
+    def members_without_broadcasts(self) -> list[str]:
+        """Return the living members of a release before 0.11.0, whose programs get no broadcast."""
+        return sorted(
+            name
+            for name, row in self._gossip.members.items()
+            if Capability.QUERIES not in row.capabilities and row.status.living
+        )
 
     def kept_broadcasts(self, name: str | None = None) -> list[Broadcast]:
         """Return the broadcasts that this process got in the last five minutes, the oldest first.

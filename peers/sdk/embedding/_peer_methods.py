@@ -143,6 +143,7 @@ class PeerMethods(ThreadProxy[Peer], Finder):
     set_status = ProxiedMethod(Peer.set_status)
     clear_status = ProxiedMethod(Peer.clear_status)
     broadcast = ProxiedMethod(Peer.broadcast)
+    members_without_broadcasts = ProxiedMethod(Peer.members_without_broadcasts)
     kept_broadcasts = ProxiedMethod(Peer.kept_broadcasts)
     accept_loss = ProxiedMethod(Peer.accept_loss)
     forget = ProxiedMethod(Peer.forget)

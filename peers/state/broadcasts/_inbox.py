@@ -135,8 +135,12 @@ class Reader:
     @property
     def place(self) -> str:
         """The `since` of a reader that continues here; it would get an unread notice too."""
-        with self._inbox.lock:
-            return f"{self._inbox.life}.{max(0, self.next_place - self.missed)}"
+        inbox = self._inbox
+        with inbox.lock:
+            # Behind those of other names: once they are dropped, they would count as missed.
+            while (entry := inbox.entries.get(self.next_place)) and not self.wants(entry[0]):
+                self.next_place += 1
+            return f"{inbox.life}.{max(0, self.next_place - self.missed)}"
 
     def wants(self, broadcast: Broadcast) -> bool:
         """Whether it returns this entry."""

@@ -6,12 +6,15 @@ class EventStreamParser:
 
     def __init__(self) -> None:
         self._data: list[str] = []
+        self._next_id: str | None = None
         self.id = ""
-        """The id of the last event."""
+        """The id of the last complete event: a stream that breaks must continue behind that one."""
 
     def feed(self, line: str) -> str | None:
         """Read a line without its line feed; return an event's data if the line completes one."""
         if not line:
+            if self._next_id is not None:
+                self.id, self._next_id = self._next_id, None
             data, self._data = self._data, []
             return "\n".join(data) if data else None
         name, _, value = line.partition(":")
@@ -19,5 +22,5 @@ class EventStreamParser:
         if name == "data":
             self._data.append(value)
         elif name == "id":
-            self.id = value
+            self._next_id = value
         return None

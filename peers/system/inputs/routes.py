@@ -181,6 +181,18 @@ def kv_delete(key: str, securing: Query = _NONE) -> RequestLine:
     return RequestLine("DELETE", _key(key), securing)
 
 
+# Broadcasts
+
+
+def broadcast(name: str) -> RequestLine:
+    return RequestLine("POST", _path("broadcasts", name))
+
+
+def broadcasts(name: str | None, *, since: str | None = None) -> RequestLine:
+    of = () if name is None else (name,)
+    return RequestLine("GET", _path("broadcasts", *of), {"since": since})
+
+
 # The peer and its mesh
 
 

@@ -71,6 +71,8 @@ SECTIONS: dict[str, dict[str, str]] = {
         "kv": "gossamer.cli.commands.kv:kv",
     },
     "Broadcasts and queries": {
+        "broadcast": "gossamer.cli.commands.broadcasts:broadcast",
+        "broadcasts": "gossamer.cli.commands.broadcasts:broadcasts",
         "query": "gossamer.cli.commands.queries:query",
     },
     "Mesh": {

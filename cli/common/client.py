@@ -256,7 +256,7 @@ class PeerClient:
         # 503: a field names a limit, and reasons say why the peer is not ready; else it leaves.
         is_explained = document.get("field") or document.get("reasons")
         is_open = document.get("field") == "cas"  # no "no": the write may have been made
-        if status in {404, 412} or (status == 503 and is_explained and not is_open):
+        if status in {404, 412, 429} or (status == 503 and is_explained and not is_open):
             raise NegativeAnswer(said, document)
         if status >= 500:
             raise NoPeer(said)

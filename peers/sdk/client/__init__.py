@@ -8,6 +8,9 @@ if TYPE_CHECKING:
         AttachedPeer as AttachedPeer,
         attach as attach,
     )
+    from ._attached_broadcasts import (
+        AttachedBroadcastWatch as AttachedBroadcastWatch,
+    )
     from ._attached_kv import (
         AttachedKeyValues as AttachedKeyValues,
     )
@@ -26,9 +29,11 @@ if TYPE_CHECKING:
         Unreachable as Unreachable,
     )
     from ._watches import (
+        AsyncClientBroadcastWatch as AsyncClientBroadcastWatch,
         AsyncClientEventWatch as AsyncClientEventWatch,
         AsyncClientKeyWatch as AsyncClientKeyWatch,
         AsyncClientWatch as AsyncClientWatch,
+        ClientBroadcastWatch as ClientBroadcastWatch,
         ClientEventWatch as ClientEventWatch,
         ClientKeyWatch as ClientKeyWatch,
         ClientWatch as ClientWatch,
@@ -37,13 +42,14 @@ else:
     # Imported on use: an attached program needs no httpx.
     _HOMES = {
         "_attached": "AsyncAttachedPeer AttachedPeer attach",
+        "_attached_broadcasts": "AttachedBroadcastWatch",
         "_attached_kv": "AttachedKeyValues",
         "_attachment_state": "AttachedWatch",
         "_failover": "AccessDenied NoAnswer Unreachable",
         "_clients": "AsyncClient AsyncClientKeyValues Client ClientKeyValues",
         "_watches": (
             "AsyncClientEventWatch AsyncClientKeyWatch AsyncClientWatch ClientEventWatch "
-            "ClientKeyWatch ClientWatch"
+            "ClientKeyWatch ClientWatch AsyncClientBroadcastWatch ClientBroadcastWatch"
         ),
     }
     _LAZY = {name: home for home, names in _HOMES.items() for name in names.split()}

@@ -53,8 +53,11 @@ from ._requests import ApiRequest
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from gossamer.peers.model.broadcasts import Broadcast
     from gossamer.peers.model.queries import QueryResult
     from gossamer.peers.model.regions import RegionInfo
+
+    from ._attached_broadcasts import AttachedBroadcastWatch
 
     StrPath = str | os.PathLike[str]
 
@@ -98,6 +101,9 @@ class AttachedMethods(AttachedServices):
     config = _for_members("config", "info() has the cluster, zone and profile of its peer")
     metrics = _for_members("metrics", "use statistics(), or /metrics of its peer")
     keys = _for_members("encryption keys", "use the command gossamer keys; kv.keys() lists values")
+    coordinates = _for_members("coordinates", "rtt() asks its peer for a distance")
+    kept_broadcasts = _for_members("kept broadcasts", 'use broadcasts(since="")')
+    members_without_broadcasts = _for_members("such list", "members() has the release of each")
     reload = _for_members("files to reload", "send SIGHUP to its peer")
 
     @property
@@ -235,6 +241,25 @@ class AttachedMethods(AttachedServices):
                             return
             # Until the link has noticed too, and has the next peer.
             self._attachment.wait(bool, 0.5)
+
+    def broadcast(self, name: str, payload: bytes | str = b"") -> "Broadcast":
+        """Send a message to all peers of the region, as `broadcast` of a `Client` does."""
+        from ._broadcasts import broadcast
+
+        question = broadcast(name, payload)
+        self._attachment.await_first_peer()
+        return self._attachment.ask(question)
+
+    def broadcasts(
+        self, name: str | None = None, *, since: str | None = None
+    ) -> "AttachedBroadcastWatch":
+        """Return an iterator of the broadcasts of a name, or of all, from now on.
+
+        `since` and the errors are as for a `Client`. It has a connection of its own.
+        """
+        from ._attached_broadcasts import AttachedBroadcastWatch
+
+        return AttachedBroadcastWatch(self._attachment, name, since)
 
     # Leaving
 

@@ -24,16 +24,19 @@ from gossamer.peers.model import (
     spelled_out,
 )
 from gossamer.peers.model.api import Changing, KeyValueAccess, Operator, Reading
+from gossamer.peers.model.broadcasts import Broadcast
 from gossamer.peers.system.inputs import Credentials, Json, Server, clean_token, routes
 
-from . import _kv_requests as key_questions, _requests as questions
+from . import _broadcasts, _kv_requests as key_questions, _requests as questions
 from ._failover import Failure, PeerFailover, failure_of, reply_of, request_of
 from ._requests import ApiRequest, Reply
 from ._watches import (
+    AsyncClientBroadcastWatch,
     AsyncClientEventWatch,
     AsyncClientFollowing,
     AsyncClientKeyWatch,
     AsyncClientWatch,
+    ClientBroadcastWatch,
     ClientEventWatch,
     ClientKeyWatch,
     ClientWatch,
@@ -155,6 +158,7 @@ class _Methods:
     part = RequestMethod(questions.part)
     query = RequestMethod(questions.query)
     leave = RequestMethod(questions.leave)
+    broadcast = RequestMethod(_broadcasts.broadcast)
 
     _http: Any
     _open: Callable[..., Any]
@@ -219,6 +223,10 @@ def _events(since: str | None, last: int | None, filters: EventFields) -> WatchS
     return WatchSource(questions.events_line(since, last, wanted), read, goes_on=True)
 
 
+def _each_once(name: str | None, since: str | None) -> WatchSource[Broadcast]:
+    return WatchSource(_broadcasts.stream(name, since), _broadcasts.EachOnce().read, goes_on=True)
+
+
 def _keys(prefix: str) -> WatchSource[KeyValue]:
     changes = KeyChanges()
     line = routes.kv_value(key_questions.sendable(prefix))
@@ -274,6 +282,17 @@ class Client(_Methods):
         """
         stream = _events(since, last, filters)
         return ClientEventWatch(self._http, self._peers, stream, self._timeout)
+
+    def broadcasts(
+        self, name: str | None = None, *, since: str | None = None
+    ) -> ClientBroadcastWatch:
+        """Return an iterator of the broadcasts of a name, or of all, from now on.
+
+        `since` begins behind the `id` of a broadcast, or with "" with all that the peer has kept.
+        Raises `BadInput`, `AccessDenied`, or `Unavailable` if no peer with broadcasts answers.
+        """
+        stream = _each_once(name, since)
+        return ClientBroadcastWatch(self._http, self._peers, stream, self._timeout).__enter__()
 
     @property
     def kv(self) -> ClientKeyValues:
@@ -347,6 +366,15 @@ class AsyncClient(_Methods):
         """
         stream = _events(since, last, filters)
         watch = AsyncClientEventWatch(self._http, self._peers, stream, self._timeout)
+        self._watches.add(watch)
+        return watch
+
+    def broadcasts(
+        self, name: str | None = None, *, since: str | None = None
+    ) -> AsyncClientBroadcastWatch:
+        """As `Client.broadcasts`, from the moment of `async with`, or else of `async for`."""
+        stream = _each_once(name, since)
+        watch = AsyncClientBroadcastWatch(self._http, self._peers, stream, self._timeout)
         self._watches.add(watch)
         return watch
 

@@ -51,6 +51,7 @@ _KINDS: Mapping[int, type[GossamerError]] = {
     409: Conflict,
     412: Changed,
     413: TooLarge,
+    429: Unavailable,
     503: Unavailable,
 }
 

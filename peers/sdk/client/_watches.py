@@ -1,15 +1,17 @@
-"""Streams of lookups, keys and events for clients, which continue at the next peer."""
+"""Streams of lookups, keys, events and broadcasts for clients, which continue at the next peer."""
 
 import json
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Generic, NamedTuple, Self, TypeVar
 
 import httpx
 
 from gossamer.gossip import set_module
 from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
+from gossamer.peers.model.broadcasts import Broadcast
 from gossamer.peers.system.inputs import EventStreamParser, Json, Server, routes
 
 from ._failover import Failure, PeerFailover, failure_of, reply_of, request_of
@@ -25,7 +27,7 @@ _SILENCE = 60.0
 class WatchSource(NamedTuple, Generic[Found]):
     """The stream that a watch reads, and how it reads events."""
 
-    line: routes.RequestLine
+    request: routes.RequestLine | ApiRequest[None]
     read: Callable[[Json, str], Found | None]
     """Reads an event from its document and id; returns None for events that are not wanted."""
     goes_on: bool = False
@@ -42,11 +44,10 @@ class _ResumedStream(Generic[Found]):
     def __init__(self, peers: PeerFailover, stream: WatchSource[Found], timeout: float) -> None:
         self._peers = peers
         self._stream = stream
-        self._question: ApiRequest[None] = ApiRequest(
-            stream.line,
-            headers={"Accept": "text/event-stream"},
-            read=lambda _: None,
-        )
+        asked = stream.request
+        if not isinstance(asked, ApiRequest):
+            asked = ApiRequest(asked, read=lambda _: None)
+        self._question = replace(asked, headers={"Accept": "text/event-stream"})
         self._timeout = httpx.Timeout(timeout, read=_SILENCE)
         self._events = EventStreamParser()
         self._server: Server | None = None
@@ -94,17 +95,20 @@ class ClientFollowing(_ResumedStream[Found]):
         while not self.closed:
             if self._received:
                 return self._received.popleft()
-            if self._lines is None:
-                self._open()
-            line = None
-            with suppress(httpx.RequestError, httpx.StreamError):
-                line = next(self._lines or iter(()), None)
-            if line is None:
-                self._end()
-                self._lost()
-            else:
-                self._receive(line)
+            self._read_line()
         raise StopIteration
+
+    def _read_line(self) -> None:
+        if self._lines is None:
+            self._open()
+        line = None
+        with suppress(httpx.RequestError, httpx.StreamError):
+            line = next(self._lines or iter(()), None)
+        if line is None:
+            self._end()
+            self._lost()
+        else:
+            self._receive(line)
 
     def _open(self) -> None:
         steps = self._peers.attempt(self._question)
@@ -165,6 +169,23 @@ class ClientEventWatch(ClientFollowing[HistoryEvent]):
     """
 
 
+class ClientBroadcastWatch(ClientFollowing[Broadcast]):
+    """An endless iterator of broadcasts: each at most once.
+
+    Where you may have missed some, as at the next peer, it yields a notice, which has `missed` and
+    an empty name.
+    Raises `Unreachable` if no peer answers; `next` then tries all peers again.
+    """
+
+    def __enter__(self) -> Self:
+        while not (self._events.id or self.closed):  # until the peer has said where it begins
+            self._read_line()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
 class AsyncClientFollowing(_ResumedStream[Found]):
     """As `ClientFollowing`, for `async for`."""
 
@@ -187,18 +208,21 @@ class AsyncClientFollowing(_ResumedStream[Found]):
         while not self.closed:
             if self._received:
                 return self._received.popleft()
-            if self._lines is None:
-                await self._open()
-            assert self._lines is not None
-            line = None
-            with suppress(httpx.RequestError, httpx.StreamError):
-                line = await anext(self._lines, None)
-            if line is None:
-                await self._end()
-                self._lost()
-            else:
-                self._receive(line)
+            await self._read_line()
         raise StopAsyncIteration
+
+    async def _read_line(self) -> None:
+        if self._lines is None:
+            await self._open()
+        assert self._lines is not None
+        line = None
+        with suppress(httpx.RequestError, httpx.StreamError):
+            line = await anext(self._lines, None)
+        if line is None:
+            await self._end()
+            self._lost()
+        else:
+            self._receive(line)
 
     async def _open(self) -> None:
         steps = self._peers.attempt(self._question)
@@ -249,6 +273,18 @@ class AsyncClientEventWatch(AsyncClientFollowing[HistoryEvent]):
     """As `ClientEventWatch`, for `async for`."""
 
 
+class AsyncClientBroadcastWatch(AsyncClientFollowing[Broadcast]):
+    """As `ClientBroadcastWatch`, for `async for`; it begins there, or earlier with `async with`."""
+
+    async def __aenter__(self) -> Self:
+        while not (self._events.id or self.closed):
+            await self._read_line()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+
 # Turns a stream of keys into changes, and continues at the next peer if one ends.
 #
 # A peer sends all present values first, and then an id without data: a key that the peer before had
@@ -292,5 +328,5 @@ class KeyChanges:
 set_module(
     "gossamer.client",
     AsyncClientEventWatch, AsyncClientKeyWatch, AsyncClientWatch, ClientEventWatch, ClientKeyWatch,
-    ClientWatch,
+    ClientWatch, AsyncClientBroadcastWatch, ClientBroadcastWatch,
 )  # fmt: skip

@@ -1,0 +1,83 @@
+"""`gossamer broadcast` and `gossamer broadcasts`: send a message to all peers, and follow them."""
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import click
+
+from gossamer.cli.common.click_classes import Command
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.failures import NegativeAnswer, UserError
+from gossamer.cli.common.options import not_empty, peer_options
+from gossamer.cli.common.output import moment, note, number, print_json, say
+from gossamer.peers.system.inputs import routes
+
+# More than a peer accepts, so that it names its limit; and an endless input ends.
+_READ_MOST = 64 * 1024 + 1
+_NAMED_MOST = 10
+
+
+@click.command(cls=Command, short_help="Send a message to all peers.")
+@click.argument("name", callback=not_empty)
+@click.argument("payload", default="", metavar="[PAYLOAD]")
+@peer_options
+def broadcast(name: str, payload: str, peer: PeerAt, as_json: bool) -> None:
+    """Send a message with NAME to all peers of the region; the PAYLOAD '-' reads stdin.
+
+    \b
+    gossamer broadcast flush user:42
+    gossamer broadcast deploy - < release.json
+
+    A payload may have 16 KiB. The exit code is 1 if the peer has sent too many.
+    """
+    data = payload.encode("utf-8", "surrogateescape")
+    if payload == "-":
+        data = sys.stdin.buffer.read(_READ_MOST)
+    with _needs_broadcasts():
+        sent = PeerClient(peer).ask(routes.broadcast(name), data)
+    if as_json:
+        print_json(sent)
+    else:
+        say(f"Sent {name} with {number(len(data), 'byte')}.")
+    if earlier := sent["earlier_release"]:
+        names = ", ".join(earlier[:_NAMED_MOST]) + ", ..." * (len(earlier) > _NAMED_MOST)
+        note(
+            f"{number(len(earlier), 'member')} of a release before 0.11.0 will not get it: {names}"
+        )
+
+
+@click.command(cls=Command, short_help="Show broadcasts as they arrive.")
+@click.argument("name", required=False, callback=not_empty)
+@click.option("--kept", is_flag=True, help="Begin with those of the last five minutes.")
+@peer_options
+def broadcasts(name: str | None, kept: bool, peer: PeerAt, as_json: bool) -> None:
+    """Show each broadcast with NAME, or with any name: its time, name, sender and payload.
+
+    With --json, each line is a document; one with 'missed' says that you have missed some.
+
+    Press Ctrl-C to stop. The exit code is 3 if the connection to the peer is lost.
+    """
+    with _needs_broadcasts():
+        for each in PeerClient(peer).events(routes.broadcasts(name, since="" if kept else None)):
+            if as_json:
+                print_json(each, indent=None)
+            elif each["missed"]:
+                note(f"Missed {number(each['missed'], 'broadcast')}.")
+            else:
+                payload = f"base64:{each['base64']}" if "base64" in each else each["text"]
+                say(f"{moment(each['at'])} {each['name']} from {each['sender']}: {payload}")
+            sys.stdout.flush()
+
+
+@contextmanager
+def _needs_broadcasts() -> Iterator[None]:
+    try:
+        yield
+    except NegativeAnswer as answer:
+        if answer.document.get("field") in {"rate", "broadcasts"}:
+            raise
+        raise UserError(
+            "This peer is of a release before 0.11.0, which has no broadcasts; upgrade it, or"
+            " give another with --http HOST:PORT."
+        ) from None

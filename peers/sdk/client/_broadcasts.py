@@ -1,0 +1,70 @@
+"""Broadcasts for clients and attached programs: their requests, and the reader of their stream.
+
+A stream continues behind its last event. Another peer, or one that has restarted, does not know
+that place: it sends a notice, and then all that it has kept since the stream began. Of these the
+client drops the ones that it has had; each peer passes on those of one sender in their order.
+"""
+
+from dataclasses import replace
+
+from gossamer.gossip import BoundedMap
+from gossamer.peers.model import BadInput, Unavailable
+from gossamer.peers.model.broadcasts import Broadcast, check_broadcast_name, check_payload
+from gossamer.peers.system.inputs import Json, routes
+
+from ._requests import ApiRequest, Reply
+
+# The processes whose last broadcast a stream remembers.
+_SENDERS = 20_000
+
+
+def broadcast(name: str, payload: bytes | str = b"") -> ApiRequest[Broadcast]:
+    """Send a message to all peers of the region; text is sent as UTF-8.
+
+    It is never sent twice: if the answer is lost, it raises `NoAnswer`.
+    Raises `BadInput`, `TooLarge`, or `Unavailable` beyond the peer's rate or room, and if the peers
+    are of a release before 0.11.0.
+    """
+    line, data = routes.broadcast(check_broadcast_name(name)), check_payload(payload)
+
+    def read(reply: Reply) -> Broadcast:
+        _check_release(reply)
+        return replace(
+            Broadcast.from_json({**reply.document, "text": "", "missed": 0}), payload=data
+        )
+
+    return ApiRequest(line, body=data, is_repeatable=False, accepts=(404,), read=read)
+
+
+def stream(name: str | None, since: str | None) -> ApiRequest[None]:
+    """Return the request for a stream of broadcasts; raises `BadInput`."""
+    if not isinstance(since, str | None):
+        raise BadInput("since", "since must be the id of a broadcast")
+    line = routes.broadcasts(None if name is None else check_broadcast_name(name), since=since)
+    return ApiRequest(line, accepts=(404,), read=_check_release)
+
+
+def _check_release(reply: Reply) -> None:
+    if reply.status == 404:
+        raise Unavailable(
+            "this peer is of a release before 0.11.0, which has no broadcasts: upgrade it, or ask"
+            " another",
+            field="release",
+        )
+
+
+class EachOnce:
+    """Remembers which broadcasts a stream has returned."""
+
+    def __init__(self) -> None:
+        self._last = BoundedMap[str, int](_SENDERS)
+
+    def read(self, shown: Json, _id: str = "") -> Broadcast | None:
+        """Return the broadcast or the notice in an event; None if it was returned before."""
+        found = Broadcast.from_json(shown)
+        if found.sender:
+            process, _, number = found.id.rpartition("-")
+            if int(number) <= self._last.get(process, 0):
+                return None
+            self._last.keep(process, int(number))
+        return found

@@ -155,7 +155,8 @@ def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
     found = _ask(client, routes.query(_REACHABILITY, timeout))
     reached, missing = found["no_handler"], {n: w or _UNKNOWN for n, w in found["no_reply"].items()}
     not_asked = {name: _UNASKED.get(why, why) for name, why in found["not_asked"].items()}
-    faults, rows, has_replied = {}, [], set(reached)
+    faults: dict[str, str] = {}
+    rows, has_replied = [], set(reached)
     for each in client.ask(routes.MEMBERS)["members"]:
         name, path = each["name"], each["path"]
         if name in has_replied:

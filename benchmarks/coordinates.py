@@ -10,6 +10,7 @@ All figures are virtual, so the load of the machine does not change them.
 """
 
 import argparse
+import gc
 import sys
 from random import Random
 from statistics import median
@@ -52,6 +53,7 @@ def settled(given: argparse.Namespace, loss: float) -> tuple[Mesh, DataCenters]:
     mesh = Mesh(given.seed, latency=network, trace=False, keep_history=False)
     mesh.settle(given.peers, zone_of=None if given.no_zones else lambda number: f"dc{number % 3}")
     mesh.fabric.add(Loss(loss))
+    gc.freeze()  # the collector would visit a million rows again and again
     return mesh, network
 
 

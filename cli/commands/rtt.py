@@ -38,7 +38,8 @@ def rtt(a: str, b: str | None, peer: PeerAt, as_json: bool) -> None:
     if as_json:
         print_json(found)
     else:
-        say(harmless(f"{found['from']} <-> {found['to']}: about {milliseconds(found['rtt'])}"))
+        # With the digits of `consul rtt` and `serf rtt`, so that users can compare them.
+        say(harmless(f"{found['from']} <-> {found['to']}: about {found['rtt'] * 1000:.3f}ms"))
 
 
 def milliseconds(seconds: float | None) -> str:

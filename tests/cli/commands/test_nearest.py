@@ -15,7 +15,7 @@ PLACES = {"a": 0.0, "b": 0.001, "c": 0.02, "d": 0.021, "e": 0.1, "f": 0.101}
 
 def test_rtt_prints_milliseconds(monkeypatch):
     canned_peer(monkeypatch, {"/v1/rtt?from=a&to=b": {"from": "a", "to": "b", "rtt": 0.04126}})
-    assert gossamer("rtt", "a", "b").out == "a <-> b: about 41.3ms\n"
+    assert gossamer("rtt", "a", "b").out == "a <-> b: about 41.260ms\n"
 
 
 def test_rtt_says_that_the_asked_peer_is_too_old(monkeypatch):

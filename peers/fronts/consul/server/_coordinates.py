@@ -21,6 +21,8 @@ from ._self import show_coordinate
 _STEP = 5.0
 # Coordinates that are encoded in one slice.
 _SLICE = 100
+# The error of a peer that has measured nothing yet; its coordinate would give false estimates.
+_UNPLACED = 1.5
 
 
 def answer(registry: Reading, nodes: Nodes, others: Datacenters, request: Request) -> Answer:
@@ -53,6 +55,8 @@ async def _answer(
 async def _encode(registry: Reading, only: str | None = None) -> bytes:
     pieces, found = [], registry.coordinates()
     for name in sorted(each for each in found if only is None or each.lower() == only.lower()):
+        if found[name].error >= _UNPLACED and len(found) > 1:
+            continue
         shown = {"Node": name, "Segment": "", "Coord": show_coordinate(found[name])}
         pieces.append(encode_json(shown))
         if len(pieces) % _SLICE == 0:

@@ -9,6 +9,7 @@ from trio.testing import MockClock
 from vendors.consul import Client, open_client
 from virtual.whole_peers import Town
 
+from gossamer.peers import Peer
 from gossamer.simulations.network import Carrier, Packet, Rule
 
 SORTED = ("catalog/nodes", "catalog/service/web", "health/service/web", "health/checks/web")
@@ -82,3 +83,11 @@ async def test_a_client_that_follows_coordinates_gets_them_every_five_seconds(
         index = (await client.get(f"coordinate/nodes?index={index}")).headers["x-consul-index"]
         times.append(trio.current_time())
     assert times[3] - times[1] == pytest.approx(10, abs=0.01)
+
+
+async def test_a_peer_that_has_measured_nothing_is_left_out(
+    peer: Peer, client: Client, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    new = peer.coordinates()["p1"]
+    monkeypatch.setattr(peer, "coordinates", lambda: {"p1": new, "p2": new._replace(error=1.0)})
+    assert await nodes(client, "coordinate/nodes") == ["p2"]

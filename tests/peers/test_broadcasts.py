@@ -6,6 +6,7 @@ from contextlib import closing
 
 import pytest
 import trio
+from virtual.whole_regions import open_regions
 
 from gossamer.testing import memory_mesh
 
@@ -47,6 +48,7 @@ async def test_a_peer_that_found_nobody_says_so_when_it_leaves(autojump_clock, c
     assert "no other peer has confirmed the broadcasts" in caplog.text
 
 
+@pytest.mark.long
 async def test_they_cause_no_event_no_unknown_record_and_no_write(autojump_clock, tmp_path):
     async with memory_mesh(0) as mesh:
         peers = [await mesh.start(data_dir=tmp_path / name) for name in "ab"]
@@ -69,6 +71,7 @@ async def test_they_cause_no_event_no_unknown_record_and_no_write(autojump_clock
             assert not any(b"secret" in row[0] for row in file.execute("SELECT value FROM records"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ["crash", "crash after a write", "leave"])
 async def test_a_restart_with_a_disk_replays_none_and_hides_no_gap(autojump_clock, tmp_path, end):
     async with memory_mesh(2) as mesh:
@@ -91,6 +94,16 @@ async def test_a_restart_with_a_disk_replays_none_and_hides_no_gap(autojump_cloc
         got = [read(each.broadcasts("y")) for each in mesh.peers[:2]]
         assert (got, read(sender.broadcasts())) == ([["own"], [1]], [])
         assert [each.id for each in sender.lookup("s")] == ["i"]
+
+
+@pytest.mark.long
+async def test_they_stay_in_their_region(autojump_clock):
+    async with open_regions(eu=2, us=2) as world:
+        for each in world["eu"]:
+            each.broadcast("x")
+        await trio.sleep(5)
+        kept = [len(each.kept_broadcasts()) for each in (*world["eu"], *world["us"])]
+        assert kept == [2, 2, 0, 0]
 
 
 def test_threads_and_asyncio_send_and_receive():

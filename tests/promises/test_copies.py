@@ -98,6 +98,7 @@ def _given() -> Iterator[object]:
     yield gossamer.PartedMember(name="b", parted=False, reason="unreached", text="b is silent")
     yield gossamer.Query("load", b"", "a")
     yield gossamer.QueryResult({"a": b"1"}, ("b",), (), {}, {"b": "suspect"}, {})
+    yield gossamer.Broadcast("flush", b"\xff", "web-1", "0a-1", 1.5)
     yield gossamer.RegionInfo("us", "lost", reasons=(gossamer.Reason("region-lost", "it is cut"),))
 
 

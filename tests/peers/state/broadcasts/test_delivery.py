@@ -68,6 +68,7 @@ def test_a_peer_that_was_away_gets_all(count, fault):
     assert world.got(b) == texts(count)
 
 
+@pytest.mark.long
 def test_a_cut_that_outlasts_them_ends_with_a_notice_though_nothing_follows():
     world = World(2)
     a, b = world.peers
@@ -81,6 +82,7 @@ def test_a_cut_that_outlasts_them_ends_with_a_notice_though_nothing_follows():
     assert read(reader) == [3]
 
 
+@pytest.mark.long
 def test_neither_their_end_nor_a_newcomer_causes_a_notice():
     world = World(2)
     a, b = world.peers
@@ -215,6 +217,7 @@ def fill(world, peer, payload=b""):
     raise AssertionError("there is no limit")
 
 
+@pytest.mark.long
 def test_the_rate_and_the_room_are_as_stated():
     world = World(1)
     [a] = world.peers
@@ -256,14 +259,14 @@ def test_they_take_no_room_from_registrations():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("size", "owner"), [(10, 3), (4000, 3)])
-def test_a_flood_delays_no_probe_and_no_registration(size, owner):
+@pytest.mark.parametrize("size", [10, 4000])
+def test_a_flood_delays_no_probe_and_no_registration_of_another_peer(size):
     world = World(5)
     slowest = 0.0
     for turn in range(4):
         for sender in world.peers[:3]:
             world.send(sender, *[bytes(size)] * 90)
-        world.stores.register(world.peers[owner], "s", str(turn))
+        world.stores.register(world.peers[3], "s", str(turn))
 
         def all_have(id=str(turn)):
             return all(id in world.stores.ids(each, "s") for each in world.peers)

@@ -189,6 +189,11 @@ class Gossip:
         return self._context.store.parts
 
     @property
+    def stored_bytes(self) -> int:
+        """The size of the records of all parts."""
+        return self._context.store.size
+
+    @property
     def root(self) -> bytes:
         """The digest of members and parts, equal after convergence; `root` in JSON."""
         return self._context.digest.value

@@ -36,8 +36,8 @@ class Broadcasts:
     def __init__(self, gossip: Gossip, *, began: float, joined: Callable[[], bool]) -> None:
         """The process `began` then; `joined` says whether it has read the state of its mesh."""
         self._gossip, self._began, self._joined = gossip, began, joined
-        unique = f"{gossip.name} {gossip.epoch} {gossip.inside.context.me.nonce}".encode()
-        life = blake2b(unique, digest_size=6).hexdigest()
+        # The update has the name, the epoch and a random nonce.
+        life = blake2b(gossip.own_update, digest_size=6).hexdigest()
         self.sender, self.inbox = Sender(gossip, life), Inbox(life)
         # By owner and life: the last number that was read, and whether it is from after the start.
         self._read = BoundedMap[tuple[str, str], tuple[int, bool]](SENDERS)

@@ -72,7 +72,6 @@ class Sender:
     def _refusal(self, allowed: float, size: int, is_crowded: bool) -> Unavailable | None:
         gossip = self._gossip
         room = CROWDED_BYTES if is_crowded else ROOM.size
-        stored = gossip.inside.context.store.size
         if allowed < 1:
             why = f"a peer sends {BURST} broadcasts at once, and then {RATE} a second"
             return Unavailable(f"{why}: wait a moment", field="rate")
@@ -82,7 +81,7 @@ class Sender:
             return Unavailable(f"{why}: wait, or send less", field="broadcasts")
         # The mark needs room too.
         is_full = max(self._excess(Capacity(2, size + _OVERHEAD))) > 0
-        if is_full or stored + size > gossip.config.store_bytes * _STORE_SHARE:
+        if is_full or gossip.stored_bytes + size > gossip.config.store_bytes * _STORE_SHARE:
             why = "the remaining room of this peer is for registrations and keys"
             return Unavailable(f"{why}: delete some, or use another peer", field="broadcasts")
         return None

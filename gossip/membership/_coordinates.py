@@ -57,7 +57,7 @@ _GRAVITY = 0.001
 # Members in a run, while this peer is new and later. Even the longer ack is no large datagram.
 _LONG_RUN, _SHORT_RUN = 24, 16
 _CALM_PERIODS = 8
-# In probes. A peer is new for one more with every third member, to learn the coordinates of all.
+# In probes. A peer is new for one more with every second member, to learn the coordinates of all.
 _NEW_FOR, _SEEKS_FOR = 60, 30
 _NEWCOMERS_LIMIT = 8
 _ZONES_LIMIT = 64
@@ -129,7 +129,7 @@ class Coordinates(Component):
         """Return the item for a probe of this member; empty if the probe does not ask."""
         probes = self._probes = self._probes + 1
         ring = self._table.ring
-        is_new = self.is_new and probes < _NEW_FOR + len(ring) // 3
+        is_new = self.is_new and probes < _NEW_FOR + len(ring) // 2
         if not is_new and probes % _CALM_PERIODS and probes >= self._seeks_until:
             return b""
         if not self._is_used or Capability.TAILS not in row.capabilities:

@@ -13,8 +13,8 @@ from gossamer.cli.common.options import not_empty, peer_options
 from gossamer.cli.common.output import moment, note, number, print_json, say
 from gossamer.peers.system.inputs import routes
 
-# More than a peer accepts, so that it names its limit; and an endless input ends.
-_READ_MOST = 64 * 1024 + 1
+# Up to this size a peer names its own limit; and an endless input ends here.
+_READ_MOST = 64 * 1024
 _NAMED_MOST = 10
 
 
@@ -34,6 +34,8 @@ def broadcast(name: str, payload: str, peer: PeerAt, as_json: bool) -> None:
     data = payload.encode("utf-8", "surrogateescape")
     if payload == "-":
         data = sys.stdin.buffer.read(_READ_MOST)
+    if len(data) >= _READ_MOST:
+        raise UserError("A payload may have 16 KiB; write it to a key, and send the key's name.")
     with _needs_broadcasts():
         sent = PeerClient(peer).ask(routes.broadcast(name), data)
     if as_json:

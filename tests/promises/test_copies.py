@@ -38,7 +38,7 @@ _PATIENCE = 60.0  # in seconds; the tests end once they have a result
 # These objects run, hold connections or describe something that runs, so a copy makes no sense.
 _LIVING = {
     *("Check", "CommandCheck", "Peer", "ThreadedPeer", "KeyValues", "KeyActions"),
-    *("Watch", "KeyWatch", "EventWatch", "Balancer", "Call", "ValueKeys"),
+    *("Watch", "KeyWatch", "EventWatch", "BroadcastWatch", "Balancer", "Call", "ValueKeys"),
     *("Network", "SocketNetwork", "Endpoint", "Registry", "Subscription"),
     *("Client", "ClientKeyValues", "ClientWatch", "ClientKeyWatch", "ClientEventWatch"),
     *("AsyncClient", "AsyncClientKeyValues", "AsyncClientWatch", "AsyncClientKeyWatch"),

@@ -83,7 +83,7 @@ def wire_stores(
 
     Both use `mesh` in place of the core, if you give one: it may add the records from a disk.
     `families` has the readers of further records.
-    Give `kv_lock` if several threads use the store.
+    Give `kv_lock` if several threads use the store, or read broadcasts.
     For `may_be_found` seconds, a peer without members decides no compare-and-set.
     `region` is the name that the peer has until bridges say another.
     `region_changed` is the directory's `Report`; for a fail-over, it also gets the service.
@@ -145,7 +145,7 @@ def wire_stores(
     def make_broadcasts() -> Broadcasts:
         from gossamer.peers.state.broadcasts import Broadcasts
 
-        return Broadcasts(gossip, began=now, joined=lambda: registry.readiness.joined)
+        return Broadcasts(gossip, began=now, joined=lambda: registry.readiness.joined, lock=kv_lock)
 
     gossip.answer_with(answer)
     broadcasts = LazyBroadcasts(make_broadcasts)

@@ -448,7 +448,7 @@ class DiskWriter:
         if change.owner != self._gossip.name:
             return change
         if mark := self.last_mark():
-            change = change._replace(operations=list((dict(change.operations) | mark).items()))
+            change = change._replace(operations=[*{**dict(change.operations), **mark}.items()])
         if self._head is None:
             return change
         epoch, version = self._head

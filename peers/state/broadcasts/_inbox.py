@@ -6,8 +6,8 @@ wanted it then gets a notice.
 """
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from math import inf
-from threading import Lock
 
 from gossamer.gossip import BoundedMap
 from gossamer.peers.model import BadInput
@@ -25,13 +25,13 @@ _LATE = 5.0
 class Inbox:
     """The list; places count its entries from the start of the process."""
 
-    def __init__(self, life: str) -> None:
+    def __init__(self, life: str, lock: AbstractContextManager[object]) -> None:
         self.life = life
         self.entries: dict[int, tuple[Broadcast, float]] = {}
         """By place, each with the time of its arrival."""
         self.first = self.end = 0
         self.readers: dict[Reader, None] = {}
-        self.lock = Lock()
+        self.lock = lock
         """Programs read in their own threads."""
         self._size = 0
         # By name: the latest reader without `since`.

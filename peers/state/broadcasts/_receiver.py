@@ -9,6 +9,7 @@ later; `_is_after_start` says how.
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from hashlib import blake2b
 from math import inf
 
@@ -33,12 +34,22 @@ _JUMP = 1000
 class Broadcasts:
     """The family of broadcasts at one peer, with its sender and its inbox."""
 
-    def __init__(self, gossip: Gossip, *, began: float, joined: Callable[[], bool]) -> None:
-        """The process `began` then; `joined` says whether it has read the state of its mesh."""
+    def __init__(
+        self,
+        gossip: Gossip,
+        *,
+        began: float,
+        joined: Callable[[], bool],
+        lock: AbstractContextManager[object] | None = None,
+    ) -> None:
+        """The process `began` then; `joined` says whether it has read the state of its mesh.
+
+        Give `lock` if other threads read the inbox.
+        """
         self._gossip, self._began, self._joined = gossip, began, joined
         # The update has the name, the epoch and a random nonce.
         life = blake2b(gossip.own_update, digest_size=6).hexdigest()
-        self.sender, self.inbox = Sender(gossip, life), Inbox(life)
+        self.sender, self.inbox = Sender(gossip, life), Inbox(life, lock or nullcontext())
         # By owner and life: the last number that was read, and whether it is from after the start.
         self._read = BoundedMap[tuple[str, str], tuple[int, bool]](SENDERS)
         # Those with changed records, and whether this peer had joined before the change.

@@ -426,7 +426,7 @@ def read_policy(policy: object) -> PickerMaker:
     elif callable(policy):
         return lambda targets, rng: _Own(targets, rng, policy)
     shown = repr(shorten(policy)) if isinstance(policy, str) else type(policy).__name__
-    raise BadInput("policy", f"policy must be one of {', '.join(PICKERS)}, nearest, not {shown}")
+    raise BadInput("policy", f"policy must be one of nearest, {', '.join(PICKERS)}, not {shown}")
 
 
 class _Own(Picker):

@@ -98,7 +98,7 @@ async def test_handlers_read_what_is_described_and_nothing_else(peer: Peer) -> N
         fields = set(getattr(contract.body, "__annotations__", ()))
         query, body = NotedQuery(), Noted()
         # Without a data directory, a true `durable` is refused before the rest is read.
-        valid = {"durable": "false", "cas": "0", "sort": "service", "region": ""}
+        valid = {"durable": "false", "cas": "0", "sort": "service", "region": "", "from": ""}
         query.update({name: valid.get(name, "1") for name in described})
         body.update({name: samples.get(name) for name in fields})
         request = Request(

@@ -97,6 +97,7 @@ async def test_sending_and_reading_need_their_scopes(
     async with open_peer_lab(peer, access=access) as lab:
         wire, token = lab.connect(), {"Authorization": f"Bearer {secret}"}
         assert (await wire.ask("POST", FLUSH, b"", **token)).status == sends
+        assert (await wire.ask("POST", "/v1/queries/flush", b"", **token)).status == sends
         await wire.send("GET", FLUSH, **token)
         assert (await wire.head()).status_code == reads
 

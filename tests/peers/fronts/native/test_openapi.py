@@ -145,6 +145,7 @@ async def test_a_peer_answers_as_described_whatever_is_asked(town: Town, tmp_pat
             *("--seed", "1", "--max-examples", "5", "--no-color", "--generation-database", "none"),
             # The first never ends, and the second stops the peer.
             *("--exclude-path", "/v1/watch", "--exclude-path", "/v1/leave"),
+            *("--exclude-name-regex", "^GET /v1/broadcasts"),  # these never end either
         ]
         run = partial(trio.run_process, command, cwd=tmp_path, check=False)
         with trio.fail_after(300):

@@ -72,7 +72,7 @@ _CONSTANT = re.compile(
     | .*/(peerreplication/.*|catalog/datacenters|openapi.json|convergence|interfaces)
     | nacos\ GET\ .*/(namespaces|namespace/list)  # no markers; see test_catalog_routes.py
     | http\ GET\ /v1/(summary|counts)/.*  # no markers; see test_service_page.py
-    | http\ \w+\ /v1/(broadcasts|queries).*  # no markers; see test_broadcasts.py, test_queries.py
+    | http\ \w+\ /v1/(broadcasts|queries).*  # no markers; see native/test_broadcasts.py
     | http\ GET\ /v1/regions  # no markers; see test_regions.py
     | nacos\ HealthCheckRequest | .*(:listeners|\ Listener)
     """,

@@ -78,7 +78,7 @@ class Placed:
 
 
 def test_instances_of_one_lan_share_the_calls():
-    called = Placed(a=0.0, b=0.0004, c=0.002, d=0.02, e=None).call()
+    called = Placed(a=0.0, b=0.0004, c=0.004, d=0.008, e=None).call()
     assert set(called) == set("abc")
     assert min(called.values()) > 40
 

@@ -84,7 +84,7 @@ def prefer(targets: Sequence[Target], now: float) -> list[Target]:
 
 # An instance is about as near as the nearest up to this factor of its round trip, and these seconds
 # more. Smaller differences are noise, and would send all calls in a LAN to one instance.
-_NEAR_FACTOR, _NEAR_SECONDS = 1.5, 0.003
+_NEAR_FACTOR, _NEAR_SECONDS = 1.5, 0.005
 
 
 def nearest(targets: Sequence[Target], distances: "Distances | None") -> list[Target]:

@@ -24,7 +24,23 @@ def query_route(operator: Operator) -> Route:
 
     def query(request: Request) -> Pending:
         """Ask members, and return their answers when all have replied, or after the timeout."""
-        return Pending(partial(_ask, operator, request), abandoned=False)
+        given = request.arguments
+        if "service" in given:  # the result shows who owns it
+            require_reading(split_name(given["service"])[0])
+        ask = partial(
+            operator.query,
+            request.parameters["name"],
+            request.body,
+            timeout=read_duration(given.get("timeout", "2")),  # type: ignore[arg-type]
+            members=given.every("member") or None,
+            zone=given.get("zone"),
+            service=given.get("service"),
+        )
+
+        async def wait() -> Response:
+            return json_response((await ask()).to_json())
+
+        return Pending(wait, abandoned=False)
 
     contract = Contract(
         query=(
@@ -38,18 +54,3 @@ def query_route(operator: Operator) -> Route:
         refusals={404: "No member matches the choice."},
     )
     return Route("POST", "/v1/queries/{name}", query, contract)
-
-
-async def _ask(operator: Operator, request: Request) -> Response:
-    given = request.arguments
-    if "service" in given:  # the result shows who owns it
-        require_reading(split_name(given["service"])[0])
-    found = await operator.query(
-        request.parameters["name"],
-        request.body,
-        timeout=read_duration(given.get("timeout", "2")),  # type: ignore[arg-type]
-        members=given.every("member") or None,
-        zone=given.get("zone"),
-        service=given.get("service"),
-    )
-    return json_response(found.to_json())

@@ -6,12 +6,14 @@ from collections import Counter
 
 import pytest
 import trio
+from virtual.guarded_peer import OWNER, open_guarded_peer
 from virtual.http_wire import open_peer_lab
 from virtual.whole_peers import open_town, until
 
 import gossamer
 from gossamer import BadInput, NotFound, QueryResult, TooLarge, Unavailable
 from gossamer.client import Client
+from gossamer.peers.model.queries import REACHABILITY
 from gossamer.simulations import Block, Duplication, Loss
 
 
@@ -172,3 +174,21 @@ def test_under_asyncio_handlers_run_on_the_loop_or_in_a_thread():
             assert found.texts == {"a": threading.current_thread().name}
 
     asyncio.run(main())
+
+
+@pytest.mark.long
+@pytest.mark.extras
+async def test_a_query_needs_the_scope_of_its_name(autojump_clock, tmp_path, monkeypatch):
+    owner = ["read", "read:*/", "operate", "register:*", "register:*/*", "kv:read:", "kv:write:"]
+    scopes = {OWNER: owner, "orders": owner, "sender": ["broadcast:lo*"]}
+    cases = {
+        ("sender", "load"): 200,
+        ("sender", "other"): 403,
+        ("sender", "load?service=orders"): 403,
+        (OWNER, "load"): 403,
+        (OWNER, REACHABILITY): 200,
+    }
+    async with open_guarded_peer(scopes, tmp_path, monkeypatch) as peer, peer.visit():
+        for (token, target), status in cases.items():
+            answer = await peer.send("http", "POST", f"/v1/queries/{target}", token, b"", ())
+            assert answer.status == status, (token, target)

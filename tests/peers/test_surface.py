@@ -71,7 +71,7 @@ def test_every_form_has_every_method_of_a_watch(form: type) -> None:
 def test_methods_take_the_same_arguments(name: str, form: type[PeerMethods]) -> None:
     """The defaults are the same too, and `help` has a text.
 
-    Methods that wait also take a timeout.
+    Methods that wait also take a timeout, unless they have one of their own.
     """
     here, there = getattr(Peer, name), getattr(form, name)
     if not inspect.isfunction(here):
@@ -79,9 +79,9 @@ def test_methods_take_the_same_arguments(name: str, form: type[PeerMethods]) -> 
         return
     assert inspect.getdoc(there)
     taken = dict(inspect.signature(there).parameters)
-    if inspect.iscoroutinefunction(here):
-        assert taken.pop("timeout").default is None
     expected = inspect.signature(here).parameters
+    if inspect.iscoroutinefunction(here) and "timeout" not in expected:
+        assert taken.pop("timeout").default is None
     assert list(taken)[1:] == list(expected)[1:]
     for parameter, kind in list(expected.items())[1:]:
         assert (taken[parameter].default, taken[parameter].kind) == (kind.default, kind.kind)

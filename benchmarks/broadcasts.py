@@ -45,7 +45,7 @@ config = gossamer.PeerConfig(
 )
 with gossamer.run_in_thread(config) as peer:
     peer.answer("load", lambda query: "0.5")
-    print(peer.address, peer.http_address, flush=True)
+    print("%s:%d" % peer.address, "%s:%d" % peer.http_address, flush=True)
     sys.stdin.read()
 """
 

@@ -22,8 +22,10 @@ from gossamer.simulations import Carrier, Loss, Mesh, Packet, Rule, host_address
 ROUND_TRIPS = ((0.0, 0.020, 0.070), (0.020, 0.0, 0.080), (0.070, 0.080, 0.0))
 JITTER = 0.000_1
 PAIRS = 6000
+# The bytes hardly grow in a larger mesh.
+LARGE = 48
 # Seconds over which idle bytes are counted.
-IDLE = 24
+IDLE = 32
 
 
 class DataCenters(Rule):
@@ -47,12 +49,12 @@ class DataCenters(Rule):
         return (far + near + (0.02 * far + JITTER) * self.rng.uniform(-1, 1)) / 2
 
 
-def settled(given: argparse.Namespace, loss: float) -> tuple[Mesh, DataCenters]:
+def settled(given: argparse.Namespace) -> tuple[Mesh, DataCenters]:
     """Return a mesh whose peers know one another."""
     network = DataCenters(given.peers, given.seed)
     mesh = Mesh(given.seed, latency=network, trace=False, keep_history=False)
     mesh.settle(given.peers, zone_of=None if given.no_zones else lambda number: f"dc{number % 3}")
-    mesh.fabric.add(Loss(loss))
+    mesh.fabric.add(Loss(given.loss))
     gc.freeze()  # the collector would visit a million rows again and again
     return mesh, network
 
@@ -77,7 +79,8 @@ def errors(mesh: Mesh, network: DataCenters, rng: Random) -> str:
 
 def idle_bytes(given: argparse.Namespace, *, is_new: bool, asks: bool = True) -> float:
     """Return the bytes that a peer sends in a second, without losses and headers of IP and UDP."""
-    mesh, _ = settled(given, 0.0)
+    mesh = Mesh(given.seed, trace=False, keep_history=False)
+    mesh.settle(LARGE)
     for peer in mesh:
         peer.gossip.inside.coordinates.is_new = is_new
         if not asks:
@@ -104,7 +107,7 @@ def main() -> None:
     parser.add_argument("--no-zones", action="store_true", help="peers do not know their zones")
     parser.add_argument("--seed", type=int, default=1)
     given = parser.parse_args()
-    mesh, network = settled(given, given.loss)
+    mesh, network = settled(given)
     for peer in mesh:
         peer.gossip.inside.coordinates.is_new = True
     say(f"{'':15}{'within a data center':>32}{'between data centers':>32}")
@@ -116,8 +119,6 @@ def main() -> None:
     ]:
         mesh.run_for(began + at - mesh.now)
         say(f"{at:7} {errors(mesh, network, Random(at))}")
-    # From 48 peers on, the size of the mesh hardly changes the bytes.
-    given.peers = min(given.peers, 96)
     plain = idle_bytes(given, is_new=False, asks=False)
     new, later = (idle_bytes(given, is_new=each) - plain for each in (True, False))
     say(f"an idle peer sends {plain:.0f} bytes a second without coordinates;")

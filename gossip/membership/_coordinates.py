@@ -12,7 +12,8 @@ Within a zone, where samples are many, it counts only in part until the errors h
 Coordinates need no packets of their own. A probe asks for those of a run of members in the ring,
 and the next one for the next run. A checksum of the names shows that both peers mean the same.
 Each comes with its age, and the younger one wins. It is kept in the member's row, and ends with it.
-A peer asks in each probe while it is new or seeks a new member's, and later in one of eight.
+A peer asks for a run in each probe while it is new, and later in one of 16. For a while after a
+member has come, or after a sample that did not fit, the other probes ask for the latest members.
 
     coordinate   x, y, z, height, error
     in a ping    the sender's coordinate, the start of the run, its length
@@ -54,11 +55,11 @@ _LEAST_HEIGHT, _NOISE, _FARTHEST = 10e-6, 0.002, 10.0
 # With each sample a point loses this share of its distance from the origin, per second of it.
 _GRAVITY = 0.001
 
-# Members in a run, while this peer is new and later. Even the longer ack is no large datagram.
-_LONG_RUN, _SHORT_RUN = 24, 16
-_CALM_PERIODS = 8
+# Members in a run: so few that the ack is no large datagram.
+_RUN = 24
+_CALM_PERIODS = 16
 # In probes. A peer is new for one more with every second member, to learn the coordinates of all.
-_NEW_FOR, _SEEKS_FOR = 60, 30
+_NEW_FOR, _SEEKS_FOR, _CHECKS_FOR = 60, 30, 4
 _NEWCOMERS_LIMIT = 8
 _ZONES_LIMIT = 64
 
@@ -75,7 +76,7 @@ def _read(packed: bytes, errors_below: float = _UNPLACED) -> _Values | None:
 
 def coordinate_bytes(members: int) -> float:
     """Return the mean bytes that coordinates add to a probe and its answer, in an old mesh."""
-    run = members / -(-members // _SHORT_RUN)
+    run = members / -(-members // _RUN)
     framing = 11  # of both items, and of the empty ones before them
     return (_PING.size + _ACK.size + _ENTRY.size * run + framing) / _CALM_PERIODS
 
@@ -95,7 +96,7 @@ class Coordinates(Component):
         self._probes = self._seeks_until = 0
         # Peers ask for different runs, so that each has something new for the others.
         self._run = self._me.nonce
-        self._newcomers = deque[str](maxlen=_NEWCOMERS_LIMIT)
+        self._newcomers = deque([self._me.name], _NEWCOMERS_LIMIT)
         context.signals.revived.listen(self._revived)
 
     # Reading, from any thread
@@ -134,10 +135,9 @@ class Coordinates(Component):
             return b""
         if not self._is_used or Capability.TAILS not in row.capabilities:
             return b""
-        length = _LONG_RUN if is_new else _SHORT_RUN
         if is_new or not probes % _CALM_PERIODS:
             self._run += 1
-            start = self._run % -(-len(ring) // length) * length
+            start, length = self._run % -(-len(ring) // _RUN) * _RUN, _RUN
         else:
             # All peers ask for the same few members, whose coordinates so spread like a rumor.
             self._newcomers.rotate()
@@ -151,7 +151,7 @@ class Coordinates(Component):
         theirs, start, length = _PING.unpack_from(asked)
         if _read(theirs):
             row.coordinate, row.located = theirs, now
-        names = self._table.ring[start : start + min(length, _LONG_RUN)]
+        names = self._table.ring[start : start + min(length, _RUN)]
         parts = [_ACK.pack(self._own, start, crc32("\0".join(names).encode()))]
         for each in map(self._table.rows.get, names):
             # Rounded up, so that a coordinate does not become younger on its way.
@@ -206,6 +206,8 @@ class Coordinates(Component):
         elif self._surprised:
             self._surprised.pop(row.zone, None)
         wrong = min(abs(took - expected) / max(took, _NOISE), _MOST_ERROR)
+        if wrong > _SURPRISE - 1 and abs(took - expected) > _NOISE:
+            self._seeks_until = max(self._seeks_until, self._probes + _CHECKS_FOR)
         if error + their_error < _SURE and row.zone == self._me.zone:
             took = min(took, 2 * expected + _NOISE)
         weight = error / (error + their_error)

@@ -325,6 +325,8 @@ def test_peers_at_rest_say_little(seed: int) -> None:
     """An idle mesh sends about two datagrams per peer and second, whatever its size."""
     for count in (5, 32):
         mesh = _mesh(count, seed)
+        for peer in mesh:
+            peer.gossip.inside.coordinates.is_new = False  # as after the first minute
         mesh.run_for(10.0)
         before, size = mesh.fabric.sent, mesh.fabric.bytes_sent
         mesh.run_for(60.0)

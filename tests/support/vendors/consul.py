@@ -58,9 +58,7 @@ async def open_client(peer: Peer, access: Authenticator | None = None) -> AsyncI
     access = access or Authenticator(PeerConfig(name=peer.name))
     kv, operator = access.guard_keys(peer.kv), access.guard_operator(peer)
     unseen = peer.kv._delete_unseen
-    mount = ConsulMount(
-        kv, operator, peer=peer.name, registry=peer, delete_unseen=unseen
-    )
+    mount = ConsulMount(kv, operator, peer=peer.name, registry=peer, delete_unseen=unseen)
     front = HttpFront([mount], name="consul", access=access)
     async with serve_lab(front.server(peer)) as lab, trio.open_nursery() as nursery:
         nursery.start_soon(mount.follow)  # as the real server does while it listens

@@ -17,6 +17,8 @@ from gossamer.peers.state.records import BROADCASTS, FORM, RecordRefused, read_i
 KEPT_FOR = 300.0
 """In seconds."""
 _MOST = 1 << 53
+# In the year 6429. A time that no date can show would break each stream that reaches it.
+_LATEST = 1 << 47
 _LIFE_LENGTH = 32
 
 
@@ -53,7 +55,7 @@ def read_broadcast(value: bytes) -> tuple[Sent, str, bytes]:
         raise RecordRefused("the name of a broadcast is damaged")
     if type(payload) is not bytes or len(payload) > PAYLOAD_BYTES:
         raise RecordRefused("the payload of a broadcast is damaged")
-    return Sent(read_whole(mesh, _MOST), read_whole(wall, _MOST)), name, payload
+    return Sent(read_whole(mesh, _LATEST), read_whole(wall, _MOST)), name, payload
 
 
 def read_mark(value: bytes) -> tuple[Sent, int]:

@@ -295,5 +295,6 @@ def test_a_damaged_broadcast_counts_as_missed_and_blocks_no_later_one():
     a.publish("b\n\n\n", b"")
     # The frozen items, and one of a later version.
     a.publish("b\nlife\n2", encode([1, now, now, "x", b"good", "later"]))
+    a.publish("b\nlife\n3", encode([1, 1 << 52, now, "x", b"no date can show its time"]))
     world.mesh.run_for(1)
-    assert world.got(b) == [1, "good"]
+    assert world.got(b) == [1, "good", 1]

@@ -9,6 +9,7 @@ from gossamer.gossip import late_dataclass, set_module
 
 from ._errors import BadInput, TooLarge, shorten
 from ._instance import read_moment, show_moment
+from ._key_value import check_value
 
 PAYLOAD_BYTES = 16 * 1024
 NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:-]{0,127}")
@@ -55,7 +56,7 @@ class Broadcast:
 
 
 def check_broadcast_name(name: object) -> str:
-    """Return the name of a broadcast, or raise `BadInput`."""
+    """Return the name of a broadcast or a query, which share one scope; raises `BadInput`."""
     if not isinstance(name, str) or not NAME.fullmatch(name):
         raise BadInput(
             "name",
@@ -65,21 +66,15 @@ def check_broadcast_name(name: object) -> str:
     return name
 
 
-def check_payload(payload: object) -> bytes:
+def check_payload(value: object, most: int = PAYLOAD_BYTES, field: str = "payload") -> bytes:
     """Return bytes, or a text as UTF-8; raises `BadInput` or `TooLarge`."""
-    if isinstance(payload, str):
-        try:
-            payload = payload.encode()
-        except UnicodeEncodeError:
-            raise BadInput("payload", "payload is not valid Unicode: give bytes") from None
-    if not isinstance(payload, bytes | bytearray | memoryview):
-        raise BadInput("payload", f"payload must be bytes or text, not {type(payload).__name__}")
-    if len(data := bytes(payload)) > PAYLOAD_BYTES:
-        raise TooLarge(
-            f"payload has {len(data)} bytes, and may have {PAYLOAD_BYTES}: write it to a key, and"
-            " send the key's name",
-            field="payload",
-        )
+    try:
+        data = check_value(value)
+    except BadInput as error:
+        raise BadInput(field, str(error).replace("value", field, 1)) from None
+    if len(data) > most:
+        remedy = "write it to a key, and send the key's name"
+        raise TooLarge(f"the {field} has {len(data)} bytes, and may have {most}: {remedy}", field)
     return data
 
 

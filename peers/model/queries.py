@@ -7,25 +7,20 @@ from typing import Self
 from gossamer.gossip import late_dataclass, set_module
 
 from ._documents import QueryResultJson
-from ._errors import BadInput, TooLarge
-from ._key_value import check_value
+from ._errors import BadInput
+from .broadcasts import check_broadcast_name
 
 QUERY_BYTES = 1024
 """The limit of a payload, and of an answer: each travels in one datagram."""
-QUERY_NAME_BYTES = 128
 REACHABILITY = "gossamer-reachability"
 """The name of a query that can have no handler: each member replies so at once."""
 
 
-def check_data(field: str, value: object) -> bytes:
-    """Return the bytes of a payload or an answer; raises `BadInput` or `TooLarge`."""
-    try:
-        data = check_value(value)
-    except BadInput as error:
-        raise BadInput(field, str(error).replace("value", field, 1)) from None
-    if len(data) > QUERY_BYTES:
-        raise TooLarge(f"the {field} has {len(data)} bytes, and the limit is {QUERY_BYTES}", field)
-    return data
+def check_answered_name(name: object) -> str:
+    """Return the name of a query that may have a handler; raises `BadInput`."""
+    if name == REACHABILITY:
+        raise BadInput("name", f"{name} is the name of a built-in query: choose another")
+    return check_broadcast_name(name)
 
 
 @late_dataclass(frozen=True, slots=True)

@@ -21,19 +21,13 @@ from gossamer.peers.model import (
     GossamerError,
     NotFound,
     Unavailable,
-    check_name,
     check_seconds,
     check_text,
     check_zone,
     read_duration,
 )
-from gossamer.peers.model.queries import (
-    QUERY_NAME_BYTES,
-    REACHABILITY,
-    Query,
-    QueryResult,
-    check_data,
-)
+from gossamer.peers.model.broadcasts import check_broadcast_name, check_payload
+from gossamer.peers.model.queries import QUERY_BYTES, Query, QueryResult, check_answered_name
 from gossamer.peers.system.log import logger
 
 from ._lifecycle import Lifecycle
@@ -95,13 +89,13 @@ class QueryRunner:
         self, name: str, payload: bytes | str, seconds: float, chosen: dict[str, str]
     ) -> QueryResult:
         """Ask the members that `choose` has returned."""
-        queries, data = self._gossip.queries, check_data("payload", payload)
+        queries, data = self._gossip.queries, check_payload(payload, QUERY_BYTES)
         within = check_seconds("timeout", read_duration(seconds), 0.001, _LONGEST) / 1000
         asked = [member for member, why in chosen.items() if not why]
         with self._life.acting() as now:
             if len(queries.open) >= OPEN:
                 raise Unavailable(f"this peer has {OPEN} open queries: wait for one", "queries")
-            call = queries.ask(_checked_name(name), data, asked, within, now)
+            call = queries.ask(check_broadcast_name(name), data, asked, within, now)
         completed = trio.Event()
         call.completed = completed.set
         try:
@@ -134,8 +128,7 @@ class QueryRunner:
 
     def answer(self, name: str, handler: "FunctionCheck") -> Callable[[], None]:
         """Set the handler of a name; return a function that removes it, in any thread."""
-        if _checked_name(name) == REACHABILITY:
-            raise BadInput("name", f"{name} is the name of a built-in query: choose another")
+        check_answered_name(name)
         self._life.check_running()
         self._handlers[name] = handler
 
@@ -167,7 +160,8 @@ class QueryRunner:
         with trio.move_on_after(within):
             try:
                 found = await handler.call()
-                kind, data = ReplyKind.ANSWER, check_data("answer", b"" if found is None else found)
+                data = check_payload(b"" if found is None else found, QUERY_BYTES, "answer")
+                kind = ReplyKind.ANSWER
             except Exception as error:  # noqa: BLE001 - the asker gets it
                 # Errors of commands and of limits are sentences.
                 is_plain = isinstance(error, GossamerError | CheckFailed)
@@ -189,12 +183,6 @@ def as_handler(function: Callable[[Query], object]) -> "FunctionCheck":
     if not callable(function):
         raise BadInput("function", f"function must be callable, not {type(function).__name__}")
     return FunctionCheck(function)
-
-
-def _checked_name(name: str) -> str:
-    if len(check_name("name", name, QUERY_NAME_BYTES).encode()) > QUERY_NAME_BYTES:
-        raise BadInput("name", f"name must have at most {QUERY_NAME_BYTES} bytes in UTF-8")
-    return name
 
 
 def _faults(row: Member | None, path: str | None) -> str:

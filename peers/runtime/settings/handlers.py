@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from gossamer.gossip import show_value
-from gossamer.peers.model import BadInput, check_name, check_subject, check_unicode, one_name
+from gossamer.peers.model import BadInput, check_subject, check_unicode, one_name
 from gossamer.peers.model.broadcasts import check_broadcast_name
-from gossamer.peers.model.queries import QUERY_NAME_BYTES
+from gossamer.peers.model.queries import check_answered_name
 
 HANDLER_LIMIT = 256
 _FORMS = "broadcast:NAME=COMMAND, query:NAME=COMMAND, member=COMMAND or service:NAME=COMMAND"
@@ -61,7 +61,7 @@ def _read(text: str) -> Handler:
         elif handler.kind == "broadcast":
             check_broadcast_name(handler.name)
         elif handler.kind == "query":
-            check_name("name", handler.name, QUERY_NAME_BYTES)
+            check_answered_name(handler.name)
     except BadInput as error:
         raise BadInput("on", f"on {show_value(handler.event)}: {error}") from None
     return handler

@@ -33,7 +33,6 @@ from gossamer.peers.model import (
     ServiceTuple,
     Unavailable,
     check_arguments,
-    check_name,
     check_region,
     check_seconds,
     full_name,
@@ -362,7 +361,8 @@ def query(
     service: str | None = None,
 ) -> ApiRequest["QueryResult"]:
     """Raises `Unavailable` if all peers are of a release before 0.11.0."""
-    from gossamer.peers.model.queries import QUERY_NAME_BYTES, QueryResult, check_data
+    from gossamer.peers.model.broadcasts import check_broadcast_name, check_payload
+    from gossamer.peers.model.queries import QUERY_BYTES, QueryResult
 
     def read(reply: Reply) -> QueryResult:
         if reply.status != 404:
@@ -374,8 +374,8 @@ def query(
     if members is not None and not members:  # the peer would ask all
         raise NotFound("no member matches an empty list: nobody was asked", "members")
     waits = check_seconds("timeout", read_duration(timeout), 0.001, 60) / 1000
-    line = routes.query(check_name("name", name, QUERY_NAME_BYTES), waits, members, zone, service)
-    body = check_data("payload", payload)
+    line = routes.query(check_broadcast_name(name), waits, members, zone, service)
+    body = check_payload(payload, QUERY_BYTES)
     return ApiRequest(line, body=body, read=read, is_repeatable=False, accepts=(404,), waits=waits)
 
 

@@ -34,7 +34,7 @@ def test_a_file_has_handlers_and_off_cancels_them(tmp_path, monkeypatch):
     [
         "./hook", "user:deploy=x", "broadcast=x", "broadcast:a=", "broadcast:a b=x", "member:a=x",
         "service:a-*=x", "service:a/b/c=x", "member=a\0", ["query:a=x", "query:a=y"], [5], 5,
-        ["member=x"] * 257,
+        ["member=x"] * 257, "query:gossamer-reachability=x", f"query:{'é' * 100}=x",
     ],
     ids=lambda on: repr(on)[:30],
 )  # fmt: skip

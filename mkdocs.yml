@@ -35,6 +35,7 @@ nav:
           - Health checks: guides/run/health.md
           - Services from files and containers: guides/run/sources.md
           - Keys and values: guides/run/kv.md
+          - Tell and ask all peers: guides/run/broadcasts.md
           - Several regions: guides/run/regions.md
           - Upgrade and back up: guides/run/operations.md
           - Tokens and TLS: guides/run/security.md

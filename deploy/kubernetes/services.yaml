@@ -57,7 +57,7 @@ spec:
         fsGroup: 7940
       containers:
         - name: peer
-          image: gossamer:0.10.0
+          image: gossamer:0.11.0
           args:
             - run
             - --kubernetes

@@ -139,7 +139,10 @@ _UNASKED = {
     "dead": "it was declared dead; if it is gone for good, see 'gossamer forget'",
     "earlier release": "it runs an earlier release, before 0.11.0",
 }
-_UNKNOWN = "no fault is known yet; it may have just stopped, or --timeout is too short"
+_MISSING = {
+    "": "no fault is known yet; it may have just stopped, or --timeout is too short",
+    "suspect": "it answers no probes either; its process may be stopped, or its host cut off",
+}
 
 
 @click.command(cls=Command, short_help="Check that all members can be reached.")
@@ -153,7 +156,8 @@ def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
     """
     client = PeerClient(peer, timeout=timeout + TIMEOUT)
     found = _ask(client, routes.query(_REACHABILITY, timeout))
-    reached, missing = found["no_handler"], {n: w or _UNKNOWN for n, w in found["no_reply"].items()}
+    reached = found["no_handler"]
+    missing = {name: _MISSING.get(why, why) for name, why in found["no_reply"].items()}
     not_asked = {name: _UNASKED.get(why, why) for name, why in found["not_asked"].items()}
     faults: dict[str, str] = {}
     rows, has_replied = [], set(reached)

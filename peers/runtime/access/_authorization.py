@@ -470,11 +470,11 @@ class GuardedOperator(Guarded):
         super().__init__(operator, _OPERATOR, peer)
 
     def _require(self, caller: Caller, scope: str, given: Mapping[str, Any]) -> None:
-        if scope.startswith("broadcast:") and caller.scopes.allow("operate"):
+        if scope.startswith("broadcast:") and not caller.scopes.allow("broadcast", given["name"]):
             from gossamer.peers.model.queries import REACHABILITY
 
             if given["name"] == REACHABILITY:  # it runs no handler
-                return
+                scope = "operate"
         super()._require(caller, scope, given)
 
     def info(self) -> PeerInfo:

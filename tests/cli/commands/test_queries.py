@@ -51,3 +51,4 @@ def test_reachability_fails_for_living_members_only_and_explains_all(monkeypatch
     code, shown = ask({"c": "overloaded"})
     assert (code, shown["missing"], [*shown["not_asked"]]) == (1, {"c": "overloaded"}, ["d"])
     assert shown["faults"] == {"b": "tcp blocked"}
+    assert "answers no probes" in ask({"c": "suspect"})[1]["missing"]["c"]

@@ -198,3 +198,5 @@ async def test_a_query_needs_the_scope_of_its_name(autojump_clock, tmp_path, mon
         for (token, target), status in cases.items():
             answer = await peer.send("http", "POST", f"/v1/queries/{target}", token, b"", ())
             assert answer.status == status, (token, target)
+        answer = await peer.send("http", "POST", f"/v1/queries/{REACHABILITY}", "sender")
+        assert b"needs the scope operate" in answer.data

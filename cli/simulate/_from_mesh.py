@@ -119,11 +119,14 @@ def _estimates(client: PeerClient, origin: str) -> dict[str, float]:
 
 def _groups(names: Sequence[str], asked: Json, estimates: _Estimates) -> dict[str, str]:
     """Return a zone for each member that has an estimate; none if the members form no groups."""
-    known = [each for each in names if each == asked["name"] or each in estimates(asked["name"])]
+    own = asked["name"]
+    # A member before 0.11.0 has a round trip only to the asked peer: so that one gathers its
+    # group first, and such a member begins none.
+    known = [own, *(each for each in names if each in estimates(own))]
     groups: dict[str, str] = {}
     count = 0
     for first in known:
-        if first in groups or not (row := estimates(first)):
+        if first in groups or (row := estimates(first)).keys() <= {own}:
             continue
         if (count := count + 1) > ZONE_LIMIT:
             return {}

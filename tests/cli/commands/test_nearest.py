@@ -39,8 +39,8 @@ def test_lookup_keeps_the_order_of_the_peer_and_chooses_the_nearest_with_a_weigh
     assert gossamer("lookup", "orders", "--nearest", "--one").out.endswith(":2\n")
 
 
-def from_mesh(monkeypatch, places, zones=None):
-    """Return the text that `from-mesh` writes at the member `a`."""
+def from_mesh(monkeypatch, places, zones=None, earlier=()):
+    """Return the text that `from-mesh` writes at the member `a`; `earlier` have no coordinates."""
     zones = zones or dict.fromkeys(places)
     members = [
         {"name": x, "zone": zones[x], "status": "alive", "rtt": at or None}
@@ -54,6 +54,9 @@ def from_mesh(monkeypatch, places, zones=None):
     }
     for origin, here in places.items():
         row = [{"name": x, "rtt": abs(at - here)} for x, at in places.items()]
+        for each in row:
+            if (pair := {origin, each["name"]}) & {*earlier} and "a" not in pair:
+                each["rtt"] = None
         answers[f"/v1/distances?from={origin}"] = {"members": row}
     canned_peer(monkeypatch, answers)
     return gossamer("simulate", "from-mesh").out
@@ -64,6 +67,13 @@ def test_from_mesh_makes_zones_of_members_that_are_near_each_other(monkeypatch):
     zones = [(each["name"], each["share"]) for each in tomllib.loads(text)["zone"]]
     assert zones == [("near-a", 2), ("near-c", 2), ("near-e", 2)]
     assert 'name = "near-c"  # estimated' in text
+
+
+def test_from_mesh_makes_no_zone_around_a_member_without_coordinates(monkeypatch):
+    places = {**PLACES, "1-far": 0.02, "2-near": 0.001, "3": 0.001}
+    text = from_mesh(monkeypatch, places, earlier=["1-far", "2-near"])
+    zones = [(each["name"], each["share"]) for each in tomllib.loads(text)["zone"]]
+    assert zones == [("near-a", 4), ("near-c", 2), ("near-e", 2), ("no-zone", 1)]
 
 
 @pytest.mark.parametrize("step", [0.0007, 0.1], ids=["one LAN", "all apart"])

@@ -161,8 +161,13 @@ def reachability(timeout: float, peer: PeerAt, as_json: bool) -> None:
     not_asked = {name: _UNASKED.get(why, why) for name, why in found["not_asked"].items()}
     faults: dict[str, str] = {}
     rows, has_replied = [], set(reached)
-    for each in client.ask(routes.MEMBERS)["members"]:
-        name, path = each["name"], each["path"]
+    # The peer may have forgotten a missing member while the query waited for it.
+    members: dict[str, Json] = {
+        n: {"name": n, "address": "-", "status": "forgotten", "path": None} for n in missing
+    }
+    members |= {each["name"]: each for each in client.ask(routes.MEMBERS)["members"]}
+    for name, each in members.items():
+        path = each["path"]
         if name in has_replied:
             if not path:
                 continue

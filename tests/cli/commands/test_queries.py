@@ -52,3 +52,11 @@ def test_reachability_fails_for_living_members_only_and_explains_all(monkeypatch
     assert (code, shown["missing"], [*shown["not_asked"]]) == (1, {"c": "overloaded"}, ["d"])
     assert shown["faults"] == {"b": "tcp blocked"}
     assert "answers no probes" in ask({"c": "suspect"})[1]["missing"]["c"]
+
+
+def test_reachability_names_a_missing_member_that_was_forgotten_meanwhile(monkeypatch):
+    found = QueryResult({}, ("a", "b"), ("a",), {}, {"b": ""}, {})
+    answers = {f"/v1/queries/{REACHABILITY}": found.to_json(), "/v1/members": {"members": []}}
+    canned_peer(monkeypatch, answers)
+    code, out, _ = gossamer("reachability")
+    assert (code, out.splitlines()[1].split()[:4]) == (1, ["b", "-", "forgotten", "missing"])

@@ -7,6 +7,7 @@ Fronts see only these protocols, and not the runtime, the protocol core or the k
 from gossamer.gossip import (
     Address as Address,
     BoundedMap as BoundedMap,
+    Coordinate as Coordinate,
     Distribution as Distribution,
     Kind as Kind,
     Metric as Metric,

@@ -3,10 +3,9 @@
 from collections import Counter
 from collections.abc import Callable
 from time import gmtime, strftime
-from typing import TYPE_CHECKING
 
 from gossamer.peers.model import Instance, MemberInfo, format_address
-from gossamer.peers.model.api import Reading
+from gossamer.peers.model.api import Coordinate, Reading
 from gossamer.peers.system.http import (
     HttpError,
     Request,
@@ -20,9 +19,6 @@ from ._documents import node_id
 from ._mapping import Document
 from ._nodes import Nodes
 from ._requests import Steps, done, read_flag, read_query
-
-if TYPE_CHECKING:
-    from gossamer.gossip import Coordinate
 
 SERVER = "consul"
 """The service of Consul's servers. It is not listed, or Prometheus would scrape it."""
@@ -133,7 +129,7 @@ class SelfHandlers:
         return done()
 
 
-def show_coordinate(found: "Coordinate") -> Document:
+def show_coordinate(found: Coordinate) -> Document:
     """Return the coordinate of a peer."""
     return {
         "Vec": list(found.vec),

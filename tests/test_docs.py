@@ -38,7 +38,7 @@ def _commands() -> list[str]:
         line.split("    #")[0].strip()
         for page in _PAGES
         for block in _blocks(page, "")
-        for line in block.removeprefix("$ ").replace("\n$ ", "\n").splitlines()
+        for line in block.removeprefix("$ ").replace("\n$ ", "\n").replace("\\\n", "").splitlines()
         if line.startswith("gossamer ") and not line.endswith("{")  # a zone in CoreDNS
     ]
 

@@ -12,7 +12,7 @@ from real.processes import Peers, eventually
 from vendors.consul_programs import LIMIT, PROGRAMS, address, needs_consul
 from vendors.eureka_programs import Program, ends
 
-pytestmark = needs_consul
+pytestmark = [needs_consul, pytest.mark.extras]
 
 
 def test_events_go_both_ways_and_round_trips_agree(peers: Peers, tmp_path: Path) -> None:

@@ -58,12 +58,12 @@ async def test_broadcasts_of_all_names_run_in_order_with_their_bytes():
 async def test_a_handler_gets_facts_and_its_peer_but_no_secrets(monkeypatch):
     for name in ("TOKEN", "KEY_FILE", "ON", "CONFIG"):
         monkeypatch.setenv(f"GOSSAMER_{name}", "secret")
-    on = "query:$(x)=env | grep ^GOSSAMER_ | sort"
+    on = "query:x:y=env | grep ^GOSSAMER_ | sort"
     async with peer_with(on, name="a;`b`", http="127.0.0.1:0") as peer:
-        assert (await peer.query("$(x)", timeout=20)).texts["a;`b`"].split() == [
+        assert (await peer.query("x:y", timeout=20)).texts["a;`b`"].split() == [
             "GOSSAMER_EVENT=query",
             "GOSSAMER_EVENT_MISSED=0",
-            "GOSSAMER_EVENT_NAME=$(x)",
+            "GOSSAMER_EVENT_NAME=x:y",
             "GOSSAMER_EVENT_SELF=a;`b`",
             "GOSSAMER_EVENT_SENDER=a;`b`",
             f"GOSSAMER_HTTP=127.0.0.1:{peer.http_address[1]}",

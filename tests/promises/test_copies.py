@@ -44,7 +44,8 @@ _LIVING = {
     *("AsyncClient", "AsyncClientKeyValues", "AsyncClientWatch", "AsyncClientKeyWatch"),
     "AsyncClientEventWatch",
     *("AttachedPeer", "AsyncAttachedPeer", "AttachedKeyValues", "AttachedWatch"),
-    *("RoundRobin", "WeightedRandom"),
+    *("ClientBroadcastWatch", "AsyncClientBroadcastWatch", "AttachedBroadcastWatch"),
+    *("RoundRobin", "WeightedRandom", "Distances"),
 }
 
 

@@ -19,6 +19,7 @@ from gossamer.gossip import (
 )
 
 from ._expected import CAS_WITHIN as CAS_WITHIN, Expected as Expected, expect_stamp as expect_stamp
+from ._key_value_access import ChangedKeys as ChangedKeys, KeyValueAccess as KeyValueAccess
 from ._keyword_arguments import (
     CasFields as CasFields,
     DeregisterFields as DeregisterFields,
@@ -30,6 +31,12 @@ from ._keyword_arguments import (
     ValueFields as ValueFields,
 )
 from ._namespaced import unguarded as unguarded, within as within
+from ._operating import (
+    Front as Front,
+    KeyManagement as KeyManagement,
+    Operator as Operator,
+    Source as Source,
+)
 from ._operation_rules import (
     KEY_VALUES as KEY_VALUES,
     MESH_KEYS as MESH_KEYS,
@@ -44,19 +51,13 @@ from ._protocols import (
     Broadcasting as Broadcasting,
     BroadcastStream as BroadcastStream,
     Catalog as Catalog,
-    ChangedKeys as ChangedKeys,
     Changing as Changing,
     Condition as Condition,
-    Front as Front,
     HistoryWatch as HistoryWatch,
     InstanceOutline as InstanceOutline,
-    KeyManagement as KeyManagement,
-    KeyValueAccess as KeyValueAccess,
     LookupWatch as LookupWatch,
     NameWatch as NameWatch,
-    Operator as Operator,
     Reading as Reading,
     RegionWatch as RegionWatch,
-    Source as Source,
     register_lasting as register_lasting,
 )

@@ -5,7 +5,7 @@ services that it concerns, and the line of the log for a change.
 The guard of HTTP (`peers/runtime/access`) and the forms for threads and asyncio
 (`peers/sdk/embedding`) read these rows. An operation without a row is refused.
 
-The docstring of an operation stands in the protocols of `_protocols.py`, or at `Peer` if only
+The docstring of an operation stands in the protocols of this package, or at `Peer` if only
 programs that embed a peer have it.
 """
 

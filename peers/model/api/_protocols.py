@@ -1,11 +1,10 @@
-"""The protocols through which interfaces read, change and operate a peer."""
+"""The protocols through which interfaces read and change a peer's registry."""
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from os import PathLike
 from typing import TYPE_CHECKING, Protocol, Self, Unpack
 
-from gossamer.gossip import Address, Coordinate, Metric, Reason, late_dataclass
+from gossamer.gossip import Coordinate, Metric, Reason, late_dataclass
 from gossamer.peers.model import (
     BadInput,
     CheckRun,
@@ -16,15 +15,10 @@ from gossamer.peers.model import (
     Filter,
     HistoryEvent,
     Instance,
-    KeyName,
-    KeysJson,
-    KeyValue,
     KnownStatus,
     Lookup,
     LookupFields,
     MemberInfo,
-    PartedMember,
-    PeerInfo,
     Registration,
     Sample,
     ServiceSummary,
@@ -33,17 +27,13 @@ from gossamer.peers.model import (
     spelled_out,
 )
 
-from ._expected import CAS_WITHIN, Expected
-from ._keyword_arguments import CasFields, DeregisterFields, OverrideFields, PutAllFields, PutFields
+from ._keyword_arguments import DeregisterFields, OverrideFields
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    import trio
-
     from gossamer.peers.model.broadcasts import Broadcast
     from gossamer.peers.model.distances import Distances
-    from gossamer.peers.model.queries import QueryResult
     from gossamer.peers.model.regions import RegionInfo
 
 
@@ -507,347 +497,6 @@ class Catalog(Reading, Changing, Broadcasting, Protocol):
     It has the registry's own terms, without HTTP, DNS or sockets. A mount that has other rules for
     names translates them itself.
     """
-
-
-class ChangedKeys(Protocol):
-    """An iterator of keys with their values: the present ones, then each that changes."""
-
-    def __aiter__(self) -> Self: ...
-
-    async def __anext__(self) -> KeyValue: ...
-
-    def take(self) -> KeyValue | None:
-        """Return the next one if there is one, without waiting."""
-        ...
-
-    def close(self) -> None:
-        """End the iterator."""
-        ...
-
-
-class KeyValueAccess(Protocol):
-    """The key-value store as mounts use it; `Peer.kv` is one."""
-
-    def get(self, key: str, *, region: str | None = None) -> KeyValue | None:
-        """Return the value of a key, with its stamp and writer; None if it has none.
-
-        With `region`, read the keys that another region exports; nobody here can change them.
-        `*` gives the value of the own region, or else that of the nearest one that has the key.
-        """
-        ...
-
-    def stamp(self, key: str) -> str:
-        """Return the stamp of a key's value; empty if it has none."""
-        ...
-
-    def items(self, prefix: str = "", *, region: str | None = None) -> Sequence[KeyValue]:
-        """Return the values of all keys that begin with a prefix, in the order of the keys."""
-        ...
-
-    def each(self, prefix: str = "", *, region: str | None = None) -> Iterator[KeyValue]:
-        """Yield the values that `items` returns, one after the other."""
-        ...
-
-    def keys(self, prefix: str = "", *, region: str | None = None) -> Sequence[str]:
-        """Return the keys that begin with a prefix, in order."""
-        ...
-
-    def history(self, key: str) -> Sequence[KeyValue]:
-        """Return the last ten writes of a key, the latest first, deletions included."""
-        ...
-
-    def conflicts(self, prefix: str = "") -> Sequence[KeyValue]:
-        """Return the values of the last day that lost to a concurrent write.
-
-        The writer of the value that won had not seen them.
-        """
-        ...
-
-    def each_conflict(self, prefix: str = "") -> Iterator[KeyValue]:
-        """Yield the values that `conflicts` returns, one after the other."""
-        ...
-
-    @spelled_out()
-    def put(self, key: str, value: bytes | str, **fields: Unpack[PutFields]) -> KeyValue:
-        """Write a value, and return it with its stamp.
-
-        Raises `BadInput`, `NotFound` for the instance, `TooLarge`, `Changed` for the stamp, or
-        `Unavailable`, with nothing changed.
-        """
-        ...
-
-    @spelled_out()
-    def put_all(
-        self, values: Mapping[str, bytes | str | None], **fields: Unpack[PutAllFields]
-    ) -> Sequence[KeyValue]:
-        """Write up to 64 keys, of which every peer shows all or none; None deletes a key.
-
-        Raises `BadInput`, `NotFound` for the instance, `TooLarge` or `Unavailable`, with nothing
-        changed.
-        """
-        ...
-
-    def delete(self, key: str, *, stamp: str | None = None, by: str | None = None) -> bool:
-        """Delete a key; return whether it had a value.
-
-        `stamp` and `by` are as for `put`.
-        Raises `BadInput`, `Changed` or `Unavailable`, with nothing changed.
-        """
-        ...
-
-    @spelled_out()
-    async def change_if(
-        self,
-        key: str,
-        value: bytes | str | None,
-        expected: Expected,
-        *,
-        within: float = CAS_WITHIN,
-        is_secured: bool = False,
-        **fields: Unpack[CasFields],
-    ) -> KeyValue | None:
-        """Write a value by compare-and-set, or delete the key if it is None; return the write.
-
-        The result is None if there was nothing to delete.
-        With `is_secured`, it raises if this peer has no room for the copy that `securing` needs.
-        Raises the errors of `put`. After `Unavailable` for `cas`, the write may have been made.
-        """
-        ...
-
-    def watch(self, prefix: str = "") -> ChangedKeys:
-        """Return an iterator of the values under a prefix: the present ones, then each change.
-
-        A slow reader skips states, and delays nothing else.
-        """
-        ...
-
-    @property
-    def index(self) -> int:
-        """The index of the store, which grows with each change of a value."""
-        ...
-
-    async def changed(self, prefix: str, index: int, *, exact: bool = False) -> int:
-        """Return the store's index as soon as a value under a prefix has changed after `index`.
-
-        With `exact`, wait for the key alone that is the prefix.
-        Raises `Unavailable` when the peer stops.
-        """
-        ...
-
-
-class KeyManagement(Protocol):
-    """The encryption keys of the mesh, as operators manage them.
-
-    Each change is written to the key file before it takes effect. It raises `ConfigError` for
-    `key_file`, and changes nothing, if the file cannot be written.
-    """
-
-    def list(self) -> KeysJson:
-        """Return the keys by id and fingerprint, and which keys each member accepts and uses."""
-        ...
-
-    def add(self, path: str | PathLike[str]) -> None:
-        """Make this peer also accept all keys of another key file.
-
-        Raises `BadInput` for `file` if that file cannot be used.
-        Raises `Conflict` if this peer has a different key with the id of one of these keys, or
-        would have too many keys.
-        """
-        ...
-
-    def add_plain(self) -> None:
-        """Make this peer also accept plain text."""
-        ...
-
-    def use(self, key: KeyName, *, force: bool = False) -> None:
-        """Make the whole mesh seal with a key; with "plain", only this peer sends plain text.
-
-        Raises `BadInput` for `id` if this peer does not accept the key.
-        Raises `Conflict` if this peer has not joined, or if a known member does not accept the
-        key; the error names such members. With `force` neither is checked.
-        """
-        ...
-
-    def remove(self, key: KeyName, *, force: bool = False) -> None:
-        """Make the whole mesh no longer accept a key, or plain text.
-
-        Raises `BadInput` for `id` if this peer does not accept the key.
-        Raises `Conflict` if this peer seals with the key, or if it is its last key.
-        Raises `Conflict` also if this peer has not joined, or if a known member seals with the
-        key; the error names such members. With `force` neither of these two is checked.
-        """
-        ...
-
-
-class Operator(Protocol):
-    """The peer as its operators use it; a `Peer` is one.
-
-    Only the native interface gets this: an API that imitates another system must not be able to
-    make a peer leave its mesh.
-    """
-
-    def info(self) -> PeerInfo:
-        """Return the state of the peer and its view of the mesh."""
-        ...
-
-    @property
-    def keys(self) -> KeyManagement:
-        """The encryption keys of the mesh; raises `Conflict` for a peer without a key file."""
-        ...
-
-    async def query(
-        self,
-        name: str,
-        payload: bytes | str = b"",
-        *,
-        timeout: float = 2.0,  # noqa: ASYNC109 - a result follows, and no error
-        members: str | Sequence[str] | None = None,
-        zone: str | None = None,
-        service: str | None = None,
-    ) -> "QueryResult":
-        """Ask members, this peer too; return when all have replied, or after `timeout` seconds.
-
-        `members` are names or patterns, and `service` chooses the owners of its instances.
-        A member must match all choices. Its handler runs at most once.
-        Raises `BadInput`, `TooLarge`, `NotFound` if no member matches, or `Unavailable` if 64
-        queries are open; nobody was asked then.
-        """
-        ...
-
-    async def join(self, seeds: Sequence[str]) -> Sequence[Address]:
-        """Join through more seeds, which the peer keeps from then on; return their addresses.
-
-        The call does not wait for an answer: `joined` does.
-        Raises `BadInput` for `join`, with nothing changed, if a text is no seed or its host name
-        does not resolve.
-        """
-        ...
-
-    async def part(self, members: Sequence[str]) -> Sequence[PartedMember]:
-        """Give members a mesh of their own, also on their disks; return the result for each.
-
-        This undoes a `join` by mistake. Each side keeps its registrations, and all keys and values.
-        Members that could not part stay in the old mesh, with the reason: repeat the call at a peer
-        of the old mesh to finish it.
-        Raises `BadInput`, `NotFound`, or `Conflict` if no member would stay, with nothing changed.
-        """
-        ...
-
-    def request_leave(self) -> None:
-        """Begin to leave gracefully; `left` returns when that is done."""
-        ...
-
-    def begin_maintenance(self, reason: str | None = None, *, by: str | None = None) -> None:
-        """Take the peer out of service, with all its present and future instances.
-
-        All peers show them as `OUT_OF_SERVICE`, also after restarts, until `end_maintenance`.
-        A service that another peer offers at the same address as well stays in service there.
-        Raises `BadInput`, with nothing changed.
-        """
-        ...
-
-    def end_maintenance(self) -> None:
-        """Put the peer back into service; does nothing if it is in service."""
-        ...
-
-    async def set_maintenance(
-        self, enabled: bool, reason: str | None = None, *, by: str | None = None
-    ) -> None:
-        """As `begin_maintenance` or `end_maintenance`, but other tasks run meanwhile.
-
-        It returns when lookups show all instances so; cancelling does not stop it halfway.
-        """
-        ...
-
-    def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int:
-        """Give up the instances that self-preservation keeps, at all peers; return how many.
-
-        With `region`, give up a whole lost region; it returns when its bridges answer again.
-        That raises `NotFound`, or `Conflict` for a region that is not lost.
-        """
-        ...
-
-    def forget(
-        self, name: str | None = None, *, dead: bool = False, never_heard: bool = False
-    ) -> int:
-        """Remove a member that is gone, or all `dead` ones, at all peers; return how many.
-
-        Their instances are removed too. With `never_heard`, remove members that never answered;
-        each is probed first, and stays if it answers.
-        Raises `NotFound`, or `Conflict` for a member that is alive, with nothing changed.
-        """
-        ...
-
-
-class Front(Protocol):
-    """A server with its own sockets that shows the registry: all of HTTP, or another protocol.
-
-    `PeerConfig(serve={"NAME": "HOST:PORT"})` starts it.
-    Read and write through the `Catalog` that `serve` receives.
-    One faulty instance must not keep callers from the others: leave it out, and pass the error to
-    `Catalog.set_aside`.
-    After an unexpected error the peer calls `serve` again, with the same address.
-    """
-
-    @property
-    def name(self) -> str:
-        """Its name in the configuration and in `Peer.addresses`."""
-        ...
-
-    async def serve(
-        self, catalog: Catalog, at: Address, *, task_status: "trio.TaskStatus[Address]"
-    ) -> None:
-        """Serve on an address until cancelled; report the bound address once it accepts.
-
-        A peer may call it several times, once for each address.
-        Raises `OSError` when the address cannot be used.
-        """
-        ...
-
-    def reload(self) -> None:
-        """Read its files again, if it has any; damaged ones are named in the log."""
-        ...
-
-    def metrics(self) -> "Iterable[Metric]":
-        """Return the metrics of the front; keys begin with its name, and a label names it."""
-        ...
-
-
-class Source(Protocol):
-    """A list of services outside the peer, such as files or a container engine.
-
-    In `serve`, run a `Reconciler` in a nursery, and give it the whole list with `want`, again after
-    each change; it registers and ends instances accordingly.
-    Give an `Offer` a status only if the source knows it; else the reports of the service stay.
-    While the source cannot be read, call nothing: the last list stays. If only a part can be read,
-    pass `complete=False`. Report entries that cannot be registered with `leave_out`.
-    A source behind an API is a `RemoteSource`, which retries after errors and logs them.
-    """
-
-    @property
-    def name(self) -> str:
-        """The `source` of the instances that are registered for it."""
-        ...
-
-    async def serve(self, catalog: Catalog, *, task_status: "trio.TaskStatus[None]") -> None:
-        """Keep the registry in step with the source, until cancelled.
-
-        Report the start once the instances are registered that need no waiting for other systems.
-        """
-        ...
-
-    def reload(self) -> None:
-        """Read the source again now, without waiting for further changes."""
-        ...
-
-    @property
-    def trouble(self) -> FailingComponent | None:
-        """The entries that cannot be read or registered now; None if there are none."""
-        ...
-
-    def metrics(self) -> "Iterable[Metric]":
-        """Return the metrics of the source; a label names it."""
-        ...
 
 
 def register_lasting(catalog: Catalog, wanted: Registration) -> Instance:

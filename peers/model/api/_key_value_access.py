@@ -1,0 +1,141 @@
+"""The protocols through which interfaces read and change keys and values."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Protocol, Self, Unpack
+
+from gossamer.peers.model import (
+    KeyValue,
+    spelled_out,
+)
+
+from ._expected import CAS_WITHIN, Expected
+from ._keyword_arguments import CasFields, PutAllFields, PutFields
+
+if TYPE_CHECKING:
+    pass
+
+
+class ChangedKeys(Protocol):
+    """An iterator of keys with their values: the present ones, then each that changes."""
+
+    def __aiter__(self) -> Self: ...
+
+    async def __anext__(self) -> KeyValue: ...
+
+    def take(self) -> KeyValue | None:
+        """Return the next one if there is one, without waiting."""
+        ...
+
+    def close(self) -> None:
+        """End the iterator."""
+        ...
+
+
+class KeyValueAccess(Protocol):
+    """The key-value store as mounts use it; `Peer.kv` is one."""
+
+    def get(self, key: str, *, region: str | None = None) -> KeyValue | None:
+        """Return the value of a key, with its stamp and writer; None if it has none.
+
+        With `region`, read the keys that another region exports; nobody here can change them.
+        `*` gives the value of the own region, or else that of the nearest one that has the key.
+        """
+        ...
+
+    def stamp(self, key: str) -> str:
+        """Return the stamp of a key's value; empty if it has none."""
+        ...
+
+    def items(self, prefix: str = "", *, region: str | None = None) -> Sequence[KeyValue]:
+        """Return the values of all keys that begin with a prefix, in the order of the keys."""
+        ...
+
+    def each(self, prefix: str = "", *, region: str | None = None) -> Iterator[KeyValue]:
+        """Yield the values that `items` returns, one after the other."""
+        ...
+
+    def keys(self, prefix: str = "", *, region: str | None = None) -> Sequence[str]:
+        """Return the keys that begin with a prefix, in order."""
+        ...
+
+    def history(self, key: str) -> Sequence[KeyValue]:
+        """Return the last ten writes of a key, the latest first, deletions included."""
+        ...
+
+    def conflicts(self, prefix: str = "") -> Sequence[KeyValue]:
+        """Return the values of the last day that lost to a concurrent write.
+
+        The writer of the value that won had not seen them.
+        """
+        ...
+
+    def each_conflict(self, prefix: str = "") -> Iterator[KeyValue]:
+        """Yield the values that `conflicts` returns, one after the other."""
+        ...
+
+    @spelled_out()
+    def put(self, key: str, value: bytes | str, **fields: Unpack[PutFields]) -> KeyValue:
+        """Write a value, and return it with its stamp.
+
+        Raises `BadInput`, `NotFound` for the instance, `TooLarge`, `Changed` for the stamp, or
+        `Unavailable`, with nothing changed.
+        """
+        ...
+
+    @spelled_out()
+    def put_all(
+        self, values: Mapping[str, bytes | str | None], **fields: Unpack[PutAllFields]
+    ) -> Sequence[KeyValue]:
+        """Write up to 64 keys, of which every peer shows all or none; None deletes a key.
+
+        Raises `BadInput`, `NotFound` for the instance, `TooLarge` or `Unavailable`, with nothing
+        changed.
+        """
+        ...
+
+    def delete(self, key: str, *, stamp: str | None = None, by: str | None = None) -> bool:
+        """Delete a key; return whether it had a value.
+
+        `stamp` and `by` are as for `put`.
+        Raises `BadInput`, `Changed` or `Unavailable`, with nothing changed.
+        """
+        ...
+
+    @spelled_out()
+    async def change_if(
+        self,
+        key: str,
+        value: bytes | str | None,
+        expected: Expected,
+        *,
+        within: float = CAS_WITHIN,
+        is_secured: bool = False,
+        **fields: Unpack[CasFields],
+    ) -> KeyValue | None:
+        """Write a value by compare-and-set, or delete the key if it is None; return the write.
+
+        The result is None if there was nothing to delete.
+        With `is_secured`, it raises if this peer has no room for the copy that `securing` needs.
+        Raises the errors of `put`. After `Unavailable` for `cas`, the write may have been made.
+        """
+        ...
+
+    def watch(self, prefix: str = "") -> ChangedKeys:
+        """Return an iterator of the values under a prefix: the present ones, then each change.
+
+        A slow reader skips states, and delays nothing else.
+        """
+        ...
+
+    @property
+    def index(self) -> int:
+        """The index of the store, which grows with each change of a value."""
+        ...
+
+    async def changed(self, prefix: str, index: int, *, exact: bool = False) -> int:
+        """Return the store's index as soon as a value under a prefix has changed after `index`.
+
+        With `exact`, wait for the key alone that is the prefix.
+        Raises `Unavailable` when the peer stops.
+        """
+        ...

@@ -5,7 +5,6 @@ missed. After a break the thread connects to the program's present peer, for as 
 """
 
 import json
-import math
 import os
 import threading
 import weakref
@@ -13,14 +12,13 @@ from collections import deque
 from contextlib import closing, suppress
 from dataclasses import replace
 from time import monotonic
-from typing import Self
 
 from gossamer.gossip import set_module
 from gossamer.peers.model import GossamerError, WaitTimeout
 from gossamer.peers.model.broadcasts import Broadcast
 from gossamer.peers.system.inputs import EventStreamParser
 
-from ._attachment_state import Attachment, seconds
+from ._attachment_state import AttachedFollowing, Attachment, seconds
 from ._blocking_http import Connection, why
 from ._broadcasts import EachOnce, stream
 from ._failover import AccessDenied, Unreachable, read_reply
@@ -111,7 +109,7 @@ class _Receiver:
         self.attachment.replica.notify()
 
 
-class AttachedBroadcastWatch:
+class AttachedBroadcastWatch(AttachedFollowing[Broadcast]):
     """An endless iterator of broadcasts, for `for` and `async for`: each at most once.
 
     Where you may have missed some, as at the next peer, it yields a notice, which has `missed` and
@@ -154,30 +152,6 @@ class AttachedBroadcastWatch:
         """End it."""
         self._receiver.closed.set()
         self._attachment.replica.notify()
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> Broadcast:
-        while self._attachment.wait(self._is_ready, math.inf) and not self.closed:
-            if (found := self.take()) is not None:
-                return found
-        raise StopIteration
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> Broadcast:
-        while await self._attachment.wait_async(self._is_ready, math.inf) and not self.closed:
-            if (found := self.take()) is not None:
-                return found
-        raise StopAsyncIteration
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
 
 set_module("gossamer.client", AttachedBroadcastWatch)

@@ -7,6 +7,7 @@ fork, and are those of gevent if it has patched the process since.
 import math
 import os
 import threading
+from abc import ABC, abstractmethod
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
@@ -317,7 +318,58 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_after_fork)
 
 
-class AttachedWatch(Generic[Found]):
+class AttachedFollowing(ABC, Generic[Found]):
+    """Makes a watch of an attached program an iterator of both kinds, and a context manager."""
+
+    _attachment: Attachment
+
+    @property
+    @abstractmethod
+    def closed(self) -> bool:
+        """Whether it has ended."""
+
+    @abstractmethod
+    def _is_ready(self) -> bool: ...
+
+    @abstractmethod
+    def take(self) -> Found | None:
+        """Return the next item if there is one, without waiting."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """End it."""
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Found:
+        while self._attachment.wait(self._is_ready, math.inf) and not self.closed:
+            if (found := self.take()) is not None:
+                return found
+        raise StopIteration
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Found:
+        while await self._attachment.wait_async(self._is_ready, math.inf) and not self.closed:
+            if (found := self.take()) is not None:
+                return found
+        raise StopAsyncIteration
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self.close()
+
+
+class AttachedWatch(AttachedFollowing[Found]):
     """An endless iterator, for `for` and `async for`: the present state, then each change.
 
     A slow reader misses states in between, never the last one.
@@ -383,35 +435,6 @@ class AttachedWatch(Generic[Found]):
         with self._attachment.replica.lock:
             self._topic.watches.discard(self)
         self._attachment.replica.notify()
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> Found:
-        while self._attachment.wait(self._is_ready, math.inf) and not self.closed:
-            if (found := self.take()) is not None:
-                return found
-        raise StopIteration
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> Found:
-        while await self._attachment.wait_async(self._is_ready, math.inf) and not self.closed:
-            if (found := self.take()) is not None:
-                return found
-        raise StopAsyncIteration
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        self.close()
 
 
 set_module("gossamer.client", AttachedWatch)

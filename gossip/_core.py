@@ -472,12 +472,15 @@ class Gossip:
         """
         return self._components.local_state.publish(key, value, now)
 
-    def publish_all(self, records: Mapping[str, bytes | None], now: float) -> None:
+    def publish_all(
+        self, records: Mapping[str, bytes | None], now: float, *, bulk: bool = False
+    ) -> None:
         """Write many records as one change, and remove those that are None.
 
+        With `bulk`, others fetch a change of more than a few rumors, which leaves no gaps.
         Raises `RecordTooLarge`, with nothing changed.
         """
-        self._components.local_state.publish_all(records, now)
+        self._components.local_state.publish_all(records, now, bulk=bulk)
 
     def make_room_with(self, spare: Callable[[Capacity, float], object]) -> None:
         """Have `spare` remove reminders, such as tombstones, before a record is refused."""

@@ -37,6 +37,8 @@ from gossamer.gossip.util import NAME_LIMIT
 _RUMOR_BYTES = 600
 # More changes than this are cheaper to fetch than to send as rumors.
 _RUMORED = 64
+# Many rumors at once miss some members, and all later changes wait there until the gap is repaired.
+_BULK_BYTES = 3 * _RUMOR_BYTES
 # In bytes: a datagram's body without the sender's name, and a delta without the owner's name.
 _BODY_COST = 24
 _DELTA_COST = 32
@@ -82,6 +84,7 @@ class LocalState(Component):
         self._announced = 0
         # Whether others will replace their replica by the next announcement.
         self._replaces = False
+        self._is_bulk = False
         self._announced_at = float("-inf")
         self._announcing = False
         self.spare: Spare = lambda _room, _now: None
@@ -105,10 +108,13 @@ class LocalState(Component):
         self._write([(key, value)], now)
         return self.part.version
 
-    def publish_all(self, records: Mapping[str, bytes | None], now: float) -> None:
+    def publish_all(
+        self, records: Mapping[str, bytes | None], now: float, *, bulk: bool = False
+    ) -> None:
         """Write many records, and remove those that are None, as one change.
 
         If there is not enough room, nothing is changed.
+        With `bulk`, others fetch a change of more than a few rumors.
         """
         for key, value in records.items():
             if value is not None:
@@ -123,6 +129,8 @@ class LocalState(Component):
         operations += [(key, value) for key, value in records.items() if value is not None]
         if operations:
             self._make_room(operations, now)
+            if bulk and sum(operation_size(*each) for each in operations) > _BULK_BYTES:
+                self._is_bulk = True
             self._write(operations, now)
 
     def withdraw(self, key: str, now: float) -> bool:
@@ -209,7 +217,8 @@ class LocalState(Component):
         operations = part.since(since)
         limit = self._rumor_limit - len(part.owner.encode()) - _DELTA_COST
         replaces, self._replaces = self._replaces, False
-        if operations is None or not _are_rumors(operations, limit, at_once=replaces):
+        is_bulk, self._is_bulk = self._is_bulk, False
+        if is_bulk or operations is None or not _are_rumors(operations, limit, at_once=replaces):
             payload = encode_head(part.owner, part.epoch, part.version)
             self._broadcast(("head", part.owner), payload, now)
             return

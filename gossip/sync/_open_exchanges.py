@@ -22,6 +22,9 @@ from ._push_pull import UNWELCOME, SyncContext, SyncExchange
 _BUSY_MS = (100, 400)
 # In seconds. A host that always sends as many items as allowed uses about 8 % of a core here.
 _BROUGHT_WINDOW = 10.0
+# Further slots for brief fetches. The up to four children in a head's tree fetch at the same
+# moment, often from one host; all later changes of that part would wait with one that is refused.
+_FOR_BRIEF = 4
 
 
 class InboundLimits(Component):
@@ -34,7 +37,7 @@ class InboundLimits(Component):
         self._brought: dict[str, int] = {}
         self._brought_until = now
 
-    def enter(self, host: str, now: float) -> int | None:
+    def enter(self, host: str, now: float, *, is_brief: bool = False) -> int | None:
         """Take a slot for an inbound exchange; return None if there is one.
 
         Otherwise, return the milliseconds after which the initiator may try again.
@@ -43,7 +46,7 @@ class InboundLimits(Component):
             self._brought_until = now + _BROUGHT_WINDOW
             self._brought.clear()
         too_much = self._brought.get(host, 0) >= self._config.host_items
-        if too_much or not self.slots.acquire(host):
+        if too_much or not self.slots.acquire(host, _FOR_BRIEF if is_brief else 0):
             self._counters.add("refused_exchanges")
             return self._rng.randint(*_BUSY_MS)
         return None
@@ -158,7 +161,7 @@ class Exchanges(Component):
             self._free_slot(slow)
             if (oldest := self._slow.keep(slow, None)) is not None:
                 oldest[0].fail(_GAVE_WAY, now)
-        retry = self.inbound_limits.enter(exchange.address[0], now)
+        retry = self.inbound_limits.enter(exchange.address[0], now, is_brief=exchange.is_brief)
         if retry is None:
             self._in_slots[exchange] = None
         return retry

@@ -116,6 +116,8 @@ _BUSY_LEAST = 50
 _BUSY_COPYING = 500
 # In bytes. More than this may still be on its way long after it was written.
 _MUCH = 4096
+# The most parts and bytes of a brief fetch.
+_BRIEF_PARTS, _BRIEF_BYTES = 8, 768 * 1024
 # The entries that one step merges; followers read a small part at once.
 _STEP_ENTRIES = 8
 # An unknown frame counts as one item for its first `_FREE_BYTES`, and as one more for every
@@ -178,6 +180,8 @@ class SyncExchange(Exchange):
         """Why the other side does not admit this one."""
         self.greeting: Greeting | None = None
         """The other side's greeting: its clock, and its mesh."""
+        self.is_brief = False
+        """Whether the other side only fetches a few recent changes."""
         self.brought = 0
         """The number of items that the other side has sent."""
         self._to_epoch = 0 if row is None else row.epoch
@@ -386,6 +390,7 @@ class SyncExchange(Exchange):
         self.owners = frame.owners
         if frame.owners is not None:
             self.owners = list(dict.fromkeys(self._within_limit(frame.owners)))
+        self.is_brief = purpose == "fetch" and self._asks_little(frame.heads)
         holds_back = self._holds_back(now)
         self._parts.accepts &= not holds_back
         retry = _BUSY_COPYING if holds_back and self.owners is None else self._enter(self, now)
@@ -408,6 +413,12 @@ class SyncExchange(Exchange):
             self._send_done()
         elif frame.fingerprints is not None:
             self._put(self._heads.differing(frame.fingerprints))
+
+    def _asks_little(self, heads: list[object] | None) -> bool:
+        if not self.owners or heads is None or max(len(self.owners), len(heads) / 3) > _BRIEF_PARTS:
+            return False
+        theirs, weight = parse_heads(heads), self._sync_context.replicas.weight
+        return sum(weight(each, *theirs.get(each, (0, 0))) for each in self.owners) <= _BRIEF_BYTES
 
     def _holds_back(self, now: float) -> bool:
         """Whether this peer is a newcomer to which another member is sending the registry."""

@@ -52,10 +52,13 @@ class FairSlots:
         """The number of hosts that have a slot."""
         return len(self._held)
 
-    def acquire(self, host: str) -> bool:
-        """Take a slot for `host`; return False, and change nothing, if it has its share."""
+    def acquire(self, host: str, extra: int = 0) -> bool:
+        """Take a slot for `host`; return False, and change nothing, if it has its share.
+
+        `extra` raises the limit for this one call.
+        """
         held = self._held.get(host, 0)
-        if held >= self.limit - self._taken:
+        if held >= self.limit + extra - self._taken:
             return False
         self._held[host] = held + 1
         self._taken += 1

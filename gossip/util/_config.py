@@ -128,7 +128,8 @@ class GossipConfig:
     """Upper limit for that additional time."""
     inbound_exchanges: int = 3
     """Exchanges served at the same time; further peers are asked to come back later. A host may
-    take at most as many places as are free, so one host cannot take all."""
+    take at most as many places as are free, so one host cannot take all. Short fetches of recent
+    changes have four more places."""
     exchange_items: int = 100_000
     """Members, heads and entries that one side may send in one exchange."""
     host_items: int = 200_000

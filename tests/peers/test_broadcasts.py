@@ -40,6 +40,19 @@ async def test_a_program_that_sends_and_ends_at_once_loses_nothing(autojump_cloc
         assert [read(each) for each in watches] == [["0", "1", "2"]] * 2
 
 
+@pytest.mark.long
+async def test_a_peer_that_leaves_sends_its_backlog_without_pauses(autojump_clock):
+    async with memory_mesh(2) as mesh:
+        short = await mesh.start()
+        began = trio.current_time()
+        for each in range(1000):
+            short.broadcast("x", f"{each:4000}")
+        await short.leave()
+        assert trio.current_time() - began < 1
+        for each in mesh.peers[:2]:
+            assert list(map(int, read(each.broadcasts()))) == list(range(1000))
+
+
 async def test_a_peer_that_found_nobody_says_so_when_it_leaves(autojump_clock, caplog):
     async with memory_mesh(0) as mesh:
         lonely = await mesh.start(join=["10.9.9.9:7940"])

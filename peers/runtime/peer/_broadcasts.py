@@ -112,6 +112,10 @@ class Broadcasting:
         keys = (each.key for each in _STATISTICS)
         return measured(_STATISTICS, dict(zip(keys, counts, strict=True)))
 
+    def _hurry_broadcasts(self, now: float) -> None:
+        if (started := self._broadcasts.started) is not None:
+            started.sender.hurry(now)
+
     async def _hand_over_broadcasts(self) -> None:
         """Return when one member has this peer's broadcasts, and the others have had a moment."""
         gossip, started = self._gossip, self._broadcasts.started

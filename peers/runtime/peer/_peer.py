@@ -136,6 +136,7 @@ class Peer(Lookups, Actions, Broadcasting):
         self._distances: tuple[float, Distances] | None = None
         self._broadcasts = kv.broadcasts
         life.before_leaving(self._hand_over)
+        life.when_leaving(self._hurry_broadcasts)
         life.before_leaving(self._hand_over_broadcasts)
         when_forked(self, type(self)._after_fork)
 

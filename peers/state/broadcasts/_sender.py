@@ -1,6 +1,7 @@
 """Writes this peer's broadcasts into its part, and withdraws them after five minutes.
 
 A peer that has met no other one holds its broadcasts back: it does not know the mesh's time yet.
+A flood waits here too, and enters the part in steps, so that a registration can overtake it.
 Beyond the rate or the room it refuses new ones, and withdraws none early.
 Only when other records fill the part do the oldest give way, long before those would be refused.
 The mark is written before the withdrawals, so no replica lacks a broadcast without saying so.
@@ -10,6 +11,7 @@ A new process takes over no broadcast of an earlier one, but writes marks for th
 from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
+from itertools import islice
 from math import inf
 from typing import NamedTuple
 
@@ -30,8 +32,15 @@ EARLIER_LIVES = 16
 _OVERHEAD = 80
 # The rest of the own part, and of the room for all replicas, is left to registrations and keys.
 _PART_SHARE, _STORE_SHARE = 7 / 8, 3 / 4
-# In seconds: old ones are withdrawn together, in one change.
+# In seconds: old ones are withdrawn together, in few changes.
 _LATE = 10.0
+# In seconds: the pause after a change, in which it spreads; between these, it grows with the bytes.
+# Closer changes overtake each other, and use up the datagrams that a peer reads from one sender.
+_SHORTEST, _LONGEST, _FOR_A_BYTE = 0.02, 0.1, 0.02 / 600
+# So many seconds of pauses are left out after a quiet time, so that a few broadcasts never wait.
+_CREDIT = 0.2
+# One change. Two fit into a part's log, so nobody has to fetch the whole part.
+_STEP = Capacity(250, 256 * 1024)
 
 
 class _Kept(NamedTuple):
@@ -47,7 +56,9 @@ class Sender:
         self._gossip, self._life = gossip, life
         self._kept: deque[_Kept] = deque()
         self._held: dict[int, tuple[float, str, bytes]] = {}
-        self._size = 0
+        self._size = self._held_size = 0
+        self._step_at = self._withdrew_at = -inf
+        self._credit = _CREDIT
         self._allowed = float(BURST)
         self.sent = self.refused = 0
         self.last_at = -inf
@@ -65,6 +76,7 @@ class Sender:
         self._kept.append(_Kept(self.sent, now, size))
         self._size += size
         self._held[self.sent] = now, name, payload
+        self._held_size += size
         self._publish(now)
         at = self._sent(now).mesh / 1000
         return Broadcast(name, payload, self._gossip.name, f"{self._life}-{self.sent}", at)
@@ -81,16 +93,20 @@ class Sender:
             return Unavailable(f"{why}: wait, or send less", field="broadcasts")
         # The mark needs room too.
         is_full = max(self._excess(Capacity(2, size + _OVERHEAD))) > 0
-        if is_full or gossip.stored_bytes + size > gossip.config.store_bytes * _STORE_SHARE:
+        stored = gossip.stored_bytes + self._held_size + size
+        if is_full or stored > gossip.config.store_bytes * _STORE_SHARE:
             why = "the remaining room of this peer is for registrations and keys"
             return Unavailable(f"{why}: delete some, or use another peer", field="broadcasts")
         return None
 
     def _excess(self, more: Capacity) -> Capacity:
-        """Return by how much the part would exceed its share; earlier values of keys give way."""
+        """Return by how much the part, with the held ones, would exceed its share.
+
+        Earlier values of keys give way.
+        """
         part = self._gossip.parts[self._gossip.name]
-        records = len(part.records) - part.earlier.records + more.records
-        size = part.size - part.earlier.size + more.size
+        records = len(part.records) - part.earlier.records + len(self._held) + more.records
+        size = part.size - part.earlier.size + self._held_size + more.size
         most = [int(each * _PART_SHARE) for each in part.limit]
         return Capacity(records - most[0], size - most[1])
 
@@ -101,13 +117,24 @@ class Sender:
 
     @property
     def is_holding(self) -> bool:
-        """Whether some wait for the first other peer."""
+        """Whether some wait for the first other peer, or for their step."""
         return bool(self._held)
 
     @property
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
-        return self._kept[0].when + KEPT_FOR + _LATE if self._kept else inf
+        step_at = max(self._step_at, self.last_at) if self._held and self._has_mesh else inf
+        return min(step_at, self._withdraw_at)
+
+    @property
+    def _withdraw_at(self) -> float:
+        due = self._kept[0].when + KEPT_FOR + _LATE if self._kept else inf
+        return max(due, self._withdrew_at + _LONGEST)
+
+    @property
+    def _has_mesh(self) -> bool:
+        gossip = self._gossip
+        return gossip.joined and not (gossip.clock.is_alone and not gossip.others_living)
 
     @property
     def last_mark(self) -> dict[str, bytes]:
@@ -120,9 +147,10 @@ class Sender:
         """Publish the broadcasts that were held back; withdraw old ones, and those in the way."""
         if not self._kept:
             return
-        if now >= self.deadline:
-            self._withdraw(sum(each.when + KEPT_FOR <= now for each in self._kept), now)
-        self._publish(now)
+        if now >= self._withdraw_at:
+            self._withdrew_at = now
+            oldest = islice(self._kept, _STEP.records)
+            self._withdraw(sum(each.when + KEPT_FOR <= now for each in oldest), now)
         records, size = self._excess(Capacity(0, 0))
         count = 0
         for each in self._kept:
@@ -130,6 +158,12 @@ class Sender:
                 break
             records, size, count = records - 1, size - each.size + _OVERHEAD, count + 1
         self._withdraw(count, now)
+        self._publish(now)
+
+    def hurry(self, now: float) -> None:
+        """Make no more pauses, because this peer leaves."""
+        self._step_at, self._credit = -inf, inf
+        self.tick(now)
 
     def inherit(self, records: Mapping[str, bytes], now: float) -> None:
         """Write marks for the broadcasts of earlier processes, which some peers may lack."""
@@ -155,20 +189,22 @@ class Sender:
         return Sent(clock.time(when) + round(clock.slewing), clock.wall(when))
 
     def _publish(self, now: float) -> None:
-        gossip = self._gossip
-        is_alone = gossip.clock.is_alone and not gossip.others_living
-        if not self._held or is_alone or not gossip.joined:
-            return
-        held, self._held = self._held, {}
-        records: dict[str, bytes | None] = {
-            key_of(self._life, number): encode_record(self._sent(when), name, payload)
-            for number, (when, name, payload) in held.items()
-        }
-        size = sum(len(name) + len(payload) + _OVERHEAD for _, name, payload in held.values())
-        if max(self._excess(Capacity(len(held), size))) <= 0:
-            gossip.publish_all(records, now)
-        else:  # other records have taken the room meanwhile
-            self._withdraw(len(self._kept), now)
+        while self._held and now >= self._step_at and self._has_mesh:
+            records: dict[str, bytes | None] = {}
+            before = self._held_size
+            for number in list(islice(self._held, _STEP.records)):
+                if before - self._held_size >= _STEP.size:
+                    break
+                when, name, payload = self._release(number)
+                records[key_of(self._life, number)] = encode_record(self._sent(when), name, payload)
+            pause = min(max(_SHORTEST, (before - self._held_size) * _FOR_A_BYTE), _LONGEST)
+            self._step_at = max(self._step_at, now - self._credit) + pause
+            self._gossip.publish_all(records, now, bulk=True)
+
+    def _release(self, number: int) -> tuple[float, str, bytes]:
+        _, name, payload = held = self._held.pop(number)
+        self._held_size -= len(name) + len(payload) + _OVERHEAD
+        return held
 
     def _withdraw(self, count: int, now: float) -> None:
         if not count:
@@ -176,7 +212,8 @@ class Sender:
         gone = [self._kept.popleft() for _ in range(count)]
         self._size -= sum(each.size for each in gone)
         for each in gone:
-            self._held.pop(each.number, None)
+            if each.number in self._held:
+                self._release(each.number)
         mark = encode_record(self._sent(gone[-1].when), gone[-1].number)
         with suppress(RecordTooLarge):
             self._gossip.publish(key_of(self._life), mark, now)

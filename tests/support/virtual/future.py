@@ -170,9 +170,11 @@ class _Replication:
     def publish(self, key: str, value: bytes, now: float) -> int:
         return self._gossip.publish(key, _longer_record(key, value), now)
 
-    def publish_all(self, records: Mapping[str, bytes | None], now: float) -> None:
+    def publish_all(
+        self, records: Mapping[str, bytes | None], now: float, *, bulk: bool = False
+    ) -> None:
         longer = {key: value and _longer_record(key, value) for key, value in records.items()}
-        self._gossip.publish_all(longer, now)
+        self._gossip.publish_all(longer, now, bulk=bulk)
 
 
 def _longer_record(key: str, value: bytes) -> bytes:

@@ -280,6 +280,40 @@ def test_a_flood_delays_no_probe_and_no_registration_of_another_peer(size):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(("size", "at_once"), [(50, 1000), (1000, 5), (16_000, 2)])
+def test_a_registration_overtakes_a_flood_of_its_own_peer_on_one_host(size, at_once):
+    world = World(0)
+    mesh = world.mesh
+    a = mesh.add(address=("10.0.0.1", 1))
+    others = [mesh.add(address=("10.0.0.1", 2 + each), seeds=[a.address]) for each in range(4)]
+    mesh.run_for(5)
+    turns = min(120, 1000 // at_once)
+    for turn in range(turns):
+        world.send(a, *[bytes(size)] * at_once)
+        world.stores.register(a, str(turn), "i")
+        mesh.run_for(0.005)
+        assert turn < 12 or all(world.stores.ids(each, str(turn - 12)) for each in others)
+    mesh.run_for(0.06)
+    assert all(world.stores.ids(each, str(turns - 1)) for each in others)
+    mesh.run_for(2)
+    assert [len(world.got(each)) for each in others] == [turns * at_once] * 4
+    assert [each.gossip.statistics()["refused_rate"] for each in others] == [0] * 4
+
+
+@pytest.mark.long
+def test_many_are_withdrawn_in_steps_and_a_new_one_does_not_wait_for_that():
+    world = World(2)
+    a, b = world.peers
+    world.send(a, *range(1000))
+    world.mesh.run_for(310.05)
+    world.send(a, "new")
+    world.mesh.run_for(0.02)
+    assert (world.got(b)[-1], len(b.gossip.parts[a.name].records)) == ("new", 752)
+    world.mesh.run_for(0.5)
+    assert len(b.gossip.parts[a.name].records) == 2
+
+
+@pytest.mark.long
 def test_the_benchmark_finds_none_missed_and_none_twice_in_a_small_mesh():
     script = Path(__file__).parents[4] / "benchmarks" / "broadcasts_simulated.py"
     found = runpy.run_path(str(script))["run"](30, 40, 0.05, 2, 1)

@@ -15,6 +15,8 @@ from samples.certificates import certificate_for
 pytestmark = [pytest.mark.processes, needs("curl")]
 TOKENS = '[orders]\ntoken = "{}"\nscopes = ["read", "register:orders"]\n'
 FIRST, SECOND = "0123456789abcdef", "fedcba9876543210"
+# The exit code of curl at its time limit.
+TIMED_OUT = 28
 
 
 def test_curl_with_a_token_over_tls(tmp_path: Path) -> None:
@@ -70,5 +72,9 @@ def test_the_requests_of_a_page(name: str, tmp_path: Path) -> None:
         peer = peers.start("a")
         for request in requests:
             words = shlex.split(request.replace("127.0.0.1:8761", peer.http))
-            done = subprocess.run([*words, "--fail", "--silent"], check=False, capture_output=True)
-            assert done.returncode == 0, request
+            # A stream has no end, so curl leaves it after a while.
+            limit, code = (3, TIMED_OUT) if "--no-buffer" in words else (60, 0)
+            words += ["--silent", "--max-time", str(limit), "--write-out", "\n%{http_code}"]
+            done = subprocess.run(words, check=False, capture_output=True, text=True)
+            assert done.returncode == code, request
+            assert done.stdout.rpartition("\n")[2].startswith("2"), request

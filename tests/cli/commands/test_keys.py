@@ -51,8 +51,13 @@ def start_with(starter: Peers, files: list[str | None]) -> list[RunningPeer]:
         flags = ["--join", started[0].gossip] if started else []
         flags += ["--key-file", file] if file else []
         started.append(starter.start(f"k{number}", *flags))
-    everywhere(started, lambda peer: len(peer.members("alive")) == len(files), 30)
+    everywhere(started, lambda peer: has_joined(peer, len(files)), 30)
     return started
+
+
+def has_joined(peer: RunningPeer, members: int) -> bool:
+    """Return whether a peer decides on keys; it lists members some time before it has joined."""
+    return peer.info()["joined"] and len(peer.members("alive")) == members
 
 
 def listed(peer: RunningPeer) -> dict[str, tuple[str, str, str]]:
@@ -175,7 +180,7 @@ def test_a_running_mesh_is_encrypted_in_steps(starter: Peers, tmp_path: Path) ->
     files = copies(keygen(tmp_path / "mesh.key", "--plain"), 2)
     bare = starter.start("k0")
     first = starter.start("k1", "--join", bare.gossip, "--key-file", files[1])
-    eventually(lambda: len(first.members("alive")) == 2, 30)
+    eventually(partial(has_joined, first, 2), 30)
     early = gossamer("keys", "use", "1", http=first.http)
     assert (early.code, "k0 (has not said which keys it has)" in early.err) == (2, True)
     assert "still accepts plain text" in gossamer("keys", "list", http=first.http).err

@@ -248,7 +248,7 @@ class ImportedRegion:
             return 0
         if copies.sources or self.state.given_up:
             for subject in take(copies.changed, 4 * allowance):
-                packer.put(subject, copies.best(subject))
+                packer.put(subject, copies.best(subject, packer.get(subject)))
             if copies.changed:
                 return 0
         return max(left, 1)

@@ -50,7 +50,7 @@ class Source(NamedTuple):
     records: Mapping[str, bytes]
     is_living: bool
     is_replaced: bool = False
-    """Whether they are those of an earlier life; then only their removals count."""
+    """Whether they are those of an earlier life; these remove and keep rows, but add none."""
 
 
 class Copies:
@@ -92,8 +92,6 @@ class Copies:
             old = packs.pop(key, None) or unpack(None)
             value = source.records.get(key) if source else None
             new = unpack(value)
-            if source and source.is_replaced:
-                new = Pack(new.service, (*(row for row in new.rows if row.state == GONE),))
             for row in old.rows:
                 subject = old.service, row.id
                 self.changed[subject] = None
@@ -114,11 +112,14 @@ class Copies:
         """Return all copies of a row."""
         return [*self._rows.get(subject, {}).values()]
 
-    def best(self, subject: Subject) -> Row | None:
-        """Return the copy that wins; all records must have been read."""
-        found = self._rows.get(subject, {})
-        ranks = ((rank(row, self.sources[name].is_living), row) for (name, _), row in found.items())
-        return max(ranks)[1] if found else None
+    def best(self, subject: Subject, last: Row | None = None) -> Row | None:
+        """Return the copy that wins now, after `last` did; all records must have been read."""
+        ranks = [
+            (rank(row, self.sources[name].is_living), row)
+            for (name, _), row in self._rows.get(subject, {}).items()
+            if not self.sources[name].is_replaced or row.state == GONE or row == last
+        ]
+        return max(ranks)[1] if ranks else None
 
 
 class _OpenPack:
@@ -168,6 +169,11 @@ class Packer:
     def subjects(self) -> list[Subject]:
         """Return all that it has rows of."""
         return [*self._homes, *self._waiting]
+
+    def get(self, subject: Subject) -> Row | None:
+        """Return a row, also one that waits."""
+        home = self._homes.get(subject)
+        return self._waiting.get(subject) if home is None else home.rows[subject[1]]
 
     def adopt(self, key: str, pack: Pack) -> None:
         """Take over a pack that is published already; call this before any `put`."""

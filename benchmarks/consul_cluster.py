@@ -29,9 +29,10 @@ from http_load import Asked, send
 
 sys.path.insert(0, str(HERE.parent / "tests" / "support"))
 
+from real.ports import free_port
 from real.processes import Peers, eventually
 from vendors.consul_programs import LIMIT, PROGRAMS, address, ask
-from vendors.eureka_programs import Program, ends, later_port
+from vendors.eureka_programs import Program, ends
 
 PROCESSES, SERVERS = 8, 3
 
@@ -74,10 +75,10 @@ def start_peers(directory: Path, stack: ExitStack) -> list[Host]:
 
 def start_consul(directory: Path, stack: ExitStack) -> list[Host]:
     """Start a cluster; return the agents that are no servers."""
-    seed, hosts = later_port(), []
+    seed, hosts = free_port(), []
     for number in range(PROCESSES):
-        http, gossip = later_port(), later_port() if number else seed
-        ports = {"http": http, "serf_lan": gossip, "server": later_port()}
+        http, gossip = free_port(), free_port() if number else seed
+        ports = {"http": http, "serf_lan": gossip, "server": free_port()}
         settings = {
             "node_name": f"n{number}",
             "bind_addr": "127.0.0.1",

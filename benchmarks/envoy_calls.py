@@ -43,8 +43,9 @@ from xds_clients import LIMIT, Rows, print_rows, show, spawning, start_peers
 
 sys.path.append(str(HERE.parent / "tests" / "support"))
 
+from real.ports import free_port
 from real.processes import GOSSAMER, Peers, RunningPeer, eventually
-from vendors.eureka_programs import BUILD, later_port
+from vendors.eureka_programs import BUILD
 
 # Instances
 
@@ -248,7 +249,7 @@ def measure_start(directory: Path, trials: int) -> Rows:
     with ExitStack() as stack:
         _, other, xds = start_peers(directory, stack)
         old, new = stack.enter_context(instances(serve_http, ["old", "new"]))
-        mesh, plain = later_port(), later_port()
+        mesh, plain = free_port(), free_port()
         file = directory / "endpoints" / "orders.json"
         file.parent.mkdir()
         write_endpoints(file, old)
@@ -328,7 +329,7 @@ def measure_killed(directory: Path, trials: int) -> Rows:
     rows = []
     with ExitStack() as stack:
         _, other, xds = start_peers(directory, stack)
-        port, plain = later_port(), later_port()
+        port, plain = free_port(), free_port()
         stack.enter_context(running_envoy(directory, configure(xds, port)))
         stack.enter_context(running_envoy(directory, configure(xds, plain, only="once")))
         program = directory / "grpc.json"
@@ -401,7 +402,7 @@ _PAUSE, _PAUSES = 1.0, 10
 
 def start_sidecar(stack: ExitStack, service: str, port: int, *flags: str) -> int:
     """Run a sidecar for a server that runs already; return its outbound port."""
-    outbound = later_port()
+    outbound = free_port()
     command = [*GOSSAMER, "sidecar", service, "--port", str(port), "--bind", "127.0.0.1:0", *flags]
     command += ["--outbound", f"127.0.0.1:{outbound}", "--envoy", find_envoy()]
     process = subprocess.Popen([*command, "--", "sleep", "86400"], stderr=subprocess.DEVNULL)

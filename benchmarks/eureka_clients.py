@@ -31,8 +31,9 @@ from checkouts import HERE, quantile
 
 sys.path.insert(0, str(HERE.parent / "tests" / "support"))
 
+from real.ports import free_port
 from real.processes import Peers, eventually
-from vendors.eureka_programs import Client, Programs, Spring, later_port
+from vendors.eureka_programs import Client, Programs, Spring
 
 WAYS = ("asked", "fetched", "called")
 # Between two clients of Eureka's servers there are three caches of 30 s in a row.
@@ -128,7 +129,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name, ExitStack() as stack:
         directory = Path(name)
         programs = Programs(directory, stack)
-        ports = later_port(), later_port()
+        ports = free_port(), free_port()
         servers = [programs.server(*ports), programs.server(*ports[::-1])]
         for server in servers:
             server.await_ready("/eureka/apps")

@@ -176,10 +176,11 @@ class Consul(Registry):
 
     def _start_server(self, stack: ExitStack, more: dict[str, Any]) -> tuple[str, str, int]:
         """Return its addresses for HTTP and for gossip, and its process."""
+        from real.ports import free_port
         from vendors.consul_programs import PROGRAMS
-        from vendors.eureka_programs import Program, ends, later_port
+        from vendors.eureka_programs import Program, ends
 
-        ports = {"http": later_port(), "serf_lan": later_port(), "server": later_port()}
+        ports = {"http": free_port(), "serf_lan": free_port(), "server": free_port()}
         name = f"server-{ports['http']}"
         settings = {
             "node_name": name,

@@ -29,8 +29,8 @@ from pings import Pinger
 
 sys.path.append(str(HERE.parent / "tests" / "support"))
 
+from real.ports import free_port
 from real.processes import Peers, RunningPeer, eventually
-from vendors.eureka_programs import later_port
 
 # In seconds.
 LIMIT = 30.0
@@ -48,7 +48,7 @@ def print_rows(rows: Rows) -> None:
 
 def start_peers(directory: Path, stack: ExitStack) -> tuple[RunningPeer, RunningPeer, int]:
     """Return a peer that clients follow, another one, and the port for xDS of the first."""
-    peers, port = Peers(directory, stack), later_port()
+    peers, port = Peers(directory, stack), free_port()
     followed = peers.start("followed", "--xds", f"127.0.0.1:{port}")
     return followed, peers.start("other", "--join", followed.gossip), port
 

@@ -23,8 +23,9 @@ from xds_clients import Rows, print_rows
 
 sys.path.append(str(HERE.parent / "tests" / "support"))
 
+from real.ports import free_address, free_port
 from real.processes import Peers, eventually
-from vendors.eureka_programs import Program, ends, later_port
+from vendors.eureka_programs import Program, ends
 from vendors.xds_programs import ENVOY, bootstrap
 
 # In seconds.
@@ -37,7 +38,7 @@ class Envoy:
     """An Envoy that follows a peer."""
 
     def __init__(self, directory: Path, stack: ExitStack, xds: str) -> None:
-        self._port, self.admin = later_port(), later_port()
+        self._port, self.admin = free_port(), free_port()
         file = directory / f"{self._port}.json"
         places = "--listen", f"127.0.0.1:{self._port}", "--admin", f"127.0.0.1:{self.admin}"
         file.write_text(bootstrap("envoy", "--peer", xds, *places))
@@ -68,7 +69,7 @@ def _get(port: int, path: str, headers: dict[str, str]) -> tuple[int, bytes]:
 def measure(directory: Path, services: int, clients: int, rounds: int) -> Rows:
     """Register new services, one after the other."""
     with ExitStack() as stack:
-        xds = f"127.0.0.1:{later_port()}"
+        xds = free_address()
         peer = Peers(directory, stack).start("peer", "--xds", xds)
         register = partial(peer.register, id="one", address="127.0.0.1", ttl=3600)
         for number in range(services):

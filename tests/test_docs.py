@@ -16,8 +16,9 @@ from manual import known_differences, manual_page, manual_pages
 from real.command_line import gossamer
 from real.http_services import http_services
 from real.needed import outside_ci
+from real.ports import free_port
 from real.processes import eventually, peers_in
-from real.web_servers import free_port, servers_in
+from real.web_servers import servers_in
 
 from gossamer import PeerConfig, run_in_thread
 from gossamer.cli import main

@@ -4,7 +4,6 @@ import os
 import re
 import shlex
 import signal
-import socket
 import subprocess
 import sys
 import threading
@@ -13,6 +12,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from real.ports import free_port
 from real.processes import RunningPeer, eventually, peers_in
 
 _EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
@@ -76,11 +76,6 @@ def seed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningPeer]:
         yield peers.start("seed")
 
 
-def _free_port() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return str(free.getsockname()[1])
-
-
 def _found(seed: RunningPeer, programs: Collection[Program]) -> str:
     """Wait until a service has this many healthy instances, and return its name."""
 
@@ -107,7 +102,7 @@ def test_no_request_fails_while_instances_die_and_leave(
     had_left = seed.members("left").keys()
     with ExitStack() as stack:
         instances: dict[str, Program] = {}
-        for port in (_free_port(), _free_port(), _free_port()):
+        for port in (str(free_port()) for _ in range(3)):
             here = command.replace(example, port)
             program = Program(here, tmp_path / port, PORT=port, SEED=seed.gossip)
             stack.callback(program.kill)

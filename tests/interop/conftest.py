@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 from real.browser import browser, demo, page
+from real.ports import free_port
 from real.processes import Peers
-from vendors.eureka_programs import Programs, Spring, later_port
+from vendors.eureka_programs import Programs, Spring
 
 __all__ = ["browser", "demo", "page"]
 
@@ -37,7 +38,7 @@ def eureka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Spring]:
     with ExitStack() as stack:
         programs = Programs(tmp_path_factory.mktemp("eureka"), stack)
         server = programs.server(
-            later_port(), **{"eureka.server.use-read-only-response-cache": False}
+            free_port(), **{"eureka.server.use-read-only-response-cache": False}
         )
         server.await_ready("/eureka/apps")
         yield server

@@ -22,8 +22,9 @@ from typing import Any, Final
 ROOT: Final = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests" / "support"))
 
+from real.ports import free_port  # noqa: E402
 from real.processes import eventually  # noqa: E402
-from vendors.eureka_programs import QUICK, Programs, later_port  # noqa: E402
+from vendors.eureka_programs import QUICK, Programs  # noqa: E402
 
 LIFE: Final = ROOT / "tests" / "support" / "vendors" / "eureka_life.json"
 HEADERS: Final = ("Accept", "Content-Type", "X-Eureka-Accept")
@@ -96,7 +97,7 @@ class Recorder:
 
 def record(programs: Programs) -> list[dict[str, Any]]:
     """Return the recorded exchanges of one client after another."""
-    server = programs.server(later_port(), **{"eureka.server.use-read-only-response-cache": False})
+    server = programs.server(free_port(), **{"eureka.server.use-read-only-response-cache": False})
     server.await_ready("/eureka/apps")
     python = Recorder("python", server.port)
     client = programs.client("python", "python-shop", [python.url])

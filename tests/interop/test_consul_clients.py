@@ -8,8 +8,8 @@ import pytest
 from real.command_line import gossamer
 from real.http_services import HttpService
 from real.needed import needs, only_all
+from real.ports import free_port
 from real.processes import Peers, RunningPeer, eventually
-from real.web_servers import free_port
 from vendors.consul_programs import (
     LIMIT,
     Client,

@@ -11,8 +11,8 @@ import pytest
 from real.command_line import gossamer
 from real.importing import await_event, importing
 from real.needed import only_all
+from real.ports import free_address
 from real.processes import Peers, RunningPeer, eventually, meanwhile
-from real.web_servers import free_port
 from vendors.consul_programs import Agent, address, agent_in, ask, needs_consul
 from vendors.eureka_programs import Program
 
@@ -191,7 +191,7 @@ def test_other_servers_are_refused(agent: Agent, peers: Peers) -> None:
         (peer.http, (), "not an agent of Consul"),
         (address(peer, "consul"), (), "a peer of this mesh"),
         (agent.http, ("--datacenter", "dc7"), "No path to datacenter"),
-        (f"127.0.0.1:{free_port()}", (), "(Connection refused)"),
+        (free_address(), (), "(Connection refused)"),
     ):
         refused = gossamer("import", f"consul://{address_}", "--once", *options, http=peer.http)
         assert refused.code == 3

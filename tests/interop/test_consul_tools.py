@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 from real.needed import only_all
+from real.ports import free_address
 from real.processes import Peers, RunningPeer, eventually
 from vendors.consul_programs import LIMIT, PROGRAMS, address, ask, needs_consul, spring_service
-from vendors.eureka_programs import BUILD, Program, ends, later_port
+from vendors.eureka_programs import BUILD, Program, ends
 
 pytestmark = [needs_consul, only_all]
 
@@ -45,7 +46,7 @@ def test_spring_uses_its_token_for_settings_and_services(
     scopes = ["operate", "register:*", "kv:read:config/", "kv:write:config/"]
     tokens.write_text(f'[spring]\ntoken = "{token}"\nscopes = {json.dumps(scopes)}\n')
     tokens.chmod(0o600)
-    one, two = (f"127.0.0.1:{later_port()}" for _ in range(2))
+    one, two = (free_address() for _ in range(2))
     guarded = ("--http-token-file", str(tokens))
     second = peers.start("second", "--consul", two, *guarded)
     first = peers.start("first", "--consul", one, "--join", second.gossip, *guarded)

@@ -12,8 +12,8 @@ from tempfile import TemporaryDirectory
 import pytest
 from real.command_line import gossamer
 from real.needed import needs
+from real.ports import free_port
 from real.processes import eventually, peers_in
-from real.web_servers import free_port
 
 pytestmark = [
     pytest.mark.processes,

@@ -14,8 +14,8 @@ from manual import manual_page
 from playwright.sync_api import Browser, Page, expect
 from real.browser import LIMIT, send, violations
 from real.needed import only_all
+from real.ports import free_port
 from real.processes import eventually, peers_in
-from real.web_servers import free_port
 from vendors.gateway_programs import find_program
 
 RULES, CANARY = "gossamer/traffic/orders", 'canary = "v2 5%"'

@@ -18,8 +18,8 @@ import pytest
 from real.lab import QUICK, open_network_lab
 from real.namespaces import unavailable
 from real.needed import only_all
+from real.ports import free_address, free_port
 from real.processes import GOSSAMER, Peers, RunningPeer, eventually, meanwhile
-from vendors.eureka_programs import later_port
 from vendors.xds_programs import ENVOY, Instance, Shop
 
 LIMIT = 60.0
@@ -32,11 +32,6 @@ def shop(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Shop]:
     """Yield a starter of instances of `orders`, and of a program that calls them."""
     with ExitStack() as stack:
         yield Shop(request.param, tmp_path, stack)
-
-
-def free_address() -> str:
-    """Return a loopback address at which a peer can listen, and again after a restart."""
-    return f"127.0.0.1:{later_port()}"
 
 
 def register(peer: RunningPeer, *instances: Instance, **fields: Any) -> None:
@@ -226,10 +221,10 @@ def test_the_mesh_is_cut(shop: Shop, tmp_path: Path) -> None:
 def test_programs_with_sidecars_call_each_other(peers: Peers, tmp_path: Path) -> None:
     """`gossamer sidecar` needs no setting of the programs but their port."""
     hub = peers.start("hub")
-    outbound = later_port()
+    outbound = free_port()
 
     def sidecar(service: str, at: int) -> subprocess.Popen[bytes]:
-        port = later_port()
+        port = free_port()
         flags = ["--bind", "127.0.0.1:0", "--join", hub.gossip, "--inbound", "127.0.0.1:0"]
         flags += ["--outbound", f"127.0.0.1:{at}", "--envoy", str(ENVOY), "--check-tcp"]
         server = [sys.executable, "-m", "http.server", str(port), "--bind", "127.0.0.1"]
@@ -239,7 +234,7 @@ def test_programs_with_sidecars_call_each_other(peers: Peers, tmp_path: Path) ->
         (folder / "name").write_text(service)
         return subprocess.Popen(command, cwd=folder)
 
-    running = {"orders": sidecar("orders", outbound), "bills": sidecar("bills", later_port())}
+    running = {"orders": sidecar("orders", outbound), "bills": sidecar("bills", free_port())}
     try:
         eventually(lambda: hub.lookup("orders") and hub.lookup("bills"), 2 * LIMIT)
         proxy = urllib.request.ProxyHandler({"http": f"http://127.0.0.1:{outbound}"})

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 from real.needed import only_all
+from real.ports import free_address, free_port
 from real.processes import Peers, eventually
-from vendors.eureka_programs import CLIENTS, Program, ends, later_port
+from vendors.eureka_programs import CLIENTS, Program, ends
 from vendors.xds_programs import ENVOY, Shop, bootstrap, call, configure
 
 FORMS = [
@@ -26,7 +27,7 @@ FORMS = [
 @pytest.mark.parametrize("form", FORMS)
 def test_a_restart_takes_nothing_away(peers: Peers, tmp_path: Path, form: str) -> None:
     """A service that is new after the restart does not wait for the end of the minute."""
-    xds, http, gossip, listen = (f"127.0.0.1:{later_port()}" for _ in range(4))
+    xds, http, gossip, listen = (free_address() for _ in range(4))
     start = partial(peers.start, "peer", "--xds", xds, bind=gossip, http=http)
     peer = start()
     with ExitStack() as stack:
@@ -54,7 +55,7 @@ def test_a_restart_takes_nothing_away(peers: Peers, tmp_path: Path, form: str) -
 @only_all
 def test_grpc_serves_and_calls_with_a_port(peers: Peers, tmp_path: Path) -> None:
     """A server gets a listener for its address; a number in a target may mean a named port."""
-    xds, port, file = f"127.0.0.1:{later_port()}", later_port(), tmp_path / "grpc.json"
+    xds, port, file = free_address(), free_port(), tmp_path / "grpc.json"
     peer = peers.start("peer", "--xds", xds)
     file.write_text(bootstrap("grpc", "--peer", xds))
     python = ["env", f"GRPC_XDS_BOOTSTRAP={file}", sys.executable]

@@ -18,9 +18,10 @@ from urllib.parse import quote
 from urllib.request import Request, urlopen
 
 import pytest
+from real.ports import free_address, free_port
 from real.processes import GOSSAMER, Peers, eventually
 from samples.certificates import identity
-from vendors.eureka_programs import CLIENTS, Program, ends, later_port
+from vendors.eureka_programs import CLIENTS, Program, ends
 from vendors.xds_programs import ENVOY, Shop, bootstrap
 
 LIMIT = 60.0
@@ -33,13 +34,13 @@ class Clients:
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         self._directory = directory
         self._stack = stack
-        self.xds = f"127.0.0.1:{later_port()}"
+        self.xds = free_address()
         (self.http,) = Shop("envoy", directory, stack).instances("http")
         (self.grpc,) = Shop("grpcio", directory, stack).instances("grpc")
 
     def envoy(self, *flags: str) -> int:
         """Start an Envoy; return its port."""
-        port = later_port()
+        port = free_port()
         text = bootstrap("envoy", "--peer", self.xds, "--listen", f"127.0.0.1:{port}", *flags)
         quiet = ["-l", "error", "--use-dynamic-base-id", "--concurrency", "1"]
         command = [str(ENVOY), "--config-yaml", text, *quiet]
@@ -125,7 +126,7 @@ def test_clients_use_tls_with_a_token_or_a_certificate(
 
 def test_a_sidecar_uses_tls_and_a_token(tmp_path: Path) -> None:
     """Its Envoy trusts the certificate of its own peer."""
-    files, outbound, port = secure(tmp_path), later_port(), later_port()
+    files, outbound, port = secure(tmp_path), free_port(), free_port()
     config = tmp_path / "peer.toml"
     settings = {"http_cert": "peer", "http_key": "peer", "http_token_file": "tokens"}
     config.write_text("".join(f'{name} = "{files[each]}"\n' for name, each in settings.items()))

@@ -20,8 +20,9 @@ import grpc
 import httpx
 import pytest
 from real.needed import only_all
+from real.ports import free_port
 from real.processes import Peers, eventually
-from vendors.eureka_programs import CLIENTS, Program, ends, later_port
+from vendors.eureka_programs import CLIENTS, Program, ends
 from vendors.xds_programs import ENVOY, bootstrap
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, Request, TextMessage
@@ -38,7 +39,7 @@ class Site:
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
         self.folder, self._stack = folder, stack
-        self.xds, self.outbound = f"{HOME}:{later_port()}", later_port()
+        self.xds, self.outbound = f"{HOME}:{free_port()}", free_port()
         self.peer = Peers(folder, stack).start("peer", "--xds", self.xds)
         self.ports: dict[str, int] = {}
         flags = "--peer", self.xds, "--listen", f"{HOME}:{self.outbound}"
@@ -61,7 +62,7 @@ class Site:
 
     def inbound(self, port: int, scheme: str | None = None, *, old: bool = False) -> int:
         """Start an Envoy in front of a port; an old one leaves the mark in answers."""
-        at = later_port()
+        at = free_port()
         text = json.dumps({"static_resources": inbound_section((HOME, at), port, scheme)._asdict()})
         if old:
             assert f'["{MARK}"]' in text
@@ -86,7 +87,7 @@ class Site:
         """Start the program of a service, which is named by its scheme."""
         scheme = service.removeprefix("bare-")
         if f"bare-{scheme}" not in self.ports:
-            port, pem = later_port(), str(self.folder / "own.pem")
+            port, pem = free_port(), str(self.folder / "own.pem")
             if scheme == "https":
                 make = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
                 files = "-subj", "/CN=any", "-keyout", pem, "-out", pem
@@ -213,7 +214,7 @@ def test_a_sidecar_removes_the_mark_for_old_callers(site: Site) -> None:
 
 
 def test_a_post_that_never_arrived_goes_to_another_instance(site: Site) -> None:
-    site.add("half", site.inbound(later_port()), site.ports[site.need("http")])
+    site.add("half", site.inbound(free_port()), site.ports[site.need("http")])
     assert [site.call("half", "/half").json()["calls"] for _ in range(4)] == [1, 2, 3, 4]
 
 

@@ -16,10 +16,11 @@ from urllib.error import HTTPError
 
 import pytest
 from real.needed import needs, only_all
+from real.ports import free_address, free_port
 from real.processes import GOSSAMER, Peers, RunningPeer, eventually, throughout
 from samples.certificates import identity
 from samples.service_certificates import issue
-from vendors.eureka_programs import CLIENTS, later_port
+from vendors.eureka_programs import CLIENTS
 from vendors.xds_programs import ENVOY
 
 LIMIT = 60.0
@@ -30,8 +31,8 @@ class Sidecar:
     """`orders` under a sidecar."""
 
     def __init__(self, hub: RunningPeer, folder: Path, *flags: str, protocol: str = "http") -> None:
-        self.hub, self.outbound, self.said = hub, later_port(), folder / "said"
-        port = str(later_port())
+        self.hub, self.outbound, self.said = hub, free_port(), folder / "said"
+        port = str(free_port())
         command = [*GOSSAMER, "sidecar", "orders", "--port", port, "--join", hub.gossip]
         command += ["--bind", "127.0.0.1:0", "--outbound", f"127.0.0.1:{self.outbound}"]
         command += ["--envoy", str(ENVOY), "--every", "0.2", *flags, "--"]
@@ -205,7 +206,7 @@ def test_a_program_without_http_needs_its_scheme(start: Start) -> None:
 @needs("promtool")
 def test_a_sidecar_shows_its_calls_and_ends_without_its_peer(start: Start, tmp_path: Path) -> None:
     """Three behaviours share one sidecar, since its start is what takes the time."""
-    metrics, log = f"127.0.0.1:{later_port()}", tmp_path / "calls.log"
+    metrics, log = free_address(), tmp_path / "calls.log"
     sidecar = start("--metrics", metrics, "--access-log", log.name)
     eventually(lambda: sidecar.call('/a"b\\'), LIMIT)
 
@@ -265,7 +266,7 @@ def test_with_tls_the_log_has_a_failed_handshake_and_no_check(
 
 @only_all
 def test_a_program_without_a_port_calls_others(start: Start) -> None:
-    orders, outbound = start(), later_port()
+    orders, outbound = start(), free_port()
     orders.await_status("UP")
     call = "import urllib.request as u; print(u.urlopen('http://orders/').status)"
     command = [*GOSSAMER, "sidecar", "job", "--port", "none", "--join", orders.hub.gossip]

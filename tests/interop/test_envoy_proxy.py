@@ -17,8 +17,9 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+from real.ports import free_address, free_port
 from real.processes import GOSSAMER, Peers, eventually
-from vendors.eureka_programs import CLIENTS, later_port
+from vendors.eureka_programs import CLIENTS
 from vendors.xds_programs import ENVOY, Instance, Shop, bootstrap
 
 LIMIT = 60.0
@@ -32,8 +33,8 @@ class Program:
     def __init__(
         self, stack: ExitStack, seed: str, variables: Mapping[str, str] | None = None
     ) -> None:
-        self.inbound, self.outbound = (f"127.0.0.1:{later_port()}" for _ in range(2))
-        port = str(later_port())
+        self.inbound, self.outbound = (free_address() for _ in range(2))
+        port = str(free_port())
         flags = ["--port", port, "--bind", "127.0.0.1:0", "--join", seed, "--envoy", str(ENVOY)]
         flags += ["--inbound", self.inbound, "--outbound", self.outbound]
         program = [sys.executable, str(CLIENTS / "proxy_client.py"), port]
@@ -115,7 +116,7 @@ def test_a_sidecar_serves_before_it_has_joined(
     peers: Peers, stack: ExitStack, tmp_path: Path
 ) -> None:
     """Only services wait for the seed; then gRPC finds them by name, and through its own xDS."""
-    seed, xds = (f"{host}:{later_port()}" for host in ("127.0.0.1", OUTSIDE))
+    seed, xds = (f"{host}:{free_port()}" for host in ("127.0.0.1", OUTSIDE))
     (tmp_path / "grpc.json").write_text(bootstrap("grpc", "--peer", xds))
     program = Program(stack, seed, {"GRPC_XDS_BOOTSTRAP": str(tmp_path / "grpc.json")})
     web = serve(stack, tmp_path, "http", OUTSIDE, "web")

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 from real.needed import only_all
+from real.ports import free_address, free_port
 from real.processes import Peers, RunningPeer, eventually
 from real.two_regions import start_regions
-from vendors.eureka_programs import Program, ends, later_port
+from vendors.eureka_programs import Program, ends
 from vendors.xds_programs import ENVOY, Instance, Shop, call, configure
 
 LIMIT = 60.0
@@ -26,8 +27,8 @@ def register_abroad(us: RunningPeer, *instances: Instance) -> None:
     """Register instances that only their region addresses lead to, in the zones z1, z2, …."""
     for number, each in enumerate(instances, 1):
         there = {"region_address": f"{each.address}:{each.port}", "zone": f"z{number}"}
-        us.register("orders", f"i{number}", port=later_port(), ttl=600, **there)
-    us.register("orders", "not-routed", port=later_port(), ttl=600)
+        us.register("orders", f"i{number}", port=free_port(), ttl=600, **there)
+    us.register("orders", "not-routed", port=free_port(), ttl=600)
 
 
 @pytest.mark.parametrize(
@@ -37,7 +38,7 @@ def test_no_call_fails_on_the_way_to_another_region_and_back(
     peers: Peers, tmp_path: Path, stack: ExitStack, kind
 ) -> None:
     """The other region has the same ids, and a zone with the name of the caller's."""
-    xds, shop = f"127.0.0.1:{later_port()}", Shop(kind, tmp_path, stack)
+    xds, shop = free_address(), Shop(kind, tmp_path, stack)
     eu, us = start_regions(peers, tmp_path, "--xds", xds)
     home, a, b = shop.instances("home", "a", "b")
     at_home = {"address": home.address, "port": home.port, "zone": "z1", "ttl": 600}
@@ -58,7 +59,7 @@ def test_no_call_fails_on_the_way_to_another_region_and_back(
 def test_a_service_that_only_another_region_has(
     peers: Peers, tmp_path: Path, stack: ExitStack, form: str
 ) -> None:
-    xds, listen = (f"127.0.0.1:{later_port()}" for _ in range(2))
+    xds, listen = (free_address() for _ in range(2))
     eu, us = start_regions(peers, tmp_path, "--xds", xds)
     home, abroad = Shop("envoy", tmp_path, stack).instances("home", "abroad")
     at_home = {"address": home.address, "port": home.port, "ttl": 600}

@@ -12,8 +12,9 @@ from pathlib import Path
 import grpc
 import pytest
 from real.needed import only_all
+from real.ports import free_address
 from real.processes import Peers, eventually, meanwhile
-from vendors.eureka_programs import Program, ends, later_port
+from vendors.eureka_programs import Program, ends
 from vendors.xds_programs import ENVOY, bootstrap
 
 LIMIT = 60.0
@@ -49,7 +50,7 @@ class Envoy:
     """An Envoy with the printed bootstrap, but with any form of the protocol."""
 
     def __init__(self, directory: Path, stack: ExitStack, xds: str, form: str) -> None:
-        self.at = f"127.0.0.1:{later_port()}"
+        self.at = free_address()
         document = json.loads(bootstrap("envoy", "--peer", xds, "--listen", self.at))
         document["dynamic_resources"]["ads_config"]["api_type"] = form
         file = directory / "envoy.json"
@@ -90,7 +91,7 @@ def test_a_name_without_instances_gets_its_answer(
     peers: Peers, tmp_path: Path, stack: ExitStack, port: int, form: str
 ) -> None:
     """Also from an Envoy that starts after the last instance has gone."""
-    xds = f"127.0.0.1:{later_port()}"
+    xds = free_address()
     peer = peers.start("peer", "--xds", xds)
     register = partial(peer.register, address="127.0.0.1", port=port, ttl=600)
     for service in ("gone", "gone.test", "orders"):
@@ -121,7 +122,7 @@ def test_hosts_come_after_a_restart_of_the_peer(
     peers: Peers, tmp_path: Path, stack: ExitStack, port: int
 ) -> None:
     """Envoy starts at once without services, and calls go on while the peer is away."""
-    xds = f"127.0.0.1:{later_port()}"
+    xds = free_address()
     start = partial(peers.start, "peer", "--xds", xds)
     known = {"address": "127.0.0.1", "port": port, "ttl": 600}
     peer = start()

@@ -18,10 +18,11 @@ from sys import executable
 import grpc
 import pytest
 from real.needed import needs, only_all
+from real.ports import free_address, free_port
 from real.processes import GOSSAMER, Peers, eventually
 from samples.certificates import Identity, identity
 from samples.service_certificates import issue
-from vendors.eureka_programs import CLIENTS, Program, ends, later_port
+from vendors.eureka_programs import CLIENTS, Program, ends
 from vendors.xds_programs import ENVOY, LIMIT
 
 SERVICES = ("web", "feed", "cache")
@@ -150,8 +151,8 @@ class Mesh:
         return found
 
     def instance(self, service: str, name: str) -> Program:
-        port = str(later_port())
-        flags = ["--id", name, "--port", port, "--outbound", f"127.0.0.1:{later_port()}"]
+        port = str(free_port())
+        flags = ["--id", name, "--port", port, "--outbound", free_address()]
         flags += ["--every", "0.5"]
         if service == "cache":
             server = ["redis-server", "--port", port, "--bind", "127.0.0.1", "--save", ""]
@@ -177,8 +178,8 @@ def test_nothing_fails_through_an_add_new_certificates_and_a_drain(
         mesh, first, second = Mesh(peers, tmp_path, stack), identity("first"), identity("second")
         if tls:
             mesh.certify(first, first, second)
-        outbound, upstream = later_port(), later_port()
-        flags = ["--port", str(later_port()), "--outbound", f"127.0.0.1:{outbound}"]
+        outbound, upstream = free_port(), free_port()
+        flags = ["--port", str(free_port()), "--outbound", f"127.0.0.1:{outbound}"]
         mesh.sidecar("shop", *flags, "--upstream", f"cache={upstream}", "--", "sleep", "600")
         web, feed, cache = (mesh.instance(each, "old") for each in SERVICES)
         streams = [partial(grpc_stream, outbound), partial(websocket, outbound)]

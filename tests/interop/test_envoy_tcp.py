@@ -13,10 +13,11 @@ from socketserver import StreamRequestHandler, ThreadingTCPServer
 
 import pytest
 from real.needed import only_all
+from real.ports import free_port
 from real.processes import GOSSAMER, Peers, eventually
 from samples.certificates import identity
 from samples.service_certificates import issue
-from vendors.eureka_programs import Program, ends, later_port
+from vendors.eureka_programs import Program, ends
 from vendors.xds_programs import ENVOY, LIMIT, bootstrap
 
 HOME = "127.0.0.1"
@@ -46,7 +47,7 @@ class Greeter(StreamRequestHandler):
 
 class Mesh:
     def __init__(self, folder: Path, stack: ExitStack) -> None:
-        self.folder, self.stack, self.xds = folder, stack, f"{HOME}:{later_port()}"
+        self.folder, self.stack, self.xds = folder, stack, f"{HOME}:{free_port()}"
         self.hub = Peers(folder, stack).start("hub", "--xds", self.xds)
 
     def serve(self, speaks: type[StreamRequestHandler]) -> int:
@@ -60,7 +61,7 @@ class Mesh:
         self, service: str, flags: str, runs: str = "sleep 600", *, tls: bool = False
     ) -> tuple[Program, int]:
         """Return the process and its outbound port."""
-        outbound = later_port()
+        outbound = free_port()
         command = [*GOSSAMER, "sidecar", service, *flags.split(), "--envoy", str(ENVOY)]
         command += ["--bind", f"{HOME}:0", "--join", self.hub.gossip, "--every", "0.5"]
         if tls:
@@ -69,7 +70,7 @@ class Mesh:
         return ends(self.stack, Program(self.folder, f"{service}{outbound}", command)), outbound
 
     def envoy(self, *flags: str) -> None:
-        own = "--peer", self.xds, "--listen", f"{HOME}:{later_port()}"
+        own = "--peer", self.xds, "--listen", f"{HOME}:{free_port()}"
         quiet = "-l", "error", "--use-dynamic-base-id", "--concurrency", "1"
         command = [str(ENVOY), "--config-yaml", bootstrap("envoy", *own, *flags), *quiet]
         ends(self.stack, Program(self.folder, "envoy", command))
@@ -110,7 +111,7 @@ def say(connection: socket.socket, line: str) -> str:
 @pytest.mark.parametrize("tls", [False, pytest.param(True, marks=only_all)])
 def test_each_port_of_a_program_is_reached_through_its_envoy(mesh: Mesh, tls: bool) -> None:
     main, admin, page, feed = (mesh.serve(each) for each in (Http, Http, Http, Greeter))
-    to_admin, to_feed, of_stranger, fixed = (later_port() for _ in range(4))
+    to_admin, to_feed, of_stranger, fixed = (free_port() for _ in range(4))
     named = f"admin={admin} http-page={page} feed={feed} web={main}".replace(" ", " --named-port ")
     flags = f"--port {main} --named-port {named} --inbound-port feed={fixed}"
     _, own = mesh.sidecar(
@@ -132,7 +133,7 @@ def test_each_port_of_a_program_is_reached_through_its_envoy(mesh: Mesh, tls: bo
 
 
 def test_connections_outlast_changes_and_pass_dead_instances(mesh: Mesh) -> None:
-    at, first, second = later_port(), mesh.serve(Greeter), mesh.serve(Greeter)
+    at, first, second = free_port(), mesh.serve(Greeter), mesh.serve(Greeter)
     mesh.envoy("--zone", "east", "--upstream", f"feed={at}")
     eventually(lambda: greeting(at) == 0, LIMIT)
     fields: dict = {"address": HOME, "scheme": "tcp", "ttl": 600}
@@ -141,7 +142,7 @@ def test_connections_outlast_changes_and_pass_dead_instances(mesh: Mesh) -> None
     lasting = mesh.connect(at)
     assert int(lasting.recv(99)) == first
 
-    mesh.hub.register("feed", "dead", port=later_port(), zone="east", **fields)
+    mesh.hub.register("feed", "dead", port=free_port(), zone="east", **fields)
     mesh.hub.register("feed", "second", port=second, **fields)
     seen = set()
     eventually(lambda: seen.add(greeting(at)) or second in seen, LIMIT)
@@ -163,7 +164,7 @@ def test_a_server_may_read_nothing_for_a_while(mesh: Mesh) -> None:
                 time.sleep(15)
                 self.wfile.write(b"%d" % len(self.rfile.read()))
 
-    at = later_port()
+    at = free_port()
     mesh.hub.register("db", "a", address=HOME, port=mesh.serve(Busy), scheme="tcp", ttl=600)
     mesh.envoy("--upstream", f"db={at}")
     eventually(lambda: greeting(at) == 1, LIMIT)
@@ -179,7 +180,7 @@ def test_a_server_may_read_nothing_for_a_while(mesh: Mesh) -> None:
 @pytest.mark.skipif(not shutil.which("redis-server"), reason="needs redis-server")
 def test_redis_passes_two_sidecars_in_a_namespace(mesh: Mesh) -> None:
     def redis() -> tuple[Program, int]:
-        port = later_port()
+        port = free_port()
         runs = f"redis-server --port {port} --bind {HOME} --dir {mesh.folder}"
         return mesh.sidecar("cache", f"--port {port} --scheme tcp --namespace qa", runs)[0], port
 
@@ -188,7 +189,7 @@ def test_redis_passes_two_sidecars_in_a_namespace(mesh: Mesh) -> None:
             return say(connection, "CONFIG GET port").rpartition("\n")[2]
         return ""
 
-    at = later_port()
+    at = free_port()
     _, outbound = mesh.sidecar("web", f"--port 1 --namespace qa --upstream cache={at}")
     old, first = redis()
     eventually(lambda: answering() == str(first), LIMIT)

@@ -11,11 +11,12 @@ from socketserver import StreamRequestHandler, ThreadingTCPServer
 
 import pytest
 from real.needed import only_all
+from real.ports import free_port
 from real.processes import GOSSAMER, Peers, eventually
 from real.two_regions import start_regions
 from samples.certificates import identity
 from samples.service_certificates import issue
-from vendors.eureka_programs import Program, ends, later_port
+from vendors.eureka_programs import Program, ends
 from vendors.xds_programs import ENVOY
 
 LIMIT = 30.0
@@ -57,7 +58,7 @@ class Sidecar:
         threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
         mesh.stack.callback(server.shutdown)
         self.got, self.port = server.got, server.server_address[1]
-        self.inbound, self.outbound = later_port(), later_port()
+        self.inbound, self.outbound = free_port(), free_port()
         command = [*GOSSAMER, "sidecar", service, "--port", str(self.port)]
         command += ["--bind", "127.0.0.1:0", "--join", mesh.hub.gossip, "--envoy", str(ENVOY)]
         command += ["--inbound", f"127.0.0.1:{self.inbound}", "--log-level", "info"]
@@ -136,7 +137,7 @@ def test_only_the_right_caller_reaches_only_the_right_service(mesh: Mesh) -> Non
 
 @only_all
 def test_tcp_obeys_allow_and_outlives_a_new_authority(mesh: Mesh) -> None:
-    good, bad = later_port(), later_port()
+    good, bad = free_port(), free_port()
     cache = mesh.secure("cache", "--scheme", "tcp", "--allow", "web", speaks=Greeter)
     web = mesh.secure("web", "--upstream", f"cache={good}")
     other = mesh.secure("other", "--upstream", f"cache={bad}")
@@ -179,7 +180,7 @@ def test_tcp_obeys_allow_and_outlives_a_new_authority(mesh: Mesh) -> None:
 
 @only_all
 def test_optional_accepts_and_calls_both_kinds(mesh: Mesh) -> None:
-    ports = later_port(), later_port()
+    ports = free_port(), free_port()
     mesh.secure("cache", "--scheme", "tcp", "--tls", "optional", speaks=Greeter)
     old = Sidecar(mesh, "old", "--upstream", f"cache={ports[0]}")
     both = mesh.secure("both", "--tls", "optional", "--upstream", f"cache={ports[1]}")
@@ -201,7 +202,7 @@ def test_optional_accepts_and_calls_both_kinds(mesh: Mesh) -> None:
 def test_a_call_fails_over_to_a_region_address(peers: Peers, mesh: Mesh, mode: str) -> None:
     """Only the region address is routed, and it is a host name."""
     eu, mesh.hub = start_regions(peers, mesh.folder)
-    port = later_port()
+    port = free_port()
     there = "--region-address", f"localhost:{port}"
     mesh.secure("orders", "--tls", mode, *there, "--inbound", f"127.0.0.1:{port}")
     mesh.hub = eu

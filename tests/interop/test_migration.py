@@ -11,9 +11,10 @@ from manual import manual_page
 from real.command_line import spawn
 from real.importing import await_event, importing
 from real.needed import only_all
+from real.ports import free_port
 from real.processes import Peers, RunningPeer, eventually, meanwhile
 from vendors.eureka import instance
-from vendors.eureka_programs import QUICK, Programs, Spring, later_port
+from vendors.eureka_programs import QUICK, Programs, Spring
 
 LIMIT = 60.0
 NAMES = ("audit", "orders", "payments", "stock")
@@ -89,7 +90,7 @@ def test_a_server_that_lists_the_dead_does_not_bring_them_back(
 @only_all
 def test_services_move_from_eureka_servers_to_peers(peers: Peers, programs: Programs) -> None:
     """No lookup and no call fails while clients get longer server lists and the servers stop."""
-    ports = later_port(), later_port()
+    ports = free_port(), free_port()
     at_once = {"eureka.server.use-read-only-response-cache": False}
     servers = [programs.server(*ports, **at_once), programs.server(*ports[::-1], **at_once)]
     mesh = peers.mesh(2)

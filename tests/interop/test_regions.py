@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from real.command_line import gossamer
 from real.needed import only_all
+from real.ports import free_address
 from real.processes import Peers, RunningPeer, eventually, throughout
-from real.web_servers import free_port
 from vendors.consul_programs import LIMIT, PROGRAMS, address, needs_consul
 from vendors.eureka_programs import QUICK, Programs
 
@@ -16,12 +16,12 @@ from vendors.eureka_programs import QUICK, Programs
 @pytest.fixture
 def regions(peers: Peers, tmp_path: Path) -> tuple[RunningPeer, RunningPeer]:
     """Return a bridge of `eu` and one of `us`, which has an instance of orders."""
-    key, seed = tmp_path / "bridges.key", f"127.0.0.1:{free_port()}"
+    key, seed = tmp_path / "bridges.key", free_address()
     gossamer("keygen", str(key))
     both = ["--bridge-key-file", str(key), "--routed", "--export-keys", "a/"]
     both += ["--consul", "127.0.0.1:0"]
     eu = peers.start("eu", "--region", "eu", "--bridge", seed, *both)
-    own = f"127.0.0.1:{free_port()}"
+    own = free_address()
     us = peers.start("us", "--region", "us", "--bridge", own, "--bridge-join", seed, *both)
     us.register("orders", "o1")
     eventually(lambda: eu.ask("GET", "/v1/services/orders?region=us")[1].get("instances"), LIMIT)

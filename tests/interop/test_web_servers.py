@@ -29,7 +29,8 @@ import httpx
 import pytest
 from real import processes
 from real.needed import only_all
-from real.web_servers import documented, free_port, servers_in
+from real.ports import free_port
+from real.web_servers import documented, servers_in
 
 from gossamer import NoInstanceError, PeerConfig, ThreadedPeer, run_in_thread
 from gossamer.contrib.httpx import transport

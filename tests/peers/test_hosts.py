@@ -6,7 +6,6 @@ import json
 import os
 import re
 import signal
-import socket
 import subprocess
 import sys
 from collections import Counter
@@ -17,6 +16,7 @@ from typing import Any
 
 import pytest
 from manual import manual_page
+from real.ports import free_port
 from real.processes import eventually
 
 from gossamer import PeerConfig, ThreadedPeer, run_in_thread
@@ -70,12 +70,6 @@ def server(directory: Path, *command: str) -> Iterator[subprocess.Popen[bytes]]:
     finally:
         process.send_signal(signal.SIGKILL if process.poll() is None else 0)
         process.wait()
-
-
-def free_port() -> int:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        return int(taken.getsockname()[1])
 
 
 def states(seed: ThreadedPeer) -> Counter[str]:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import trio
+from real.ports import free_port
 from trio.testing import MockClock
 from virtual.whole_peers import PORT, alive, ids, open_town, schedule_by_seed, until, wall
 
@@ -219,9 +220,7 @@ async def test_several_addresses_serve_one_front(autojump_clock: MockClock) -> N
 @pytest.mark.sockets
 async def test_both_families_can_be_served_at_one_port(autojump_clock: MockClock) -> None:
     """A front at `::` accepts IPv6 only, so it can have `0.0.0.0` at the same port."""
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
+    port = free_port()
     async with open_town() as town:
         peer = await town.start(1, http=[f"0.0.0.0:{port}", f"[::]:{port}"])
         assert peer.addresses["http"] == (("0.0.0.0", port), ("::", port))
@@ -234,12 +233,8 @@ async def test_one_of_several_addresses_that_is_taken_ends_the_start(
     """The error names the front and the address. Ports that were already bound are free again."""
     async with open_town() as town:
         network = town.network.host("10.0.0.2")
-        with socket.socket() as taken, socket.socket() as free:
-            for each in (taken, free):
-                each.bind(("127.0.0.1", 0))
-            taken.listen()
-            ports = [each.getsockname()[1] for each in (free, taken)]
-            free.close()
+        ports = [free_port(), free_port()]
+        with socket.create_server(("127.0.0.1", ports[1])):
             config = PeerConfig(
                 name="b", bind=f"10.0.0.2:{PORT}", http=[f"127.0.0.1:{port}" for port in ports]
             )

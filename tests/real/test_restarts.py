@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from real.namespaces import only_lab
+from real.ports import free_address
 from real.processes import RunningPeer, eventually, everywhere
 
 pytestmark = [pytest.mark.processes, pytest.mark.long]
@@ -26,7 +27,7 @@ class Place:
         self._directory = directory
         self._name = f"p{number}"
         self._flags = ["--data-dir", str(directory / self._name), "--http", "127.0.0.1:0"]
-        self._gossip = "127.0.0.1:0"
+        self._gossip = free_address()
         self._peer: RunningPeer | None = None
         self.serves = False
         """Whether it has reported that it is ready, and is not about to be killed."""
@@ -48,7 +49,6 @@ class Place:
     def await_ready(self) -> None:
         """Wait until the peer serves."""
         self.peer.await_ready()
-        self._gossip = self.peer.gossip
         self.lives += 1
         self.serves = True
 

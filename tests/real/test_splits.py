@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from real.command_line import gossamer
+from real.ports import free_address
 from real.processes import GOSSAMER, RunningPeer, eventually, peers_in, throughout
 from releases.versions import earlier_version
 
@@ -23,12 +24,11 @@ class _Place:
         self._directory = directory
         self._name = name
         self._seeds = [flag for seed in seeds for flag in ("--join", seed)]
-        self._bind = "127.0.0.1:0"
+        self._bind = free_address()
         self.peer = self._run()
 
     def restart(self, *, by_force: bool) -> None:
         """End the process, and restart it with the same settings."""
-        self._bind = self.peer.gossip
         if not by_force:
             gossamer("leave", http=self.peer.http)
             self.peer.wait()

@@ -4,7 +4,6 @@ import json
 import os
 import pty
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -15,6 +14,7 @@ from typing import Any
 
 import pytest
 from real.command_line import gossamer
+from real.ports import free_port
 from real.processes import GOSSAMER, RunningPeer, eventually, peers_in
 
 pytestmark = pytest.mark.processes
@@ -93,12 +93,6 @@ def service(diary: Path, seed: RunningPeer, port: int) -> list[str]:
 
 def entries(diary: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in diary.read_text().splitlines()] if diary.exists() else []
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port: int = listener.getsockname()[1]
-        return port
 
 
 @pytest.mark.parametrize("home", [OWN, RUNNING])

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from real.command_line import LIMIT, gossamer, spawn
+from real.ports import free_port
 from real.processes import eventually, peers_in
-from real.web_servers import free_port
 
 from gossamer.cli.gateways._haproxy import (
     HaproxyServer,

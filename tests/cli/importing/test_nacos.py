@@ -11,8 +11,8 @@ from urllib.request import Request, urlopen
 import pytest
 from real.command_line import LIMIT, gossamer
 from real.importing import await_event, importing
+from real.ports import free_address
 from real.processes import Peers, RunningPeer, eventually, meanwhile, peers_in
-from real.web_servers import free_port
 from vendors.recorded_nacos import recorded_nacos
 
 from gossamer.cli.importing._eureka import RegistryUnavailable
@@ -174,7 +174,7 @@ def test_a_namespace_is_copied_into_the_same_one(peers: Peers) -> None:
 
 def test_copies_outlive_a_restart_of_the_server(peers: Peers) -> None:
     """A server lists nothing at first, until its clients have registered again."""
-    new, place = peers.start("new"), f"127.0.0.1:{free_port()}"
+    new, place = peers.start("new"), free_address()
     old = peers.start("old", "--nacos", place)
     for ip in ("10.0.0.1", "10.0.0.2"):
         register(old, "orders", ip)

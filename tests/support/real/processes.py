@@ -15,6 +15,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
+from real.ports import free_address
+
 P = TypeVar("P", bound="RunningPeer")
 
 # Waiting ends as soon as the condition is true; these limits only apply to broken peers.
@@ -187,10 +189,9 @@ class Peers:
         self._directory = directory
         self._stack = stack
 
-    def start(
-        self, name: str, *flags: str, bind: str = "127.0.0.1:0", http: str = "127.0.0.1:0"
-    ) -> RunningPeer:
-        """Start one peer and wait until it serves."""
+    def start(self, name: str, *flags: str, bind: str = "", http: str = "") -> RunningPeer:
+        """Start one peer and wait until it serves; its addresses stay free for a restart."""
+        bind, http = bind or free_address(), http or free_address()
         peer = RunningPeer(self._directory, name, "--bind", bind, "--http", http, *flags)
         self._stack.callback(peer.kill)
         return peer

@@ -2,16 +2,15 @@
 
 from pathlib import Path
 
-from vendors.eureka_programs import later_port
-
 from gossamer.gossip import Key, KeyRing
 from gossamer.peers.runtime.encryption import write_key_file
+from real.ports import free_address
 from real.processes import Peers, RunningPeer, eventually
 
 
 def start_regions(peers: Peers, folder: Path, *flags: str) -> tuple[RunningPeer, RunningPeer]:
     """Return the peers of `eu`, which gets the `flags`, and of `us`, which is not routed."""
-    key, first = folder / "bridges.key", f"127.0.0.1:{later_port()}"
+    key, first = folder / "bridges.key", free_address()
     write_key_file(key, KeyRing((Key(1, b"b" * 32),), 1))
     both = "--bridge-key-file", str(key), "--bridge"
     eu = peers.start("eu", "--region", "eu", *both, first, *flags)

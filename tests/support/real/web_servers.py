@@ -3,7 +3,6 @@
 import os
 import re
 import signal
-import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -14,14 +13,6 @@ from manual import manual_page
 
 StartServer = Callable[..., subprocess.Popen[bytes]]
 """Starts `python -m …` with the given arguments."""
-
-
-def free_port() -> int:
-    """Return a loopback port that is free at this moment."""
-    with socket.socket() as found:
-        found.bind(("127.0.0.1", 0))
-        port: int = found.getsockname()[1]
-    return port
 
 
 def documented(module: str, service: str, port: str, seed: str) -> str:

@@ -14,10 +14,10 @@ from typing import Any, Literal, NamedTuple
 from urllib.parse import quote
 
 import pytest
+from real.ports import free_address, free_port
 from real.processes import RunningPeer, eventually
-from real.web_servers import free_port
 
-from vendors.eureka_programs import BUILD, CLIENTS, Program, Spring, later_port
+from vendors.eureka_programs import BUILD, CLIENTS, Program, Spring
 
 PROGRAMS = BUILD / "consul" / "bin"
 NODE = "node-1"
@@ -62,16 +62,16 @@ class Agent(Program):
     """A Consul server of one node, which keeps nothing on disk and contacts no other host."""
 
     def __init__(self, directory: Path) -> None:
-        self.http = f"127.0.0.1:{later_port()}"
-        self.dns = f"127.0.0.1:{later_port()}"
+        self.http = free_address()
+        self.dns = free_address()
         settings = {
             "node_name": NODE,
             "bind_addr": "127.0.0.1",
             "ports": {
                 "http": int(self.http[10:]),
                 "dns": int(self.dns[10:]),
-                "server": later_port(),
-                "serf_lan": later_port(),
+                "server": free_port(),
+                "serf_lan": free_port(),
                 "serf_wan": -1,
                 "grpc": -1,
             },
@@ -160,7 +160,7 @@ class Client(Program):
         servers: Sequence[str],
         follows: str | None = None,
     ) -> None:
-        self.port = later_port()
+        self.port = free_port()
         self.id = f"{name}-{self.port}"
         command = {
             "go": [str(BUILD / "consul-client")],
@@ -198,7 +198,7 @@ def spring_service(
     """
     host, _, port = consul.partition(":")
     settings = {
-        "server.port": later_port(),
+        "server.port": free_port(),
         "spring.cloud.consul": {"host": host, "port": int(port)},
         "spring.cloud.consul.discovery": {
             "hostname": "127.0.0.1",
@@ -255,7 +255,7 @@ class Victoria(Program):
         config = {"global": {"scrape_interval": "1s"}, "scrape_configs": [job]}
         file = directory / "victoria.yml"
         file.write_text(json.dumps(config))
-        self._http = f"127.0.0.1:{free_port()}"
+        self._http = free_address()
         command = [
             "victoria-metrics",
             f"-httpListenAddr={self._http}",

@@ -13,10 +13,11 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from real.ports import free_port
 from real.processes import eventually
 from samples.certificates import identity
 
-from vendors.eureka_programs import BUILD, later_port
+from vendors.eureka_programs import BUILD
 
 PROGRAMS = BUILD / "kubernetes" / "bin"
 _HOST = "127.0.0.1"
@@ -29,7 +30,7 @@ class ControlPlane:
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         self.directory = directory
-        self.port = later_port()
+        self.port = free_port()
         self._stack = stack
         authority = identity("intermediate authority", identity("root authority"))
         (directory / "ca.crt").write_bytes(authority.public)
@@ -124,7 +125,7 @@ class ControlPlane:
         (self.directory / "kubeconfig").write_text(json.dumps(configuration))
 
     def _start_etcd(self) -> None:
-        clients, peers = (f"http://{_HOST}:{later_port()}" for _ in range(2))
+        clients, peers = (f"http://{_HOST}:{free_port()}" for _ in range(2))
         self._etcd = clients
         self._run(
             "etcd",

@@ -5,18 +5,17 @@
 
 import json
 import os
-import random
-import socket
 import subprocess
 import sys
 import time
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.error import URLError
 from urllib.request import Request, urlopen
 
+from real.ports import free_port
 from real.processes import eventually
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -38,18 +37,6 @@ QUICK = {
     "eureka.instance.lease-expiration-duration-in-seconds": 15,
     "spring.cloud.loadbalancer.cache.ttl": "1s",
 }
-
-
-def later_port() -> int:
-    """Return a free loopback port for a program that will listen only seconds later.
-
-    The port is below the range for outgoing connections, so that no connection takes it meanwhile.
-    """
-    while True:
-        port = random.randrange(20000, 32000)
-        with socket.socket() as found, suppress(OSError):
-            found.bind(("127.0.0.1", port))
-            return port
 
 
 P = TypeVar("P", bound="Program")
@@ -143,7 +130,7 @@ class Client(Program):
     def __init__(
         self, directory: Path, language: str, app: str, servers: Sequence[str], interval: int = 1
     ) -> None:
-        self.port = later_port()
+        self.port = free_port()
         self.id = f"127.0.0.1:{app}:{self.port}"
         command = {
             "python": [sys.executable, str(CLIENTS / "client.py")],
@@ -202,7 +189,7 @@ class Programs:
 
     def service(self, name: str, servers: Sequence[str], settings: dict[str, Any]) -> Spring:
         """Start a Spring service that registers with the first of `servers` that answers."""
-        port = later_port()
+        port = free_port()
         # A client uses any server of a zone, and prefers its own zone, the first one.
         zones = {f"zone-{number}": f"{server}/" for number, server in enumerate(servers)}
         return self._spring(

@@ -20,8 +20,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Literal
 
+from real.ports import free_port
 from real.processes import GOSSAMER, RunningPeer, eventually
-from real.web_servers import free_port
 
 DEPLOY = Path(__file__).resolve().parents[3] / "deploy"
 LIMIT = 60.0

@@ -6,15 +6,15 @@
 import json
 import os
 import signal
-import socket
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Literal
 
 import pytest
+from real.ports import free_address, free_port
 
-from vendors.eureka_programs import BUILD, CLIENTS, JAVA, Program, Spring, later_port
+from vendors.eureka_programs import BUILD, CLIENTS, JAVA, Program, Spring
 
 Kind = Literal["java", "javascript", "python-0.1.17", "python-2.0.11", "python-3.2.0", "go", "rust"]
 USUAL: Final[tuple[Kind, ...]] = ("python-0.1.17", "python-3.2.0")
@@ -26,11 +26,7 @@ COMPILED: Final[tuple[Kind, ...]] = ("go", "rust")
 
 def nacos_port() -> int:
     """Return a free port for HTTP, whose port for gRPC, 1,000 above it, is free as well."""
-    while True:
-        port = later_port()
-        with socket.socket() as found, suppress(OSError):
-            found.bind(("127.0.0.1", port + 1000))
-            return port
+    return free_port(also_above=1000)
 
 
 class Client(Program):
@@ -50,7 +46,7 @@ class Client(Program):
         password: str = "",
     ) -> None:
         self.kind = kind
-        self.address = f"127.0.0.1:{later_port()}"
+        self.address = free_address()
         # Clients keep logs, and copies of what they know.
         own = directory / f"{kind}-{self.address[10:]}"
         own.mkdir()
@@ -121,7 +117,7 @@ class Dubbo(Program):
         command += ["interop.Dubbo", name, f"nacos://{servers[0]}?backup={','.join(servers[1:])}"]
         if len(servers) == 1:
             command[-1] = f"nacos://{servers[0]}"
-        super().__init__(directory, name, [*command, str(later_port())] if provides else command)
+        super().__init__(directory, name, [*command, str(free_port())] if provides else command)
 
     def is_loaded(self) -> bool:
         """Whether it waits for `begin`."""
@@ -146,7 +142,7 @@ def spring_service(directory: Path, name: str, servers: Sequence[str]) -> Spring
     """
     nacos = {"server-addr": ",".join(servers), "discovery": {"ip": "127.0.0.1"}}
     settings = {
-        "server.port": later_port(),
+        "server.port": free_port(),
         "spring.cloud.nacos": nacos,
         "spring.config.import": f"optional:nacos:{name}.yaml?refreshEnabled=true",
         "spring.cloud.loadbalancer.cache.ttl": "1s",

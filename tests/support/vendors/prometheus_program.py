@@ -8,8 +8,8 @@ from urllib.parse import urlencode
 from urllib.request import urlopen
 
 import yaml
+from real.ports import free_port
 from real.processes import RunningPeer
-from real.web_servers import free_port
 
 from vendors.eureka_programs import ROOT, Program
 

@@ -13,9 +13,10 @@ from pathlib import Path
 from typing import Any, Final, Literal, TypeVar
 
 from real.lab import Host
+from real.ports import free_address
 from real.processes import GOSSAMER, eventually
 
-from vendors.eureka_programs import BUILD, CLIENTS, Program, ends, later_port
+from vendors.eureka_programs import BUILD, CLIENTS, Program, ends
 
 P = TypeVar("P", bound=Program)
 Kind = Literal["envoy", "grpcio", "grpc-js"]
@@ -102,7 +103,7 @@ class Shop:
         file = self._directory / f"{self.kind}.json"
         target = "xds:///orders"
         if self.kind == "envoy":
-            listen = f"127.0.0.1:{later_port()}"
+            listen = free_address()
             file.write_text(bootstrap("envoy", *flags, "--listen", listen))
             quiet = ["-l", "error", "--use-dynamic-base-id", "--concurrency", "1"]
             self._start(Program, "envoy", str(ENVOY), "-c", str(file), *quiet)

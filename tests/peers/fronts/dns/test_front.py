@@ -6,6 +6,7 @@ import dns.message
 import dns.rcode
 import pytest
 import trio
+from real.ports import free_port
 from trio.testing import MockClock
 from virtual.whole_peers import Town, wall
 
@@ -236,8 +237,8 @@ async def test_a_port_that_is_taken_by_udp_alone_ends_the_start(
     The peer closes the TCP port that it had already opened.
     """
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as taken:
-        taken.bind(("127.0.0.1", 0))
-        at = taken.getsockname()
+        at = ("127.0.0.1", free_port())
+        taken.bind(at)
         config = PeerConfig(name="a", bind="10.0.0.7:7940", dns=format_address(at))
         with pytest.raises(ConfigError, match=f"port {at[1]} is taken .* the setting dns"):
             async with open_peer(config, network=town.network.host("10.0.0.7"), wall=wall):

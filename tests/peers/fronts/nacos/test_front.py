@@ -10,6 +10,7 @@ pytest.importorskip("grpc")
 
 import trio
 from real.grpc_clients import ask, connected, in_thread
+from real.ports import free_port
 from vendors.nacos_grpc import decode, encode
 
 from gossamer.peers import ConfigError, PeerConfig, open_peer
@@ -48,8 +49,8 @@ async def test_grpc_is_1000_ports_above_http() -> None:
 
 
 async def test_a_taken_port_for_grpc_is_named() -> None:
-    (taken,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
-    port = taken.socket.getsockname()[1]
+    port = free_port(also_above=1000) + 1000
+    (taken,) = await trio.open_tcp_listeners(port, host="127.0.0.1")
     async with taken:
         with pytest.raises(ConfigError, match=f"also need 127.0.0.1:{port}, which .* in use"):
             async with serving(f"127.0.0.1:{port - 1000}"):

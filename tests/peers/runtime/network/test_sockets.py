@@ -6,6 +6,7 @@ import sys
 
 import pytest
 import trio
+from real.ports import free_port
 
 from gossamer.gossip import Address
 from gossamer.peers import ConfigError, PeerConfig, SocketNetwork, format_address, open_peer
@@ -52,10 +53,10 @@ async def test_a_port_that_is_taken_for_one_transport_is_taken(kind: socket.Sock
     If one of them is taken, the other is released.
     """
     with socket.socket(socket.AF_INET, kind) as taken:
-        taken.bind(("127.0.0.1", 0))
+        port = free_port()
+        taken.bind(("127.0.0.1", port))
         if kind == socket.SOCK_STREAM:
             taken.listen()
-        port = taken.getsockname()[1]
         with pytest.raises(ConfigError, match=f"port {port} is taken on 127.0.0.1") as caught:
             async with open_peer(PeerConfig(name="a", bind=f"127.0.0.1:{port}")):
                 pass
@@ -67,7 +68,7 @@ async def test_a_port_that_is_taken_for_one_transport_is_taken(kind: socket.Sock
 async def test_a_port_is_free_again_at_once() -> None:
     """A restart does not wait for connections of the previous process."""
     network = SocketNetwork()
-    first = await network.bind("127.0.0.1", 0)
+    first = await network.bind("127.0.0.1", free_port())
     other = await network.bind("127.0.0.1", 0)
     stream = await other.connect(first.address)
     accepted, _ = await first.accept()

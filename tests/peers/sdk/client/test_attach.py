@@ -13,6 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 import trio
+from real.ports import free_address
 
 from gossamer import (
     BadInput,
@@ -62,7 +63,7 @@ def stack():
 @pytest.fixture
 def start(stack):
     def start(name="a", **settings):
-        settings = {"bind": "127.0.0.1:0", "http": "127.0.0.1:0", "profile": "local", **settings}
+        settings = {"bind": "127.0.0.1:0", "http": free_address(), "profile": "local", **settings}
         peer = stack.enter_context(run_in_thread(PeerConfig(name=name, **settings)))
         if "join" not in settings:
             peer.joined(20)
@@ -196,13 +197,11 @@ def test_secure_needs_what_it_needs_at_the_peer(program):
 
 
 def test_a_program_that_starts_before_its_peer_is_registered(start, stack):
-    with socket.socket() as unused:
-        unused.bind(("127.0.0.1", 0))
-        address = "{}:{}".format(*unused.getsockname())
-        program = stack.enter_context(attach(address, first_wait=20, timeout=20))
-        early = threading.Thread(target=lambda: program.register("orders", id="1", port=80))
-        early.start()
-        until(lambda: program._replica._waiters)
+    address = free_address()
+    program = stack.enter_context(attach(address, first_wait=20, timeout=20))
+    early = threading.Thread(target=lambda: program.register("orders", id="1", port=80))
+    early.start()
+    until(lambda: program._replica._waiters)
     assert ids(start(http=address).wait_for("orders", timeout=20)) == ["1"]
     early.join()
 

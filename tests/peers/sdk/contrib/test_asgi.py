@@ -15,8 +15,9 @@ pytest.importorskip("starlette")
 
 import httpx
 from real.http_services import http_services
+from real.ports import free_port
 from real.processes import eventually
-from real.web_servers import documented, free_port, servers_in
+from real.web_servers import documented, servers_in
 from starlette.applications import Starlette
 
 import gossamer.asyncio

@@ -17,8 +17,9 @@ pytest.importorskip("django")
 import click
 import flask
 import flask.cli
+from real.ports import free_port
 from real.processes import eventually
-from real.web_servers import documented, free_port, servers_in
+from real.web_servers import documented, servers_in
 
 from gossamer import PeerConfig, ThreadedPeer
 from gossamer.contrib.django import register as django_register

@@ -28,7 +28,7 @@ from gossamer.peers.model import ALL_NAMESPACES, FAILOVER, DnsConfig, Instance, 
 from gossamer.peers.model.api import Address, BoundedMap, Catalog
 from gossamer.peers.system.http import ResponseCache
 
-from ._consul import host_of
+from ._consul import host_of, node_abroad
 from ._messages import HEAD, DnsQuery, encode_name
 from ._names import (
     Asked,
@@ -94,10 +94,10 @@ class DnsTable:
 
 
 class Directory:
-    """Reads the whole registry for rare questions."""
+    """Reads the whole registry for rare questions; of another region, only its nodes."""
 
-    def __init__(self, catalog: Catalog) -> None:
-        self._catalog = catalog
+    def __init__(self, catalog: Catalog, region: str | None = None) -> None:
+        self._catalog, self._region = catalog, region
         self._reading = trio.Lock()
         self._table = DnsTable()
         self._good_until = float("-inf")
@@ -114,7 +114,8 @@ class Directory:
 
     async def _read(self) -> DnsTable:
         table = DnsTable()
-        for number, _ in enumerate(self._fill(table), 1):
+        fill = self._fill if self._region is None else self._fill_abroad
+        for number, _ in enumerate(fill(table), 1):
             if number % _READ_SLICE == 0:
                 await trio.lowlevel.checkpoint()
         return table
@@ -136,6 +137,18 @@ class Directory:
                     table.zones.add(instance.zone.lower())
                 if (node := host_of(instance)) is not None:
                     table.hosts[node[0].lower()] = node[1]
+                yield
+
+    def _fill_abroad(self, table: DnsTable) -> Iterator[None]:
+        names = []
+        for service in self._catalog.each_service(ALL_NAMESPACES, region=self._region):
+            names.append(service.name)
+            yield
+        # Those of the default namespace first, which give the addresses in Consul's catalog.
+        for name in sorted(names, key=lambda each: "/" in each):
+            for instance in self._catalog.peek(name, region=self._region):
+                if (node := node_abroad(instance)) is not None:
+                    table.hosts.setdefault(node[0].lower(), node[1])
                 yield
 
 
@@ -234,6 +247,7 @@ class DnsAnswers:
         self._domains = [Domain.of(name) for name in names]
         self._regions = DnsRegions(catalog)
         self._directory = Directory(catalog)
+        self._abroad: dict[str, Directory] = {}
         self._kept = ResponseCache[bytes, KeptReply](size=_KEPT_BYTES)
         self._absent: dict[tuple[bytes, int], DnsReply] = {}
         self._left_out = BoundedMap[tuple[str, str, str], None](_LEFT_OUT)
@@ -505,8 +519,13 @@ class DnsAnswers:
                     if zone in table.zones or zone in mesh or zone in others
                     else self._without_name(question)
                 )
-            case AskedPeer(_, zone) if zone in others:
-                pass  # its peers are not known, and one of ours may have the same name
+            case AskedPeer(name, zone, None) if zone in others:
+                return await self._of_node_abroad(question, name, zone)
+            case AskedPeer(name, zone, str(region)) if region != self._catalog.region:
+                if zone is None and region in self._regions.others():
+                    return await self._of_node_abroad(question, name, region)
+            case AskedPeer(_, str(zone), None) if others and zone not in (*mesh, *table.zones):
+                return self.refusal(dns.rcode.SERVFAIL)  # as for a service
             case AskedPeer(name, zone) if name in table.peers:
                 host, where = table.peers[name]
                 if zone in (None, *mesh, (where or "").lower()):
@@ -517,6 +536,16 @@ class DnsAnswers:
             case AskedOwner(address):
                 return self._of_owner(question, table, address)
         return self._without_name(question)
+
+    async def _of_node_abroad(self, question: AskedName, name: str, region: str) -> DnsReply:
+        if region not in self._abroad:
+            others = self._regions.others()
+            self._abroad = {x: self._abroad.get(x) or Directory(self._catalog, x) for x in others}
+        host = (await self._abroad[region].read()).hosts.get(name)
+        if host is not None:
+            return self._of_host(question, host)
+        is_lost = any(each.code == _LOST for each in self._catalog.reasons_of(region))
+        return self.refusal(dns.rcode.SERVFAIL) if is_lost else self._without_name(question)
 
     def _of_host(self, question: AskedName, host: str) -> DnsReply:
         """Answer for a node of Consul's catalog, whose address may be a host name, or any text."""

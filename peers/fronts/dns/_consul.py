@@ -40,6 +40,20 @@ def host_of(instance: Instance) -> tuple[str, str] | None:
     return None
 
 
+def node_abroad(instance: Instance) -> tuple[str, str] | None:
+    """Return the node of an instance of another region, if this region can call its address.
+
+    As in Consul's catalog here, a peer there has the address of its instance.
+    """
+    kept, address = _read(instance), instance.ip or instance.address
+    if not instance.routed or not address:
+        return None
+    if "node" not in kept:
+        return str(kept.get("peer", instance.owner)), address
+    host = host_of(instance)
+    return host if host is not None and host[1] == address else None
+
+
 def _read(instance: Instance) -> dict[str, Any]:
     if not instance.foreign.startswith(_MARK):
         return {}

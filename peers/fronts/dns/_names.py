@@ -10,7 +10,7 @@ Below each domain (`gossamer` and `consul`), from the right:
     HEX.addr[.ZONE]                 the address itself: 0a000005 is 10.0.0.5
     ns                              this peer
     ….service[.ZONE].NAMESPACE.ns   a service of a namespace, in each form above
-    ….REGION.region                 a service of a region, in each form above
+    ….REGION.region                 a service or a peer of a region, in each form above
 
 `ZONE.dc` means the same as `ZONE`. A label with letters beyond ASCII may be written as
 browsers do (`xn--…`).
@@ -63,6 +63,7 @@ class AskedPeer:
 
     name: str
     zone: str | None = None
+    region: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,11 +171,11 @@ def _in_region(region: str, asked: Asked | None) -> Asked | None:
         check_region(region)
     except BadInput:
         return None
-    if isinstance(asked, AskedService):
+    if isinstance(asked, AskedService | AskedPeer):
         return None if asked.region else replace(asked, region=region)
     if isinstance(asked, AskedAddress):
         return asked
-    # The peers and zones of other regions are not known.
+    # The zones of other regions are not known.
     return _BETWEEN if asked is _BETWEEN or isinstance(asked, AskedZone) else None
 
 

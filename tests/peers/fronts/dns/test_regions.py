@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 import pytest
 from dns.message import make_query
 from trio.testing import MockClock
+from vendors.consul import open_client
 from virtual.resolvers import open_resolver
 from virtual.whole_peers import until
 from virtual.whole_regions import Regions, open_regions
@@ -63,10 +64,17 @@ async def test_a_name_may_have_a_region(autojump_clock: MockClock, world: Region
         "other.service.z1.consul": "NXDOMAIN",
         "orders.service.mars.consul": "SERVFAIL",
         "orders.query.mars.consul": "SERVFAIL",
+        "us-1.node.us.consul": "2.9.1",
+        "US-1.node.us.region.gossamer": "2.9.1",
+        "eu-1.node.eu.region.gossamer": "1.0.1",
         "eu-1.node.us.consul": "NXDOMAIN",
+        "us-1.node.consul": "NXDOMAIN",
+        "eu-1.node.mars.consul": "SERVFAIL",
+        "eu-1.node.mars.region.gossamer": "NXDOMAIN",
         # Resolvers may ask for the shorter names first.
         **dict.fromkeys(("region.gossamer", "us.region.gossamer", "query.consul"), "NODATA"),
         **dict.fromkeys(("service.us.region.gossamer", "us.consul", "query.us.consul"), "NODATA"),
+        **dict.fromkeys(("node.us.region.gossamer", "node.us.consul"), "NODATA"),
     }
     assert dict(zip(expected, await answers(world["eu"][0], *expected), strict=True)) == expected
 
@@ -78,6 +86,18 @@ async def test_the_target_of_srv_is_the_region_address(
     (record,) = await resolver.records("mail.box.service.red.ns.us.region.gossamer", "SRV")
     *_, port, target = record.split()
     assert (await resolver.records(target), port) == (["192.0.2.3"], "2525")
+
+
+async def test_a_host_of_another_catalog_has_its_name(
+    autojump_clock: MockClock, world: Regions
+) -> None:
+    (eu,), (us,) = world["eu"], world["us"]
+    async with open_client(us) as client:
+        service = {"Service": "db", "Port": 5432}
+        host = {"Node": "Db-1", "Address": "10.2.7.7", "Service": service}
+        assert (await client.put("catalog/register", host)).status == 200
+        await until(lambda: eu.lookup("db", region="us"), 5)
+        assert await answers(eu, "db-1.node.us.consul", "us-1.node.us.consul") == ["2.7.7", "2.9.1"]
 
 
 async def test_only_names_without_a_place_fail_over(
@@ -163,10 +183,10 @@ async def test_an_instance_that_is_not_routed_is_in_no_answer(autojump_clock: Mo
         fail_over(eu)
         await until(lambda: eu.lookup("orders", region="us"), 5)
         names = "orders.service.us.region.gossamer", "orders.query.us.consul", "orders.query.consul"
-        assert await answers(eu, *names) == ["NXDOMAIN"] * 3
+        assert await answers(eu, *names, "us-1.node.us.consul") == ["NXDOMAIN"] * 4
         us.register("orders", id="b", port=80, region_address="192.0.2.3:81")
         await until(lambda: len(eu.lookup("orders", region="us")) == 2, 5)
-        assert await answers(eu, *names) == ["0.2.3"] * 3
+        assert await answers(eu, *names, "us-1.node.us.consul") == ["0.2.3"] * 4
 
 
 async def test_a_lost_region_denies_no_service(autojump_clock: MockClock, world: Regions) -> None:
@@ -175,3 +195,4 @@ async def test_a_lost_region_denies_no_service(autojump_clock: MockClock, world:
     await until(lambda: eu.regions()[1].status == "lost", 120)
     names = "orders.service.us.consul", "new.service.us.region.gossamer", "new.service.gossamer"
     assert await answers(eu, *names) == ["2.9.1 2.9.2", "SERVFAIL", "NXDOMAIN"]
+    assert await answers(eu, "us-1.node.us.consul", "new.node.us.consul") == ["2.9.1", "SERVFAIL"]

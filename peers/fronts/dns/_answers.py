@@ -352,7 +352,8 @@ class DnsAnswers:
 
     def _choose(self, found: Lookup, tag: str, asked: AskedService, place: Place) -> Offered:
         # Another region may have a zone with the name of this peer's.
-        near = None if asked.region or self._regions.is_foreign(found) else self._zone
+        is_abroad = asked.region or (place.region and self._regions.is_foreign(found))
+        near = None if is_abroad else self._zone
         return choose(found, tag, asked, place=place, near=near, least=self._config.own_zone)
 
     def _without_instances(
@@ -397,7 +398,7 @@ class DnsAnswers:
 
     def _look_up(self, asked: AskedService, region: str | None) -> tuple[Lookup, str]:
         """Return the instances of the service in a name, and the tag that they must have."""
-        *dotted, (name, tag) = asked.readings()
+        *dotted, (name, tag) = asked.readings
         within = f"{asked.namespace}/" if asked.namespace else ""
         look_up = self._regions.look_up
         for longer, before in dotted:
@@ -415,7 +416,7 @@ class DnsAnswers:
         self, asked: AskedService, region: str | None
     ) -> tuple[Lookup, str] | None:
         """As `_look_up`, for a service whose name has both dots and capitals."""
-        *dotted, _ = asked.readings()
+        *dotted, _ = asked.readings
         within = f"{asked.namespace}/" if asked.namespace else ""
         for longer, before in dotted:
             if "/" in longer:

@@ -20,8 +20,9 @@ shorter names first (RFC 9156) would otherwise stop there, since nothing is belo
 not exist (RFC 8020).
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
 from gossamer.peers.model import BadInput, check_region
@@ -33,7 +34,7 @@ _NAME_BYTES = 255
 _ENCODED = b"xn--"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class AskedService:
     """The instances of a service."""
 
@@ -51,10 +52,11 @@ class AskedService:
     is_query: bool = False
     """Whether it is a prepared query of Consul, which has no tag."""
 
-    def readings(self) -> Iterator[tuple[str, str]]:
-        """Yield each possible name of the service and the tag before it, the longest name first."""
-        for first in range(len(self.labels)):
-            yield ".".join(self.labels[first:]), ".".join(self.labels[:first])
+    @cached_property
+    def readings(self) -> Sequence[tuple[str, str]]:
+        """Each possible name of the service and the tag before it, the longest name first."""
+        labels = self.labels
+        return [(".".join(labels[x:]), ".".join(labels[:x])) for x in range(len(labels))]
 
 
 @dataclass(frozen=True, slots=True)

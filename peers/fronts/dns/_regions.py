@@ -43,6 +43,7 @@ class DnsRegions:
         self._catalog = catalog
         self._watch = catalog.watch_regions()
         self._others: Collection[str] = ()
+        self._home = _OWN
 
     def others(self) -> Collection[str]:
         """Return the names of the other regions."""
@@ -68,12 +69,13 @@ class DnsRegions:
         if not is_consul:
             return _OWN
         index = self._watch.index
-        if asked.zone in self.others():
+        if self._home.list_index != index:
+            self._home = Place(None, self.own_words(), False, index)  # it reads `_others` too
+        if asked.zone in self._others:
             return Place(asked.zone, (), True, index)
-        mesh = self.own_words()
-        if asked.is_query and asked.zone in mesh:
-            return Place(FAILOVER, mesh, True, index)
-        return Place(None, mesh, False, index)
+        if asked.is_query and asked.zone in self._home.mesh:
+            return Place(FAILOVER, self._home.mesh, True, index)
+        return self._home
 
     def look_up(self, service: str, region: str | None, is_query: bool = False) -> Lookup:
         """Return the instances; as in Consul, also those without a port."""

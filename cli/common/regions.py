@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TypeVar
 
 import click
@@ -54,9 +55,20 @@ def find_regions(client: PeerClient, region: str | None) -> list[Json]:
     if region in {ALL, FAILOVER, *names}:
         return known
     remedy = "it knows none; see 'gossamer regions'."
-    if names:
+    if names and (given_up := _given_up(client, region)):
+        remedy = f"{given_up}; see 'gossamer regions'."
+    elif names:
         meant = nearest(region, names)
         remedy = f"it knows {', '.join(names)}" + (
             f". Did you mean {meant}?" if meant else ", and '*' means all."
         )
     raise NegativeAnswer(f"This peer knows no region {region!r}; {remedy}", {"field": "region"})
+
+
+def _given_up(client: PeerClient, region: str) -> str | None:
+    """Return what the peer says about a region that an operator has given up."""
+    with suppress(NegativeAnswer, UserError):  # it cannot be the name of a region
+        for each in client.ask(routes.services(region=region)).get("reasons", ()):
+            if each["code"] == "region-unknown" and "given up" in each["text"]:
+                return str(each["text"].partition(": ")[2])
+    return None

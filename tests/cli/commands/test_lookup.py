@@ -170,3 +170,15 @@ def test_a_name_in_another_spelling_is_answered_with_the_one_that_was_meant(
         ended = gossamer(*command.split(), http=peer.http)
         assert (ended.code, ended.out) == (1, "")
         assert ended.err.endswith("did you mean orders?\n")
+
+
+@pytest.mark.parametrize(
+    ("hint", "said"),
+    [("it was lost and given up", "it was lost and given up;"), ("it knows eu", "it knows eu,")],
+)
+def test_a_region_that_was_given_up_is_not_taken_for_a_slip(monkeypatch, hint, said):
+    reason = {"code": "region-unknown", "text": f"this peer knows no region apac: {hint}"}
+    regions = {"regions": [{"name": "eu"}]}
+    canned_peer(monkeypatch, {"/v1/regions": regions, "/v1/services": {"reasons": [reason]}})
+    found = gossamer("lookup", "orders", "--region", "apac")
+    assert (found.code, said in " ".join(found.err.split())) == (1, True)

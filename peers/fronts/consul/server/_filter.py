@@ -10,13 +10,16 @@ regular expressions together; with them, reading it or testing one document take
 
 import json
 import re
-from collections import Counter
 from collections.abc import Callable, Mapping
-from typing import Any, NoReturn
+from functools import partial
+from typing import Any, NoReturn, TypeVar
 
+from gossamer.peers.model import BadInput, Unavailable
+from gossamer.peers.model.patterns import Patterns
 from gossamer.peers.system.http import HttpError, shorten
 
 Predicate = Callable[[Any], bool]
+_Result = TypeVar("_Result")
 
 # The types of fields: a dict with the key `...` has any names, and a list has items of one type.
 _TEXTS = {...: str}
@@ -55,16 +58,7 @@ ENTRY: Mapping[Any, Any] = {"Node": NODE, "Service": SERVICE, "Checks": [CHECK]}
 
 _LENGTH_MOST = 4096
 _DEPTH_MOST = 32
-_PATTERNS_MOST = 32
-# RE2 expands classes of Unicode and repetitions before it looks at its limit of memory.
-_CLASSES_MOST = 16
-_REPEATS_MOST = 4000
-_PATTERN_BYTES = 128 * 1024
-# A search may take a step for each instruction of the compiled pattern and each byte of the text.
-_INSTRUCTIONS_MOST = 3000
 _STEPS_MOST = 500_000_000
-_CLASS = re.compile(r"\\[pP]")
-_REPEAT = re.compile(r"\\x\{\w*\}|\\.|\{(?:\d+,)?(\d+),?\}", re.ASCII)
 _TOKEN = re.compile(
     r"""\s*(?:(?P<sign>==|!=|[()])
     |(?P<text>"(?:[^"\\]|\\.)*"|`[^`]*`)
@@ -103,7 +97,7 @@ class _Parser:
 
     def __init__(self, text: str, fields: Mapping[Any, Any]) -> None:
         self._fields = fields
-        self._patterns = _Patterns()
+        self._patterns = Patterns("'matches'", _STEPS_MOST)
         self._tokens: list[tuple[str, str]] = []
         at, text = 0, text.rstrip()
         while at < len(text):
@@ -186,8 +180,11 @@ class _Parser:
         }.get(operator, kind is str or kind == [str] or is_map)
         if not fits:
             _refuse(f"{operator!r} is no operator for {shorten(selector[1])!r}")
-        is_search = operator == "matches"
-        test = self._patterns.compile(other[1]) if is_search else _test(operator, other[1], kind)
+        test: Predicate
+        if is_search := operator == "matches":
+            test = partial(_with_patterns, _with_patterns(self._patterns.compile, other[1]))
+        else:
+            test = _test(operator, other[1], kind)
 
         is_of_mesh = ".".join(path).removeprefix("Service.").split(".")[0] in _OF_SERVICE_MESH
 
@@ -230,48 +227,14 @@ def _test(operator: str, value: str, kind: object) -> Predicate:
     return lambda found: bool(found == wanted)
 
 
-class _Patterns:
-    """The regular expressions of one filter, and their budget."""
-
-    def __init__(self) -> None:
-        self._used = Counter[str]()
-
-    def _use(self, what: str, amount: int, most: int) -> None:
-        self._used[what] += amount
-        if self._used[what] > most:
-            _refuse(f"'matches' may have {most:,} {what} in all: use simpler patterns, or ==")
-
-    def compile(self, pattern: str) -> Predicate:
-        """Return the search for a regular expression of Go; raises 400 for a wrong one.
-
-        Python's own engine can take hours for a short expression, and the peer would stand still.
-        """
-        try:
-            import re2
-        except ImportError:
-            why = "The operator 'matches' needs another package at this peer: "
-            raise HttpError(501, f"{why}pip install 'gossamer[consul]'", "filter") from None
-        self._use("patterns", 1, _PATTERNS_MOST)
-        self._use("classes such as \\pL", len(_CLASS.findall(pattern)), _CLASSES_MOST)
-        repeats = sum(int(each[:9] or 0) for each in _REPEAT.findall(pattern))
-        self._use("repetitions", repeats, _REPEATS_MOST)
-        options = re2.Options()
-        options.log_errors, options.never_capture, options.max_mem = False, True, _PATTERN_BYTES
-        try:
-            expression = re2.compile(pattern.encode("utf-8", "replace"), options=options)
-        except re2.error as error:
-            why = shorten(str(error.args[0], "utf-8", "replace"))
-            _refuse(f"{shorten(pattern)!r} cannot be compared: {why}")
-        re2.purge()  # its cache would keep the memory
-        size = expression.programsize
-        self._use("compiled instructions", size, _INSTRUCTIONS_MOST)
-
-        def search(found: str) -> bool:
-            text = found.encode("utf-8", "replace")
-            self._use("steps for one list", size * len(text), _STEPS_MOST)
-            return expression.search(text) is not None
-
-        return search
+def _with_patterns(use: Callable[[str], _Result], text: str) -> _Result:
+    """Compile a pattern or search with it, with the errors of a filter."""
+    try:
+        return use(text)
+    except BadInput as error:
+        _refuse(str(error))
+    except Unavailable as error:
+        raise HttpError(501, f"In 'matches', {error}", "filter") from None
 
 
 def _unquote(text: str) -> str:

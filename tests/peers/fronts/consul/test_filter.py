@@ -1,5 +1,7 @@
 """Filters: each result is the one of the agent 1.7.3."""
 
+import sys
+
 import pytest
 
 from gossamer.peers.fronts.consul.server._filter import ENTRY, read_filter
@@ -101,9 +103,34 @@ def test_costly_patterns_are_refused(patterns: list[str], said: str) -> None:
         read_filter(text, ENTRY)
 
 
+@pytest.mark.parametrize(
+    "pattern", ["eb", r"^web-\d+$", ".*b-1.*", "^(db|web)-[0-9]$", "x|^w.b", "[^a-z]$", r"b\.?-"]
+)
+def test_plain_patterns_need_no_extra(pattern: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    def results() -> list[bool]:
+        fits = read_filter(f"Service.ID matches `{pattern}`", ENTRY)
+        return [fits({"Service": {"ID": x}}) for x in ("web-1", "db-2\n", "web-٣", "Web-12", "")]
+
+    expected = results()
+    monkeypatch.setitem(sys.modules, "re2", None)
+    assert results() == expected
+
+
+@pytest.mark.parametrize(
+    "pattern", ["(a+)+$", "(a|a)*$", "a*a*b", "(a|b)(a|b)", "[9-1]", "a*bcdef"]
+)
+def test_without_the_extra_costly_ones_are_refused(
+    pattern: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(sys.modules, "re2", None)
+    with pytest.raises(HttpError, match="pip install") as caught:
+        read_filter(f"Service.ID matches `{pattern}`", ENTRY)({"Service": {"ID": "a" * 1000}})
+    assert caught.value.status == 501
+
+
 def test_the_searches_of_one_list_have_a_budget() -> None:
     fits = read_filter(r"Service.ID matches `^\pL+-\pL+$`", ENTRY)
     entry = {"Service": {"ID": "1" * 1000}}
     assert not any(fits(entry) for _ in range(100))
-    with pytest.raises(HttpError, match="steps for one list"):
+    with pytest.raises(HttpError, match="steps in all"):
         any(fits(entry) for _ in range(200))

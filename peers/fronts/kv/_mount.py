@@ -504,7 +504,9 @@ def _missing_in(region: str, reasons: Sequence[Reason], headers: Headers) -> Htt
         if each.code == "region-unknown":
             return HttpError(404, each.text, "region", headers)
     where = "any region" if region == ALL_REGIONS else f"region {region}"
-    why = "a region shows only the keys that its bridges name with --export-keys"
+    why = "; ".join(each.text for each in reasons if each.code == "region-partial") or (
+        "a region shows only the keys that its bridges name with --export-keys"
+    )
     return HttpError(404, f"This key has no value in {where}; {why}.", "key", headers)
 
 

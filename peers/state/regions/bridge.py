@@ -76,6 +76,12 @@ _TWO_MESHES = (
     " else give each mesh its own --region"
 )
 _TWO_NAMESAKES = "give the later one its own --region, or else its own --name and a --join"
+# Without names, which not every token may read.
+_PARTIAL = Reason(
+    "region-partial",
+    "some services or keys of this region are too many or too large to export, so other regions"
+    " have degraded answers about it: 'gossamer regions' there names them",
+)
 _T = TypeVar("_T")
 
 
@@ -441,6 +447,8 @@ class Bridge:
                     " and other regions see what either exports; give both the same"
                 )
                 found.append(Reason("bridge-settings", text))
+        if refusal is None and self._exports.packer.left_out[1]:
+            found.append(_PARTIAL)
         if refusal is None and self._outer.rival is not None:
             where = format_address(self._outer.rival)
             text = f"a bridge at {where} also has the name {name} in a region {region}"

@@ -50,6 +50,15 @@ async def test_each_region_has_an_answer_of_its_own_in_the_caches(autojump_clock
                 assert (await at.get(f"/v1/kv/app/mode?region={region}")).body == wanted
 
 
+async def test_a_key_that_is_too_large_to_cross_is_missing_for_this_reason(autojump_clock):
+    async with two_regions() as at:
+        at.us.kv.put("app/mode", bytes(70_000))
+        await until(lambda: not at.eu.kv.get("app/mode", region="us"), 5)
+        found = await at.get("/v1/kv/app/mode?region=us")
+        assert (found.status, b"did not fit" in found.body) == (404, True)
+        assert [each.code for each in at.us.regions()[0].reasons] == ["region-partial"]
+
+
 async def test_a_list_of_keys_follows_the_other_region(autojump_clock):
     async with two_regions() as at:
         assert (await at.get("/v1/kv/app/?keys=1&region=us")).json == {"keys": ["app/mode"]}

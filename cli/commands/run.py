@@ -321,6 +321,8 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
     trio.run(_live, settings, as_json, strict_exception_groups=True)
 
 
+# In seconds: the longest delay of a bridge's line `ready`.
+_BRIDGE_START = 5.0
 # The settings that variables gave to the peer of this process.
 _variables: dict[str, Any] = {}
 
@@ -402,6 +404,9 @@ async def _live(settings: PeerConfig, as_json: bool) -> None:
                         _reload_on_hangup, hangups, peer, nursery.cancel_scope, ends_with_terminal
                     )
                     collect_rarely()
+                    if settings.bridge is not None:  # scripts ask about regions at once
+                        with trio.move_on_after(_BRIDGE_START), suppress(Unavailable):
+                            await peer.joined()
                     _announce(peer, as_json)
                     with suppress(Unavailable):  # it has stopped already
                         await peer.settled()

@@ -12,9 +12,11 @@ Only a bridge loads this file.
 import logging
 import os
 import random
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, contextmanager
 from functools import partial
+from math import inf
 from typing import Any
 
 import trio
@@ -82,6 +84,8 @@ _FIRST_LOOK, _RAREST_LOOK = 4.0, 600.0
 _ANSWER = 3.0
 # In seconds: how long a problem must last to be logged.
 _LASTING = 1.5
+# In seconds: how long `started` waits, since other regions may be out of reach, and its steps.
+_START, _START_STEP = 5.0, 0.05
 
 
 class _BridgeLog(logging.LoggerAdapter[logging.Logger]):
@@ -154,6 +158,7 @@ class BridgePort:
         self._followers: list[Follower] = [Observer(self._handle)]
         self._departed = trio.Event()
         self._is_flushing = False
+        self._started_by = inf
 
     async def open(
         self,
@@ -232,6 +237,28 @@ class BridgePort:
             nursery.start_soon(supervisor.keep, "log of the bridge's seeds", self._report_seeds)
             nursery.start_soon(supervisor.keep, "log of the bridge", self._report_problems)
             task_status.started()
+
+    async def started(self, check: Callable[[], object]) -> None:
+        """Wait until it has the other regions, and they have its own; `check` may raise."""
+        self._started_by = min(self._started_by, trio.current_time() + _START)
+        gossip, receipt = self.gossip, None
+        try:
+            while trio.current_time() < self._started_by:
+                check()
+                if receipt is None and self._bridge.has_started:
+                    receipt = gossip.confirm(sys.maxsize, trio.current_time())
+                    self.driver.drain()
+                if receipt is not None:
+                    # One bridge of each region is enough; the zone of a bridge is its region.
+                    living = [each for each in gossip.members.values() if each.status.living]
+                    told = {each.zone for each in living if each.name in receipt.holders}
+                    if all(each.zone in told for each in living):
+                        self._started_by = -inf
+                # At the end, this is the time in which they pass it on to their own peers.
+                await trio.sleep(_START_STEP)
+        finally:
+            if receipt is not None:
+                receipt.cancelled = True
 
     async def leave(self) -> None:
         """Tell the other bridges that this one leaves, and wait until they know it."""

@@ -402,6 +402,7 @@ class Peer(Lookups, Actions, Broadcasting):
         """Wait until this peer has met another one, or has begun a mesh as its first member.
 
         Lookups and keys then show all that it has received.
+        A bridge waits up to 5 seconds more, until it has exchanged the regions with the others.
         Raises `Conflict` if another living process has its name, and `Unavailable` if the peer
         stops first.
         """
@@ -411,6 +412,8 @@ class Peer(Lookups, Actions, Broadcasting):
             self._life.check_name()
             self._life.check_running()
             await self._life.changed()
+        if self._life.bridge is not None:
+            await self._life.bridge.started(self._life.check_running)
 
     async def settled(self) -> None:
         """Wait until this peer has joined, and no conflict over its name can follow from the start.

@@ -183,6 +183,8 @@ class Bridge:
         self.deadline = self._rested = 0.0
         self.problems: tuple[Reason, ...] = ()
         """Mistakes of the settings, here or at other bridges."""
+        self.has_started = False
+        """Whether it has once exported and imported all that there was, or was refused."""
         store: KeyValueStore | None = stores[1].start() if settings.key_prefixes else None
         self._exports = Exports(settings, inner, self._registry, store, self._wake)
         self._exports.packer.room = Capacity(*(x // 2 for x in outer.parts[outer.name].limit))
@@ -293,6 +295,10 @@ class Bridge:
             is_done &= self._import(exporters, siblings, refusal, now)
         if not is_done:
             self._wake()
+        if not self.has_started:
+            read = {each.member.name for each in exporters if each.is_current}
+            has_all = all(x in read or not y.status.living for x, y in self._outer.members.items())
+            self.has_started = refusal is not None or (is_done and self._is_complete and has_all)
         self._flush()
 
     def _exporters(self) -> list[Exporter]:

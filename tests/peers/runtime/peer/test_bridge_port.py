@@ -43,6 +43,25 @@ async def test_a_change_crosses_without_waiting_for_a_timer(autojump_clock):
         assert await crosses(world, "orders") < 0.13
 
 
+async def test_a_bridge_that_has_joined_has_all_regions_and_they_have_it(autojump_clock):
+    async with open_regions(eu=2, delay=0.15) as world:
+        world["eu"][1].register("orders", port=80)
+        bridge, began = await world.start("us", is_bridge=True), trio.current_time()
+        await bridge.joined()
+        assert bridge.lookup("orders", region="eu")
+        assert not world["eu"][1].lookup("orders", region="us").degraded
+        assert trio.current_time() - began < 3
+
+
+async def test_a_bridge_waits_only_once_for_regions_that_are_out_of_reach(autojump_clock):
+    async with open_regions() as world:
+        bridge = await world.start("us", is_bridge=True, bridge_join=[f"{EU}:7950"])
+        began = trio.current_time()
+        for _ in range(2):
+            await bridge.joined()
+        assert trio.current_time() - began < 5.1
+
+
 async def test_a_key_of_the_mesh_is_refused(autojump_clock):
     async with open_regions() as world:
         field, sentence = await refusal(world, key_file=world.key_file)

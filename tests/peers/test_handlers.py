@@ -74,7 +74,8 @@ async def test_failures_are_logged_and_the_asker_gets_only_the_status(caplog):
     async with peer_with("query:q=seq 50000 >&2; exit 3", "query:yes=yes") as peer:
         assert (await peer.query("q", timeout=20)).failed["a"].endswith("exit code 3")
         assert "longer than 1024 bytes" in (await peer.query("yes", timeout=20)).failed["a"]
-    (line,) = (each for each in caplog.messages if "query:q has failed: exit code 3: " in each)
+    (line,) = (each for each in caplog.messages if "exit code 3" in each)
+    assert "query:q has failed: exit code 3: " in line
     assert line.endswith("49999 50000")
     assert len(line) < 600
 

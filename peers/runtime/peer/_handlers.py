@@ -27,7 +27,6 @@ from gossamer.peers.model import (
     ConfigError,
     GossamerError,
     Instance,
-    Unavailable,
     format_address,
     is_loopback,
     is_wildcard,
@@ -42,6 +41,7 @@ from gossamer.peers.system.log import logger
 from gossamer.peers.system.process.commands import describe_status, run_command
 
 from ._peer import Peer
+from ._queries import LoggedFailure
 
 QUEUE_LIMIT = 1024
 # The most changes of members that wait for one handler.
@@ -179,7 +179,7 @@ class Handlers:
                 self._queue.remove(run)
                 self._miss(handler, 1, "the asker stopped waiting while other handlers ran")
         if run.fault is not None:
-            raise Unavailable(run.fault)
+            raise LoggedFailure(run.fault)
         return run.answer
 
     async def _follow_members(self, handler: Handler) -> None:

@@ -47,6 +47,10 @@ _UNFINISHED = {
 }
 
 
+class LoggedFailure(Unavailable):
+    """A failure that its handler has logged, with more than the asker may see."""
+
+
 class QueryRunner:
     """The queries and handlers of one peer."""
 
@@ -156,7 +160,7 @@ class QueryRunner:
         from gossamer.peers.runtime.health import CheckFailed, describe
 
         why = _UNFINISHED[ReplyKind.WORKING]
-        kind, data = ReplyKind.FAILED, why.encode()
+        kind, data, is_logged = ReplyKind.FAILED, why.encode(), False
         with trio.move_on_after(within):
             try:
                 found = await handler.call()
@@ -167,7 +171,8 @@ class QueryRunner:
                 is_plain = isinstance(error, GossamerError | CheckFailed)
                 why = ("" if is_plain else f"{type(error).__name__}: ") + describe(error)
                 data = why.encode(errors="replace")[:200]
-        if kind is ReplyKind.FAILED:
+                is_logged = isinstance(error, LoggedFailure)
+        if kind is ReplyKind.FAILED and not is_logged:
             extra = {"peer": self._gossip.name, "event": "QueryFailed", "about": query.name}
             logger.warning("query %r of %s failed: %r", query.name, query.sender, why, extra=extra)
         finish(kind, data)

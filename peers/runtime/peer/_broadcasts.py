@@ -13,11 +13,10 @@ from gossamer.peers.state.wiring import LazyBroadcasts
 from gossamer.peers.system.log import logger
 
 from ._lifecycle import Lifecycle
-from ._watches import Following, Waker, Watches
+from ._watches import FollowingAll, Watches
 
 if TYPE_CHECKING:
     from gossamer.peers.model.broadcasts import Broadcast
-    from gossamer.peers.state.broadcasts import Reader
 
 # In seconds: how long a leaving peer waits until all members have its broadcasts, once one has.
 _FOR_ALL = 0.5
@@ -31,35 +30,14 @@ _STATISTICS = (
 )
 
 
-class BroadcastWatch(Following["Broadcast"]):
+class BroadcastWatch(FollowingAll["Broadcast"]):
     """An endless iterator of broadcasts: each once, and those of one sender in their order.
 
     Where you have missed some, it yields a notice, which has `missed` and an empty name.
     It ends when you close it or the peer stops; it also closes when it is garbage collected.
     """
 
-    __slots__ = ("_reader",)
-
-    def __init__(self, reader: Reader, alarm: Waker) -> None:
-        self._reader = reader
-        super().__init__(reader.subscribe, lambda _: reader.next(), alarm, ("",))
-
-    @property
-    def place(self) -> str:
-        """How far you have read at this peer, to continue from with `since`."""
-        return self._reader.place
-
-    def take(self) -> Broadcast | None:
-        """Return the next broadcast, if there is one; any thread may call this."""
-        found = super().take()
-        if found is not None:
-            self._mailbox.names[""] = None  # there may be more
-        return found
-
-    def skip(self) -> None:
-        """Skip all unread broadcasts."""
-        super().skip()
-        self._reader.skip()
+    __slots__ = ()
 
 
 class Broadcasting:
@@ -88,7 +66,7 @@ class Broadcasting:
         Raises `BadInput`.
         """
         reader = self._broadcasts.start().inbox.read(name, since)
-        return self._watches.open(lambda alarm: BroadcastWatch(reader, alarm))
+        return self._watches.open(lambda alarm: BroadcastWatch(reader.subscribe, reader, alarm))
 
     def members_without_broadcasts(self) -> list[str]:
         """Return the living members of a release before 0.11.0, whose programs get no broadcast."""

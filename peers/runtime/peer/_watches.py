@@ -188,7 +188,48 @@ class KeyWatch(Following[KeyValue]):
     __slots__ = ()
 
 
-class EventWatch(Following[HistoryEvent]):
+class _AnyReader(Protocol):
+    @property
+    def place(self) -> str: ...
+
+    def next(self) -> Any: ...
+
+    def skip(self) -> None: ...
+
+
+class FollowingAll(Following[Found]):
+    """Yields all that a reader returns, and not only the latest."""
+
+    __slots__ = ("_reader",)
+
+    def __init__(
+        self,
+        subscribe: Callable[[Callable[[str], None]], _AnySubscription],
+        reader: _AnyReader,
+        alarm: Waker,
+    ) -> None:
+        self._reader = reader
+        super().__init__(subscribe, lambda _: reader.next(), alarm, ("",))
+
+    @property
+    def place(self) -> str:
+        """How far you have read at this peer, to continue from with `since`."""
+        return self._reader.place
+
+    def take(self) -> Found | None:
+        """Return the next one, if there is one; any thread may call this."""
+        found = super().take()
+        if found is not None:
+            self._mailbox.names[""] = None  # there may be more
+        return found
+
+    def skip(self) -> None:
+        """Skip all that is unread."""
+        super().skip()
+        self._reader.skip()
+
+
+class EventWatch(FollowingAll[HistoryEvent]):
     """An endless iterator of a peer's events: first the ones in its history, then each new one.
 
     It yields every event, unless you read so slowly that the history has dropped some. Then an
@@ -196,28 +237,10 @@ class EventWatch(Following[HistoryEvent]):
     It ends when you close it or the peer stops; it also closes when it is garbage collected.
     """
 
-    __slots__ = ("_reader",)
+    __slots__ = ()
 
     def __init__(self, log: EventLog, reader: Reader, alarm: Waker) -> None:
-        self._reader = reader
-        super().__init__(log.subscribe, lambda _: reader.next(), alarm, ("",))
-
-    @property
-    def place(self) -> str:
-        """The id of the last event that you have read, to continue from with `since`."""
-        return self._reader.place
-
-    def take(self) -> HistoryEvent | None:
-        """Return the next event, if there is one; any thread may call this."""
-        found = super().take()
-        if found is not None:
-            self._mailbox.names[""] = None  # there may be more
-        return found
-
-    def skip(self) -> None:
-        """Skip all unread events."""
-        super().skip()
-        self._reader.skip()
+        super().__init__(log.subscribe, reader, alarm)
 
 
 Each = TypeVar("Each", bound=Following[Any])

@@ -6,5 +6,4 @@ _receiver  reads those of other peers, each once and in order, and notices gaps
 _inbox     keeps what this process has received, for its readers
 """
 
-from ._inbox import Reader as Reader
 from ._receiver import Broadcasts as Broadcasts

@@ -27,7 +27,7 @@ class Broadcast:
     sender: str = ""
     """The name of the peer that sent it; empty in a notice that is not about one sender."""
     id: str = ""
-    """The same at all peers; give it as `since` to continue behind it."""
+    """The same at all peers."""
     at: float = 0.0
     """When it was sent, in Unix seconds of the mesh's time."""
     missed: int = 0

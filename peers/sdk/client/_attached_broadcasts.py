@@ -36,7 +36,9 @@ class _Receiver:
 
     def __init__(self, attachment: Attachment, name: str | None, since: str | None) -> None:
         self.attachment = attachment
-        self.received = deque[Broadcast]()
+        self.received = deque[tuple[Broadcast, str]]()
+        """Each with the place behind it."""
+        self.place = ""
         self.error: GossamerError | None = None
         self.closed = threading.Event()
         self._question = stream(name, since)
@@ -105,7 +107,9 @@ class _Receiver:
         for line in lines:
             data = self._events.feed(line.decode())
             if data is not None and (found := self._once.read(json.loads(data))) is not None:
-                self.received.append(found)
+                self.received.append((found, self._events.id))
+            elif not self.received:
+                self.place = self._events.id
         self.attachment.replica.notify()
 
 
@@ -127,6 +131,11 @@ class AttachedBroadcastWatch(AttachedFollowing[Broadcast]):
         """Whether it has ended."""
         return self._receiver.closed.is_set() or self._attachment.is_closed
 
+    @property
+    def place(self) -> str:
+        """How far you have read, to continue from with `since` at any peer."""
+        return self._receiver.place
+
     def _is_ready(self) -> bool:
         receiver = self._receiver
         receiver.keep_running()
@@ -142,7 +151,8 @@ class AttachedBroadcastWatch(AttachedFollowing[Broadcast]):
         receiver = self._receiver
         receiver.keep_running()
         with suppress(IndexError):
-            return receiver.received.popleft()
+            found, receiver.place = receiver.received.popleft()
+            return found
         if (error := receiver.error) is not None:
             receiver.error = None
             raise error

@@ -1,8 +1,8 @@
 """Broadcasts for clients and attached programs: their requests, and the reader of their stream.
 
 A stream continues behind its last event. Another peer, or one that has restarted, does not know
-that place: it sends a notice, and then all that it has kept since the stream began. Of these the
-client drops the ones that it has had; each peer passes on those of one sender in their order.
+that place: it sends a notice, and then all that it has kept since the stream began (`repeats`).
+Of these the client drops the ones that it has had; those of one sender come in their order.
 """
 
 from dataclasses import replace
@@ -39,8 +39,9 @@ def broadcast(name: str, payload: bytes | str = b"") -> ApiRequest[Broadcast]:
 def stream(name: str | None, since: str | None) -> ApiRequest[None]:
     """Return the request for a stream of broadcasts; raises `BadInput`."""
     if not isinstance(since, str | None):
-        raise BadInput("since", "since must be the id of a broadcast")
-    line = routes.broadcasts(None if name is None else check_broadcast_name(name), since=since)
+        raise BadInput("since", "since must be the place of a watch, or the id of a broadcast")
+    name = None if name is None else check_broadcast_name(name)
+    line = routes.broadcasts(name, since=since).with_query(repeats="true")
     return ApiRequest(line, accepts=(404,), read=_check_release)
 
 

@@ -288,7 +288,7 @@ class Client(_Methods):
     ) -> ClientBroadcastWatch:
         """Return an iterator of the broadcasts of a name, or of all, from now on.
 
-        `since` begins behind the `id` of a broadcast, or with "" with all that the peer has kept.
+        `since` begins at the `place` of an earlier watch, or with "" with all that are kept.
         Raises `BadInput`, `AccessDenied`, or `Unavailable` if no peer with broadcasts answers.
         """
         stream = _each_once(name, since)

@@ -169,7 +169,16 @@ class ClientEventWatch(ClientFollowing[HistoryEvent]):
     """
 
 
-class ClientBroadcastWatch(ClientFollowing[Broadcast]):
+class _BroadcastPlace:
+    _events: EventStreamParser
+
+    @property
+    def place(self) -> str:
+        """How far you have read, to continue from with `since` at any peer."""
+        return self._events.id
+
+
+class ClientBroadcastWatch(ClientFollowing[Broadcast], _BroadcastPlace):
     """An endless iterator of broadcasts: each at most once.
 
     Where you may have missed some, as at the next peer, it yields a notice, which has `missed` and
@@ -273,7 +282,7 @@ class AsyncClientEventWatch(AsyncClientFollowing[HistoryEvent]):
     """As `ClientEventWatch`, for `async for`."""
 
 
-class AsyncClientBroadcastWatch(AsyncClientFollowing[Broadcast]):
+class AsyncClientBroadcastWatch(AsyncClientFollowing[Broadcast], _BroadcastPlace):
     """As `ClientBroadcastWatch`, for `async for`; it begins there, or earlier with `async with`."""
 
     async def __aenter__(self) -> Self:

@@ -55,7 +55,7 @@ class Sender:
     def __init__(self, gossip: Gossip, life: str) -> None:
         self._gossip, self._life = gossip, life
         self._kept: deque[_Kept] = deque()
-        self._held: dict[int, tuple[float, str, bytes]] = {}
+        self._held: dict[int, tuple[Sent | float, str, bytes]] = {}
         self._size = self._held_size = 0
         self._step_at = self._withdrew_at = -inf
         self._credit = _CREDIT
@@ -75,10 +75,12 @@ class Sender:
         self.sent += 1
         self._kept.append(_Kept(self.sent, now, size))
         self._size += size
-        self._held[self.sent] = now, name, payload
+        # Streams compare the times that different peers give, so all must give the same.
+        sent = self._sent(now)
+        self._held[self.sent] = sent if self._has_mesh else now, name, payload
         self._held_size += size
         self._publish(now)
-        at = self._sent(now).mesh / 1000
+        at = sent.mesh / 1000
         return Broadcast(name, payload, self._gossip.name, f"{self._life}-{self.sent}", at)
 
     def _refusal(self, allowed: float, size: int, is_crowded: bool) -> Unavailable | None:
@@ -196,12 +198,13 @@ class Sender:
                 if before - self._held_size >= _STEP.size:
                     break
                 when, name, payload = self._release(number)
-                records[key_of(self._life, number)] = encode_record(self._sent(when), name, payload)
+                sent = when if isinstance(when, Sent) else self._sent(when)
+                records[key_of(self._life, number)] = encode_record(sent, name, payload)
             pause = min(max(_SHORTEST, (before - self._held_size) * _FOR_A_BYTE), _LONGEST)
             self._step_at = max(self._step_at, now - self._credit) + pause
             self._gossip.publish_all(records, now, bulk=True)
 
-    def _release(self, number: int) -> tuple[float, str, bytes]:
+    def _release(self, number: int) -> tuple[Sent | float, str, bytes]:
         _, name, payload = held = self._held.pop(number)
         self._held_size -= len(name) + len(payload) + _OVERHEAD
         return held

@@ -112,10 +112,13 @@ async def test_an_event_has_the_exact_payload(peer: Peer, payload: bytes) -> Non
 
 
 async def test_a_stream_begins_now_unless_you_ask_for_more(peer: Peer) -> None:
-    first, _ = peer.broadcast("flush", "1"), peer.broadcast("flush", "2")
     async with open_peer_lab(peer) as lab:
+        earlier = await follow(lab)
+        peer.broadcast("flush", "1")
+        await earlier.read(1)
+        peer.broadcast("flush", "2")
         new, kept = await follow(lab), await follow(lab, f"{FLUSH}?since=")
-        behind = await follow(lab, f"{FLUSH}?since={first.id}")
+        behind = await follow(lab, f"{FLUSH}?since={earlier.parser.id}")
         peer.broadcast("other", "x")
         peer.broadcast("flush", "3")
         assert await new.read(1) == ["3"]
@@ -157,6 +160,75 @@ async def test_another_peer_warns_and_sends_those_since_the_first_connection(
     other.broadcast("flush", "meanwhile")
     async with open_peer_lab(other) as lab:
         assert await (await follow(lab, Last_Event_ID=place)).read(2) == ["missed", "meanwhile"]
+
+
+@pytest.mark.parametrize(
+    ("target", "again", "wanted"),
+    [
+        ("", True, ["missed", "new"]),
+        ("?repeats=true", True, ["missed", "own", "1", "2", "new"]),
+        ("?since={}&repeats=true", False, ["missed", "new"]),
+    ],
+)
+async def test_another_peer_repeats_none_unless_the_same_client_asks_for_it(
+    town: Town, peer: Peer, autojump_clock: MockClock, target: str, again: bool, wanted: list[str]
+) -> None:
+    other = await town.start(2)
+    await trio.sleep(1)
+    async with open_peer_lab(peer) as lab:
+        stream = await follow(lab)
+        peer.broadcast("flush", "own")
+        await trio.sleep(1)
+        other.broadcast("flush", "1"), other.broadcast("flush", "2")
+        await stream.read(3)
+    await trio.sleep(1)
+    other.broadcast("flush", "new")
+    async with open_peer_lab(other) as lab:
+        headers = {"Last_Event_ID": stream.parser.id} if again else {}
+        moved = await follow(lab, FLUSH + target.format(stream.parser.id), **headers)
+        assert await moved.read(len(wanted)) == wanted
+
+
+async def test_one_that_reaches_the_next_peer_late_is_a_notice_also_after_a_break(
+    town: Town, peer: Peer, autojump_clock: MockClock
+) -> None:
+    other = await town.start(2)
+    await trio.sleep(1)
+    async with open_peer_lab(peer) as first, open_peer_lab(other) as second:
+        stream = await follow(first)
+        town._mesh.cut([0], [1])
+        peer.broadcast("flush", "had")
+        await stream.read(1)
+        moved = await follow(second, Last_Event_ID=stream.parser.id)
+        assert await moved.read(1) == ["missed"]
+        again = await follow(second, Last_Event_ID=moved.parser.id)
+        town._mesh.heal()
+        assert [await moved.read(1), await again.read(1)] == [["missed"]] * 2
+
+
+async def test_a_broadcasts_id_continues_its_sender_and_a_notice_stands_for_the_others(
+    town: Town, peer: Peer, autojump_clock: MockClock
+) -> None:
+    other = await town.start(2)
+    await trio.sleep(1)
+    had = [other.broadcast("flush", each) for each in "123"][1]
+    await trio.sleep(1)
+    peer.broadcast("flush", "had, or not")
+    async with open_peer_lab(peer) as lab:
+        stream = await follow(lab, f"{FLUSH}?since={had.id}")
+        await trio.sleep(1)
+        peer.broadcast("flush", "new")
+        assert await stream.read(3) == ["missed", "3", "new"]
+
+
+async def test_a_time_from_a_wrong_clock_hides_no_broadcast(
+    peer: Peer, autojump_clock: MockClock
+) -> None:
+    async with open_peer_lab(peer) as lab:
+        stream = await follow(lab, Last_Event_ID=f"abc.1@0@{10**14}@0")
+        await trio.sleep(2)
+        peer.broadcast("flush", "new")
+        assert await stream.read(2) == ["missed", "new"]
 
 
 def test_the_id_of_an_incomplete_event_does_not_count() -> None:

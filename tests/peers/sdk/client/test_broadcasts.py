@@ -57,7 +57,9 @@ def test_a_program_gets_what_is_sent_after_its_call(start, connect):
         with program.broadcasts("flush") as watch:
             program.broadcast("other")
             sent = [program.broadcast("flush", each) for each in (b"\xff", "é\u2028", b"")]
-            assert list(islice(watch, 3)) == sent
+            assert next(watch) == sent[0]
+        with program.broadcasts("flush", since=watch.place) as watch:
+            assert list(islice(watch, 2)) == sent[1:]
         with pytest.raises(TooLarge):
             program.broadcast("flush", bytes(20_000))
 

@@ -25,7 +25,7 @@ class Broadcast:
     name: str
     payload: bytes = b""
     sender: str = ""
-    """The name of the peer that sent it; empty in a notice that is not about one sender."""
+    """The name of the peer that sent it; in a notice, of the peer that knew of them, if any."""
     id: str = ""
     """The same at all peers."""
     at: float = 0.0

@@ -6,6 +6,7 @@
 Line feeds separate the words of a key. LIFE names a process, which counts its broadcasts from 1;
 the epoch cannot, since it may rise while the process runs. Times are in Unix milliseconds.
 The second record, the *mark*, stays: it tells a peer that was away that it has missed some.
+It may be in the part of any peer.
 """
 
 from typing import NamedTuple

@@ -4,14 +4,18 @@ For each sending process, this peer remembers the last number that it has read, 
 next one in the replica. So deltas, snapshots and repairs are all alike, and a disk plays no part.
 If the next one is missing and the mark is beyond it, the readers get a notice.
 
+A sender that restarts writes the mark for as many as its seed has. If this peer has read more, and
+no other has written that mark after a while, it writes the mark into its own part.
+
 Broadcasts from before this process are passed over. Clocks decide that, up to the first one that is
 later; `_is_after_start` says how.
 """
 
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from hashlib import blake2b
 from math import inf
+from zlib import crc32
 
 from gossamer.gossip import BoundedMap, Event, Gossip, PreviousLife
 from gossamer.peers.model.broadcasts import Broadcast, check_broadcast_name, check_payload
@@ -29,6 +33,10 @@ _SLICE = 256
 _SAME_CLOCK = 20
 # In milliseconds: a larger error means that a clock has jumped.
 _JUMP = 1000
+# In seconds: the wait for another peer's mark. Each waits for its own share of the rest, which
+# grows with the members, so that few write the same.
+_MARK_AFTER, _FOR_A_MEMBER, _MARK_WITHIN = 1.0, 0.1, 30.0
+_UNMARKED = 1024
 
 
 class Broadcasts:
@@ -50,9 +58,11 @@ class Broadcasts:
         # The update has the name, the epoch and a random nonce.
         life = blake2b(gossip.own_update, digest_size=6).hexdigest()
         self.sender, self.inbox = Sender(gossip, life), Inbox(life, lock or nullcontext())
-        # By owner and life: the last number that was read, and whether it is from after the start.
-        self._read = BoundedMap[tuple[str, str], tuple[int, bool]](SENDERS)
-        # Those with changed records, and whether this peer had joined before the change.
+        # By life: the last number that was read, whether it is from after the start, and when.
+        self._read = BoundedMap[str, tuple[int, bool, float]](SENDERS)
+        # By life, if its broadcasts are gone without a mark: when to write that.
+        self._unmarked = BoundedMap[str, float](_UNMARKED)
+        # By owner and life with changed records: whether this peer had joined before the change.
         self._changed: dict[tuple[str, str], bool] = {}
         self._now = began
         self.received = self.missed = 0
@@ -66,9 +76,24 @@ class Broadcasts:
 
     def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
         """Note a changed record, for the next `tick`; raises `RecordRefused` for a damaged key."""
-        if value is not None and (life := parse_key(key)[0]) != self.inbox.life:
+        life, number = parse_key(key)
+        if life == self.inbox.life:
+            return
+        if value is not None:
             self._changed.setdefault((owner, life), self._joined())
             self._now = now
+        elif number and number == self._read.get(life, (0,))[0] and owner in self._gossip.parts:
+            share = crc32(f"{self.inbox.life}{life}".encode()) / 2**32
+            within = min(_FOR_A_MEMBER * self._gossip.others_living, _MARK_WITHIN)
+            if not self._is_known(life, owner):
+                self._unmarked.keep(life, now + _MARK_AFTER + share * within)
+
+    def _is_known(self, life: str, owner: str) -> bool:
+        """Whether a part has the last broadcast of a process that was read here, or its mark."""
+        last, records = self._read.get(life, (0,))[0], self._gossip.parts[owner].records
+        with suppress(KeyError, RecordRefused, RecordUnknown):
+            return key_of(life, last) in records or read_mark(records[key_of(life)])[1] >= last
+        return False
 
     def handle_all(self, events: Sequence[Event], now: float) -> None:
         """Handle the events of the core, after the registry has passed on their records."""
@@ -80,12 +105,18 @@ class Broadcasts:
     @property
     def deadline(self) -> float:
         """The time at which `tick` must be called next."""
-        return min(self._now if self._changed else inf, self.sender.deadline, self.inbox.deadline)
+        own = self._now if self._changed else min(self._unmarked.values(), default=inf)
+        return min(own, self.sender.deadline, self.inbox.deadline)
 
     def tick(self, now: float) -> None:
         """Read some of the new broadcasts, and drop old ones."""
         self.sender.tick(now)
         self.inbox.tick(now)
+        for life in [life for life, due in self._unmarked.items() if due <= now]:
+            del self._unmarked[life]
+            read = self._read.get(life)
+            if read and not any(self._is_known(life, each) for each in self._gossip.parts):
+                self.sender.write_mark(life, read[0], read[2], now)
         left = _SLICE
         while self._changed and left:
             source = next(iter(self._changed))
@@ -101,7 +132,7 @@ class Broadcasts:
         part = self._gossip.parts.get(owner)
         if part is None:
             return False
-        last, is_new = self._read.get(source, (0, False))
+        last, is_new, _ = self._read.get(life, (0, False, now))
         number, name, payload = last + 1, "", b""
         value = part.records.get(key_of(life, number))
         try:
@@ -118,7 +149,7 @@ class Broadcasts:
         if number <= last:
             return False
         is_new = is_new or self._is_after_start(owner, sent, had_joined, now)
-        self._read.keep(source, (number, is_new))
+        self._read.keep(life, (number, is_new, now))
         if is_new:
             missed = 0 if name else number - last
             self.received += bool(name)

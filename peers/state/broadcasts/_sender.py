@@ -186,6 +186,10 @@ class Sender:
         with suppress(RecordTooLarge):
             self._gossip.publish_all({k: v for k, v in marks.items() if own.get(k) != v}, now)
 
+    def write_mark(self, life: str, number: int, when: float, now: float) -> None:
+        """Write the mark of another peer's process, whose last broadcast arrived `when`."""
+        self.inherit({key_of(life): encode_record(self._sent(when), number)}, now)
+
     def _sent(self, when: float) -> Sent:
         clock = self._gossip.clock
         return Sent(clock.time(when) + round(clock.slewing), clock.wall(when))

@@ -120,6 +120,26 @@ def test_a_sender_that_restarts_twice_repeats_nothing_and_tells_who_was_away():
     world.mesh.heal()
     world.mesh.run_for(30)
     assert [world.got(each) for each in (a, b, c)] == [[], ["0", "1"], [2]]
+    assert not b.gossip.parts[b.name].records
+
+
+def test_a_peer_that_got_them_tells_those_through_which_the_sender_restarted():
+    world = World(4)
+    a, b, c, d = world.peers
+    world.send(a, 0)
+    world.mesh.run_for(1)
+    world.mesh.cut([a, b, c], [d])
+    world.send(a, 1, 2)
+    world.mesh.run_for(0.5)
+    a.crash()
+    world.mesh.heal()
+    world.mesh.cut([a, d], [b, c])
+    a.restart(seeds=[d.address])
+    world.mesh.run_for(1)
+    world.mesh.heal()
+    world.mesh.run_for(15)
+    assert [world.got(each) for each in world.peers] == [[], texts(3), texts(3), ["0", 2]]
+    assert sum(len(each.gossip.parts[each.name].records) for each in (b, c)) == 1
 
 
 @pytest.mark.parametrize("skews", [(0, 0), (3600, 0), (-3600, 0), (0, 3600), (0, -3600), (0, 0.4)])

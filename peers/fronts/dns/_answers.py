@@ -398,12 +398,14 @@ class DnsAnswers:
 
     def _look_up(self, asked: AskedService, region: str | None) -> tuple[Lookup, str]:
         """Return the instances of the service in a name, and the tag that they must have."""
-        *dotted, (name, tag) = asked.readings
+        name, tag = asked.labels[-1], ""
         within = f"{asked.namespace}/" if asked.namespace else ""
         look_up = self._regions.look_up
-        for longer, before in dotted:
-            if "/" not in longer and self._catalog.knows(within + longer, region=region):
-                return look_up(within + longer, region), before
+        if len(asked.labels) > 1:
+            *dotted, (_, tag) = asked.readings
+            for longer, before in dotted:
+                if "/" not in longer and self._catalog.knows(within + longer, region=region):
+                    return look_up(within + longer, region), before
         found = look_up(within + name, region, asked.is_query)
         if not found and not name.isascii():  # the service may be registered as browsers ask for it
             found = look_up(within + for_browsers(name), region, asked.is_query) or found

@@ -5,7 +5,8 @@
 - Without a living bridge that has a complete copy, the region is *lost* for this peer. Its last
   answers stay, unverified, also when the bridges' parts are dropped. Only a peer that never had
   better copies reads those of dead bridges, or of its disk.
-- A lost region ends when an operator gives it up, and returns when it is up again.
+- A lost region ends when an operator gives it up, and returns when it is up again. A copy that is
+  still lost then is older than the answers, and does not count until its bridge has news.
 - The name of the own region is that of its bridges, and stays while they are down.
 
 Nothing here changes the registry, or its reasons. `_answers.py` has what readers see.
@@ -87,6 +88,8 @@ class _Copy:
     """By the key of each pack."""
     packs: dict[str, dict[str, tuple[bytes, int]]] = field(default_factory=dict)
     """By service and key, each with the number of its rows that are not gone."""
+    outdated: int | None = None
+    """Since when its state was lost, if the region returned without it."""
 
 
 @slotted
@@ -376,7 +379,7 @@ class Directory:
         """Decide whether a region is up, lost or given up, and whose copies count."""
         known.copies = {x: each for x, each in known.copies.items() if each.state or each.packs}
         states = {x: (each.state, not ended(x)) for x, each in known.copies.items() if each.state}
-        best = counted(states)
+        best = counted({x: y for x, y in states.items() if y[0].lost != known.copies[x].outdated})
         # A bridge that died before another has an older copy.
         last = max(map(ended, best), default=0)
         best = [each for each in best if ended(each) == last]
@@ -422,6 +425,8 @@ class Directory:
     def _date(self, known: _Known, state: RegionState | None, ended: int, now: float) -> None:
         """Set since when a region is lost; the first moment stays, or answers would change."""
         if state is not None and not (state.lost or ended):
+            for each in known.copies.values() if known.lost else ():
+                each.outdated = (each.state.lost or None) if each.state else None
             known.lost = 0
         elif not known.lost or (known.is_guessed and state is not None and ended != _LONG_AGO):
             known.is_guessed = ended == _LONG_AGO and not known.was_complete

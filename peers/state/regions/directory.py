@@ -410,9 +410,11 @@ class Directory:
             self._mesh.withdraw(region_key(GIVEN_UP, name), now)
         before = known.sources if was_up and not known.lost else []
         ends = {x: known.fading.get(x, now + _FADES) for x in before if x not in best}
+        if known.lost and known.was_complete:  # no other copy can catch up with these
+            ends = dict.fromkeys([*known.sources, *known.fading], inf)
         known.fading = {x: end for x, end in ends.items() if now < end and x in known.copies}
         self._fades_at = min([self._fades_at, *known.fading.values()])
-        sources = [] if is_kept else sorted([*best, *known.fading])
+        sources = [] if is_kept else sorted({*best, *known.fading})
         if sources and sources != known.sources:
             known.stale.update(dict.fromkeys(known.shown.services if known.shown else ()))
             for each in sources:
@@ -442,6 +444,7 @@ class Directory:
     def _hide(self, name: str, known: _Known) -> None:
         known.shown, known.sources, known.was_complete = None, [], False
         known.stale.clear()
+        known.fading = {}
         if not known.copies and (not known.given_up or len(self._known) > REGIONS_MOST):
             del self._known[name]
 

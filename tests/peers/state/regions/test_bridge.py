@@ -610,6 +610,7 @@ def test_a_region_that_is_given_up_goes_and_returns_and_can_be_lost_again():
         "isolate 0, export, renew 1",
         "isolate 3, unexport, kill 4",
         "kill 4, kill 3",
+        "unlink 3, unexport, kill 4, linger, renew 3",
         "sever, unexport, linger, kill 4, mend, renew 3",
         "export, isolate 3, export, sever, linger",
         "kill 0, export, unexport, slow 0, kill 1",

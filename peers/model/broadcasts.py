@@ -3,6 +3,7 @@
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
+from dataclasses import field
 from typing import Any, Self
 
 from gossamer.gossip import late_dataclass, set_module
@@ -32,6 +33,8 @@ class Broadcast:
     """When it was sent, in Unix seconds of the mesh's time."""
     missed: int = 0
     """How many you have missed here; it may count other names, and some from before your start."""
+    filters: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    """Those of an event of Consul, for nodes, services and tags; JSON does not have them."""
 
     @property
     def text(self) -> str:

@@ -72,7 +72,7 @@ def wire_stores(
     notify: Callable[[OwnChange, float], object] = lambda _, __: None,
     readiness_changed: Callable[[], object] = lambda: None,
     conflicts_dropped: Callable[[int, str], object] = lambda _, __: None,
-    nearly_full: Callable[[str], object] = lambda _: None,
+    warn: Callable[[str], object] = lambda _: None,
     kv_started: Callable[[KeyValueStore], object] = lambda _: None,
     kv_lock: AbstractContextManager[object] | None = None,
     may_be_found: float = 0.0,
@@ -97,7 +97,7 @@ def wire_stores(
             now=now,
             config=config,
             notify=conflicts_dropped,
-            warn=nearly_full,
+            warn=warn,
             quarantine=quarantine,
         )
         store.follow(registry)
@@ -145,7 +145,14 @@ def wire_stores(
     def make_broadcasts() -> Broadcasts:
         from gossamer.peers.state.broadcasts import Broadcasts
 
-        return Broadcasts(gossip, began=now, joined=lambda: registry.readiness.joined, lock=kv_lock)
+        return Broadcasts(
+            gossip,
+            began=now,
+            joined=lambda: registry.readiness.joined,
+            lock=kv_lock,
+            registry=registry,
+            warn=warn,
+        )
 
     gossip.answer_with(answer)
     broadcasts = LazyBroadcasts(make_broadcasts)

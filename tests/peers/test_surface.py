@@ -22,6 +22,7 @@ OF_FRONTS = {
     "each_service",
     "peek",
     "names_at",
+    "broadcast_to",
     "watch_names",
     "watch_regions",
     "reasons_of",

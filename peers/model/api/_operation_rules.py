@@ -184,6 +184,7 @@ PEER: Operations = {
     "set_aside": _acts(ANYONE, subject=Scope.SEVERAL),
     # Broadcasts
     "broadcast": _acts("broadcast:{name}", "sent the broadcast {name}", subject=Scope.NONE),
+    "broadcast_to": _acts("broadcast:{name}", "sent the broadcast {name}", subject=Scope.NONE),
     "broadcasts": _acts("read", subject=Scope.NONE),
     "members_without_broadcasts": _asks(ANYONE, subject=Scope.NONE),
     "kept_broadcasts": _asks("read", subject=Scope.NONE),

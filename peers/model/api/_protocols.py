@@ -478,6 +478,10 @@ class Broadcasting(Protocol):
         """As `Peer.broadcast`."""
         ...
 
+    def broadcast_to(self, name: str, payload: bytes | str, filters: Sequence[str]) -> "Broadcast":
+        """As `Peer.broadcast_to`."""
+        ...
+
     def broadcasts(self, name: str | None = None, *, since: str | None = None) -> BroadcastStream:
         """As `Peer.broadcasts`. Fronts always give `since`: the first call is the program's."""
         ...

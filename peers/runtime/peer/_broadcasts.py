@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 import trio
@@ -53,8 +53,12 @@ class Broadcasting:
 
         Raises `BadInput`, `TooLarge` over 16 KiB, or `Unavailable` beyond the rate or the room.
         """
+        return self.broadcast_to(name, payload, ())
+
+    def broadcast_to(self, name: str, payload: bytes | str, filters: Sequence[str]) -> Broadcast:
+        """As `broadcast`, with Consul's patterns for nodes, services and tags; for its front."""
         with self._life.acting() as now:
-            return self._broadcasts.start().send(name, payload, now)
+            return self._broadcasts.start().send(name, payload, now, filters)
 
     def broadcasts(self, name: str | None = None, *, since: str | None = None) -> BroadcastWatch:
         """Return an iterator of the broadcasts of a name, or of all, and of notices of missed ones.

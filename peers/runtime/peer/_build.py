@@ -57,8 +57,8 @@ from ._observers import (
     epoch_file,
     event_log,
     mesh_file,
-    nearly_full,
     report_region,
+    warner,
 )
 from ._peer import Fronts, Peer
 from ._split import parting_orders
@@ -165,7 +165,7 @@ async def build_peer(
             notify=withdrawals,
             readiness_changed=lambda: gossip.add_event(ConditionChanged()),
             conflicts_dropped=dropped_conflicts(config.name),
-            nearly_full=nearly_full(config.name),
+            warn=warner(config.name),
             kv_started=follow_keys,
             kv_lock=Lock(),
             may_be_found=_may_be_found(config, resources.earlier),

@@ -224,8 +224,8 @@ def dropped_conflicts(peer: str) -> Callable[[int, str], None]:
     return log
 
 
-def nearly_full(peer: str) -> Callable[[str], object]:
-    """Return a function that logs that the records of this peer are near their limit."""
+def warner(peer: str) -> Callable[[str], object]:
+    """Return a function that logs a warning of the stores, such as that they are nearly full."""
     return lambda sentence: logger.warning("%s", sentence, extra={"peer": peer})
 
 

@@ -7,6 +7,8 @@ Line feeds separate the words of a key. LIFE names a process, which counts its b
 the epoch cannot, since it may rise while the process runs. Times are in Unix milliseconds.
 The second record, the *mark*, stays: it tells a peer that was away that it has missed some.
 It may be in the part of any peer.
+The three filters of an event of Consul follow its name, after line feeds: a reader that does not
+know filters then refuses it, and runs nothing that was meant for others.
 """
 
 from typing import NamedTuple
@@ -17,6 +19,8 @@ from gossamer.peers.state.records import BROADCASTS, FORM, RecordRefused, read_i
 
 KEPT_FOR = 300.0
 """In seconds."""
+FILTER_BYTES = 512
+"""For all filters of a broadcast, as for a whole event of Consul."""
 _MOST = 1 << 53
 # In the year 6429. A time that no date can show would break each stream that reaches it.
 _LATEST = 1 << 47
@@ -50,9 +54,9 @@ def encode_record(sent: Sent, *items: str | bytes | int) -> bytes:
 
 
 def read_broadcast(value: bytes) -> tuple[Sent, str, bytes]:
-    """Return the time, the name and the payload; raises as `read_items`."""
+    """Return the time, the name with its filters, and the payload; raises as `read_items`."""
     (_, mesh, wall, name, payload), _ = read_items(value, 5, large=True)
-    if type(name) is not str or not NAME.fullmatch(name):
+    if type(name) is not str or not NAME.fullmatch(name.partition("\n")[0]):
         raise RecordRefused("the name of a broadcast is damaged")
     if type(payload) is not bytes or len(payload) > PAYLOAD_BYTES:
         raise RecordRefused("the payload of a broadcast is damaged")

@@ -7,20 +7,27 @@ If the next one is missing and the mark is beyond it, the readers get a notice.
 A sender that restarts writes the mark for as many as its seed has. If this peer has read more, and
 no other has written that mark after a while, it writes the mark into its own part.
 
+One with filters enters the inbox only if they mean this peer. If this peer cannot tell, its readers
+get a notice.
+
 Broadcasts from before this process are passed over. Clocks decide that, up to the first one that is
 later; `_is_after_start` says how.
 """
 
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
+from dataclasses import replace
 from hashlib import blake2b
 from math import inf
 from zlib import crc32
 
 from gossamer.gossip import BoundedMap, Event, Gossip, PreviousLife
+from gossamer.peers.model import BadInput, Unavailable
 from gossamer.peers.model.broadcasts import Broadcast, check_broadcast_name, check_payload
 from gossamer.peers.state.records import RecordRefused, RecordUnknown
+from gossamer.peers.state.registry import Registry
 
+from ._filters import Filters
 from ._format import Sent, key_of, parse_key, read_broadcast, read_mark
 from ._inbox import Inbox
 from ._sender import Sender
@@ -49,11 +56,14 @@ class Broadcasts:
         began: float,
         joined: Callable[[], bool],
         lock: AbstractContextManager[object] | None = None,
+        registry: Registry | None = None,
+        warn: Callable[[str], object] = lambda _: None,
     ) -> None:
         """The process `began` then; `joined` says whether it has read the state of its mesh.
 
-        Give `lock` if other threads read the inbox.
+        Give `lock` if other threads read the inbox. Filters read `registry`.
         """
+        self._registry, self._warn = registry, warn
         self._gossip, self._began, self._joined = gossip, began, joined
         # The update has the name, the epoch and a random nonce.
         life = blake2b(gossip.own_update, digest_size=6).hexdigest()
@@ -64,15 +74,36 @@ class Broadcasts:
         self._unmarked = BoundedMap[str, float](_UNMARKED)
         # By owner and life with changed records: whether this peer had joined before the change.
         self._changed: dict[tuple[str, str], bool] = {}
-        self._now = began
+        self._now, self._left = began, 0
         self.received = self.missed = 0
 
-    def send(self, name: str, payload: bytes | str, now: float) -> Broadcast:
-        """As `Peer.broadcast`."""
+    def send(
+        self, name: str, payload: bytes | str, now: float, filters: Sequence[str] = ()
+    ) -> Broadcast:
+        """As `Peer.broadcast_to`."""
         name, payload = check_broadcast_name(name), check_payload(payload)
+        if any(filters):
+            Filters(filters)  # wrong ones are not sent
+            name = "\n".join((name, *filters))
         sent = self.sender.send(name, payload, now, is_crowded=self.inbox.is_crowded)
-        self.inbox.add(sent, now)
-        return sent
+        return self._deliver(sent, now)
+
+    def _deliver(self, found: Broadcast, now: float) -> Broadcast:
+        """Pass a broadcast to the inbox if it is for this peer; return it with its plain name."""
+        name, *filters = found.name.split("\n")
+        if filters:
+            found = replace(found, name=name, filters=tuple(filters))
+            self._left = 0  # they may take as long as a whole slice
+        try:
+            is_meant = not filters or Filters(filters).allow(self._gossip.name, self._registry)
+        except (BadInput, Unavailable) as error:
+            self.missed += 1
+            self._warn(f"this peer cannot tell whether the event {name} is for it: {error}")
+            self.inbox.add(Broadcast("", b"", found.sender, found.id, found.at, 1), now)
+        else:
+            if is_meant:
+                self.inbox.add(found, now)
+        return found
 
     def apply(self, owner: str, key: str, value: bytes | None, now: float) -> None:
         """Note a changed record, for the next `tick`; raises `RecordRefused` for a damaged key."""
@@ -117,13 +148,13 @@ class Broadcasts:
             read = self._read.get(life)
             if read and not any(self._is_known(life, each) for each in self._gossip.parts):
                 self.sender.write_mark(life, read[0], read[2], now)
-        left = _SLICE
-        while self._changed and left:
+        self._left = _SLICE
+        while self._changed and self._left > 0:
             source = next(iter(self._changed))
             had_joined = self._changed.pop(source)
-            while left and self._read_next(source, had_joined, now):
-                left -= 1
-            if not left:
+            while self._left > 0 and self._read_next(source, had_joined, now):
+                self._left -= 1
+            if self._left <= 0:
                 self._changed[source] = had_joined  # behind the other senders
 
     def _read_next(self, source: tuple[str, str], had_joined: bool, now: float) -> bool:
@@ -156,7 +187,7 @@ class Broadcasts:
             self.missed += missed
             at = min(sent.mesh, self._gossip.clock.time(now)) if missed else sent.mesh
             found = Broadcast(name, payload, owner, f"{life}-{number}", at / 1000, missed)
-            self.inbox.add(found, now)
+            self._deliver(found, now)
         return True
 
     def _is_after_start(self, owner: str, sent: Sent, had_joined: bool, now: float) -> bool:

@@ -50,7 +50,7 @@ class InstantPeer:
             families=mesh.families,
             quarantine=mesh.quarantine,
             notify=lambda told, _: self.told.append(told),
-            nearly_full=self.warned.append,
+            warn=self.warned.append,
         )
         self.registry = self._stores.registry
         self.followers: list[Follower] = [*self._stores]

@@ -1,4 +1,4 @@
-"""Consul's events, which are broadcasts with the same name and payload.
+"""Consul's events, which are broadcasts with the same name, payload and filters.
 
 A watch of Consul computes an index from each `ID`, and takes the events behind the one with the
 index that it knows; if there is none, it takes all. So that it gets each event once:
@@ -12,6 +12,7 @@ from base64 import b64encode
 from contextlib import closing
 from functools import partial
 from hashlib import blake2b
+from itertools import zip_longest
 from uuid import UUID
 
 import trio
@@ -27,6 +28,7 @@ from ._requests import read_query, read_wait
 _LISTED = 256
 # Events that are encoded in one slice; a payload may have 16 KiB.
 _SLICE = 32
+_FILTERS = ("NodeFilter", "ServiceFilter", "TagFilter")
 
 
 def answer(catalog: Broadcasting, others: Datacenters, request: Request) -> Answer:
@@ -37,13 +39,9 @@ def answer(catalog: Broadcasting, others: Datacenters, request: Request) -> Answ
     if request.method != "PUT":
         listing = partial(_list, catalog, query.get("name") or None, *read_wait(query))
         return Pending(listing, abandoned=True)
-    if any(any(query.every(each)) for each in ("node", "service", "tag")):
-        raise HttpError(
-            501,
-            "The event was not sent: it would reach all nodes, whatever its filter says. Use"
-            " 'gossamer query' to run handlers on some members",
-        )
-    return Response(200, _encode(catalog.broadcast(request.parameters["name"], request.body)))
+    filters = [query.get(each, "") for each in ("node", "service", "tag")]
+    sent = catalog.broadcast_to(request.parameters["name"], request.body, filters)
+    return Response(200, _encode(sent))
 
 
 async def _list(
@@ -86,7 +84,7 @@ def _encode(broadcast: Broadcast) -> bytes:
             "ID": str(UUID(bytes=_id(broadcast))),
             "Name": broadcast.name,
             "Payload": b64encode(broadcast.payload).decode() or None,
-            **dict.fromkeys(("NodeFilter", "ServiceFilter", "TagFilter"), ""),
+            **dict(zip_longest(_FILTERS, broadcast.filters, fillvalue="")),
             "Version": 1,
             "LTime": round(broadcast.at * 1000),
         }

@@ -1,5 +1,6 @@
 """Broadcasts as Consul's events."""
 
+import sys
 from base64 import b64decode
 from pathlib import Path
 
@@ -44,6 +45,63 @@ async def test_an_event_is_a_broadcast_and_the_same_at_all_peers(
         ]
         assert await there.read("event/list") == await here.read("event/list") == [fired]
         assert (await here.put("event/fire/empty")).json["Payload"] is None
+
+
+# Whether the agent 1.7.3 `web-1` lists an event, with the services of the test below.
+FILTERS = {
+    "node=eb": True, "node=^eb": False, "node=WEB": False, "node=(?i)WEB": True,
+    "node=&node=zzz": True, "node=zzz&service=cart": False, "node=(a*)*b": True,
+    "service=shop": False, "service=^s-1$": True, "service=^cart$": True, "service=ext": False,
+    "service=cart&tag=^v2$": True, "service=cart&tag=v1": False, "service=bare&tag=.*": False,
+    # These have nothing like it at an agent.
+    "service=^native$": True, "service=n-1": False, "service=red": False, "service=far": False,
+}  # fmt: skip
+
+
+async def test_each_peer_decides_whether_filters_mean_it(
+    town: Town, autojump_clock: MockClock
+) -> None:
+    one, two = await town.start(1, name="db-9"), await town.start(2, name="web-1")
+    async with open_client(one) as here, open_client(two) as there:
+        for service in (
+            {"Name": "shop", "ID": "s-1", "Tags": ["v1"], "Port": 1},
+            {"Name": "cart", "Tags": ["v2"], "Port": 2, "Check": {"TTL": "1h"}},
+            {"Name": "bare", "Port": 3},
+        ):
+            await there.put("agent/service/register", service)
+        host = {"Node": "other", "Address": "10.9.9.9", "Service": {"Service": "ext"}}
+        await there.put("catalog/register", host)
+        two.register("native", id="n-1", port=4)
+        two.register("red", namespace="red", port=5)
+        one.register("far", port=6)
+        await trio.sleep(1)
+        watch = two.broadcasts("deploy")
+        fired = {x: (await here.put(f"event/fire/deploy?{x}", x.encode())).json for x in FILTERS}
+        await trio.sleep(2)
+        meant = [each for each, is_meant in FILTERS.items() if is_meant]
+        assert await there.read("event/list") == [fired[each] for each in meant]
+        assert [each.text for each in iter(watch.take, None)] == meant
+        own = ["node=&node=zzz", "node=(a*)*b", "service=far"]
+        assert [each.text for each in one.kept_broadcasts()] == own
+        shown = fired["service=cart&tag=v1"]
+        assert [shown[f"{each}Filter"] for each in ("Node", "Service", "Tag")] == ["", "cart", "v1"]
+
+
+async def test_a_peer_that_cannot_read_a_filter_says_so_and_runs_nothing(
+    town: Town,
+    autojump_clock: MockClock,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    one, two = await town.start_many(2)
+    await trio.sleep(1)
+    watch = two.broadcasts("deploy")
+    one.broadcast_to("deploy", "costly", ["(.*)*", "", ""])
+    one.broadcast_to("deploy", "plain", [".*", "", ""])
+    monkeypatch.setitem(sys.modules, "re2", None)
+    await trio.sleep(2)
+    assert [(each.text, each.missed) for each in iter(watch.take, None)] == [("", 1), ("plain", 0)]
+    assert "gossamer[consul]" in caplog.text
 
 
 async def test_a_watch_wakes_at_once_and_only_for_its_name(
@@ -94,10 +152,12 @@ async def test_a_watch_gets_a_burst_that_is_longer_than_the_list(
 @pytest.mark.parametrize(
     ("path", "status"),
     [
-        ("a?node=web-1", 501),
-        ("a?node=&node=web-1", 501),
-        ("a?service=web", 501),
-        ("a?tag=v1", 501),
+        ("a?node=(", 400),
+        ("a?service=web&tag=(?=a)", 400),
+        ("a?node=a%0Ab", 400),
+        (f"a?node={'a' * 513}", 400),
+        ("a?node=%5CpL%7B300%7D", 400),
+        ("a?tag=v1", 400),
         ("a?ns=staging", 400),
         ("a?dc=unknown", 500),
         ("a%20b", 400),

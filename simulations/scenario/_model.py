@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from typing import Literal
 
 from gossamer.gossip import Profile
@@ -57,6 +58,10 @@ class Region:
     """Patterns of the services that other regions see; empty for all."""
     routed: bool = False
     """Whether other regions can call its instances."""
+
+    def exports(self, service: str) -> bool:
+        """Return whether other regions see a service."""
+        return any(fnmatchcase(service, each) for each in self.export or ("*",))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

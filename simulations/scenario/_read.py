@@ -121,6 +121,10 @@ def _read(
         regions=regions,
         links=links,
     )
+    if regions:
+        from ._regions import check_effects
+
+        check_effects(top, read)
     return replace(read, parameters={**own, **values_in_force(read)})
 
 
@@ -274,7 +278,8 @@ def _latency(table: Table) -> Latency:
     if high < low:
         raise table.error(
             "high_ms" if "high_ms" in table else "low_ms",
-            f"low_ms ({low:g}) must not be more than high_ms ({high:g})",
+            f"low_ms ({low:g}) must not be more than high_ms ({high:g})"
+            + ("" if "high_ms" in table else ': give high_ms too, or kind = "constant"'),
             table.at("low_ms"),
         )
     if kind == "uniform":

@@ -14,7 +14,8 @@ from typing import Final
 from gossamer.peers.model import BadInput, check_region
 
 from ._groups import BRIDGE, BRIDGE_LIMIT, BRIDGES, REGION_LIMIT, ZONE_LIMIT, is_group_word
-from ._model import Latency, Region, RegionLink
+from ._model import Latency, Region, RegionLink, Scenario
+from ._services import can_name_service
 from ._table import Table, shown, suggestion
 
 NEAREST: Final = "nearest"
@@ -95,6 +96,26 @@ def read_failover(service: Table, regions: Sequence[str]) -> tuple[str, ...]:
     if found != (NEAREST,):
         _known(service, "failover", found, regions, NEAREST)
     return tuple(dict.fromkeys(found))
+
+
+def check_effects(top: Table, scenario: Scenario) -> None:
+    """Refuse an export or a path that would have no effect."""
+    names = [*dict.fromkeys(each.name for each in scenario.services)]
+    for table, region in zip(
+        top.tables("region", limit=REGION_LIMIT), scenario.regions, strict=True
+    ):
+        for name in region.export:
+            if name not in names and can_name_service(name) and {*name}.isdisjoint("*?["):
+                near = suggestion(name, names) if names else "add one with this name"
+                raise table.error("export", f"there is no [[service]] named {shown(name)}; {near}")
+    region_of = {zone: region.name for region in scenario.regions for zone in region.zones}
+    for number, path in enumerate(scenario.network.paths):
+        one, other = (region_of[zone] for zone in path.zones)
+        if one != other:
+            raise top.source.error(
+                f"a path lies inside one region: give {one} and {other} a [[link]]",
+                ("network", "path", number, "zones"),
+            )
 
 
 def _name(table: Table, regions: Mapping[str, Table], zones: Mapping[str, Table]) -> str:

@@ -73,6 +73,15 @@ def test_region_loss_takes_the_regions_of_a_file_by_their_places(tmp_path: Path)
         ('region = [{ name = "eu", peers = 5 }]', "region.peers: "),
         ('region = [{ name = "eu", export = [] }, { name = "us" }]', "one or more names"),
         ('hosts = 2\nregion = [{ name = "h1" }, { name = "us" }]', "there is a host 'h1'"),
+        (
+            'region = [{name="eu", export="ordres"}, {name = "us"}]\nservice = [{name="orders"}]',
+            "region.export: there is no [[service]] named 'ordres'; did you mean orders?",
+        ),
+        (
+            TWO + 'network.path = [{ zones = ["eu", "us"], latency = { high_ms = 200 } }]',
+            "give eu and us a [[link]]",
+        ),
+        (TWO + "link = [{ latency = { low_ms = 40 } }]", 'give high_ms too, or kind = "constant"'),
         (TWO + "peers = 3", "region 'us' gets 1 of 3 peers, too few for 2 bridges"),
         (TWO + "peers = 1", "region 'us' gets none of 1 peers"),
         (TWO + 'zone = [{ name = "a" }]', "zone 'a' is in no region"),

@@ -47,7 +47,7 @@ def from_mesh(peers: Sequence[PeerAt]) -> None:
     In a mesh without zones, members that are near each other become the zones of the file.
 
     With regions, ask peers of one region. The file has the others as these see them: their bridges,
-    their round trips, and the instances to which your services fail over.
+    their round trips, and their instances of your services.
 
     A scenario has room for 1,000 services. Those that live in one zone or on one host are kept
     first. Whatever is left out is said on stderr, and by each run with the file.
@@ -179,14 +179,19 @@ class _Abroad:
         self.rules = self._read_rules() if regions else {}
 
     def instances(self, name: str) -> Mapping[str, int]:
-        """Return the number of instances in each other region, if the service fails over."""
-        if name not in self.rules:
+        """Return the number of instances in each other region.
+
+        Without a rule one stands for all, which is enough to try whether a rule would help.
+        """
+        if not self._found:
             return {}
         found = [
             each
             for each in _instances(self._client, name, "*")
             if each.get("region") in self._found
         ]
+        if name not in self.rules:
+            found = [*{x["region"]: x for x in sorted(found, key=_is_routed)}.values()]
         for each in found:
             self._found[each["region"]].append(each)
         return Counter(each["region"] for each in found)
@@ -194,7 +199,7 @@ class _Abroad:
     def describe(self, region: Json) -> Region:
         """Return a region of `/v1/regions`; call this after `instances`."""
         found = self._found.get(region["name"], [])
-        routed = not found or any(each.get("routed", True) for each in found)
+        routed = not found or any(map(_is_routed, found))
         owners = len({each["owner"] for each in found})
         return Region(region["name"], len(region["bridges"]), region["rtt"], owners, routed)
 
@@ -215,6 +220,10 @@ class _Abroad:
                 if rule := Traffic.read(value, key=item["key"]).failover:
                     rules[item["key"].removeprefix(FAILOVER_KEYS)] = rule
         return rules
+
+
+def _is_routed(instance: Json) -> bool:
+    return bool(instance.get("routed", True))
 
 
 def _instances(client: PeerClient, name: str, region: str | None = None) -> list[Json]:
@@ -240,7 +249,7 @@ def _services(
     ):
         instances = [one for one in _instances(client, name) if one["owner"] in zones]
         elsewhere = abroad.instances(name)
-        if not (instances or elsewhere):
+        if not (instances or (elsewhere and name in abroad.rules)):
             down.append(name)
             continue
         places = Counter(

@@ -70,7 +70,7 @@ class Service(NamedTuple):
     """The number of different addresses of its instances."""
     failover: tuple[str, ...] = ()
     elsewhere: Mapping[str, int] = {}
-    """The number of its instances in each other region; only if it fails over."""
+    """The number of its instances in each other region; at most 1 unless it fails over."""
 
     @property
     def hosts(self) -> int:
@@ -93,7 +93,7 @@ class Region(NamedTuple):
     bridges: int
     rtt: float | None = None
     owners: int = 0
-    """The number of its peers that have an instance of the services that fail over."""
+    """The number of its peers that have one of the instances in `elsewhere`."""
     routed: bool = True
 
 
@@ -172,7 +172,7 @@ def left_out(mesh: Mesh) -> list[str]:
     if others := [each.name for each in mesh.regions[1:]]:
         said.append(
             f"the real size of {listed(others)}, the zones and callers there, and the services"
-            " there to which yours do not fail over"
+            " that are only there"
         )
     return said
 
@@ -330,7 +330,9 @@ def _service_of_regions(
     yield "[[service]]"
     yield f"name = {_text(name)}{_renamed(service.name, name)}"
     yield f"instances = {{ {', '.join(f'{_key(at)} = {n}' for at, n in counts.items())} }}"
-    if not service.elsewhere:
+    if service.elsewhere and not service.failover:
+        yield "# It has no rule failover, so one instance stands for all in another region."
+    if not (service.elsewhere and service.failover):
         yield from _place(service, mesh, zones)
     if service.failover == ("nearest",):
         yield 'failover = "nearest"'

@@ -3,12 +3,14 @@
 from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from real.command_line import gossamer
 
 from gossamer import PeerConfig, run_in_thread
+from gossamer.cli.simulate._from_mesh import _Abroad
 from gossamer.cli.simulate._scenario_writer import (
     Mesh,
     Peer,
@@ -89,6 +91,19 @@ def test_other_regions_are_written_as_the_own_one_sees_them(
     assert {each.peers for each in scenario.callers} == {("eu",)}
     assert "the real size of us and all" in scenario.left_out
     assert load_scenario("region-loss", mesh=tmp_path / "mine.toml").parameters["region"] == "us"
+
+
+def test_a_service_without_a_rule_has_one_instance_in_each_other_region() -> None:
+    """Without any, a run would say that the rule `failover` does not help."""
+    instances = [
+        {"region": region, "owner": f"p{number}", "routed": number == 1}
+        for number, region in enumerate(("eu", "us", "us"))
+    ]
+    client = SimpleNamespace(ask=lambda _: {"instances": instances})
+    regions = [{"name": name, "bridges": [], "rtt": None} for name in ("eu", "us", "ap")]
+    abroad = _Abroad(client, regions)
+    assert abroad.instances("orders") == {"us": 1}
+    assert abroad.describe(regions[1]).routed
 
 
 def test_a_single_peer_is_a_mesh(tmp_path: Path) -> None:

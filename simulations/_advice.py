@@ -3,7 +3,7 @@
 Each change is tried: the scenario runs again with it, and with the same seed.
 
 - If calls reached nothing for some time, an instance in the calling zone can help.
-- With regions, so can the rule `failover`, if the other regions may call the instances.
+- With regions, so can the rule `failover`, if the other regions see and may call the instances.
 - If processes of peers ended, but not their hosts, a lease can keep the services on these hosts.
 - If that time is shorter than a call with all its retries, or if only some calls failed, there was
   probably an instance to call. Then other ways to choose and to retry can help. They are tried
@@ -122,8 +122,10 @@ def _more_instances(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, S
     for each in failed:
         by_zone.setdefault(each.zone, []).append(each.service)
     # In a mesh without zones, and for peers that joined later, at any peer.
+    # Instances begin at the first peer or at their place; one beside them would share their fate.
+    taken = {each.name: each.place or 0 for each in scenario.services}
     more = [
-        NamedService(name=service, instances=1, peers=(zone or "1",))
+        NamedService(name=service, instances=1, peers=(zone or "1",), place=taken[service] + 1)
         for zone, services in by_zone.items()
         for service in services
     ]
@@ -147,13 +149,18 @@ def _with_failover(scenario: Scenario, failed: Sequence[Reach]) -> tuple[str, Sc
     closed = [each.name for each in scenario.regions if not each.routed]
     changes = [f'failover = "nearest" for {listed(sorted(lacking))}'] if lacking else []
     changes += [f"routed = true in {listed(closed)}"] if closed else []
+    hiding = [each.name for each in scenario.regions if not all(map(each.exports, wanted))]
+    changes += [f"{listed(sorted(wanted))} in the export of {listed(hiding)}"] if hiding else []
     if not (scenario.regions and changes):
         return None
     services = [
         replace(each, failover=("nearest",)) if each.name in lacking else each
         for each in scenario.services
     ]
-    regions = tuple(replace(each, routed=True) for each in scenario.regions)
+    regions = tuple(
+        replace(each, routed=True, export=each.export and (*each.export, *sorted(wanted)))
+        for each in scenario.regions
+    )
     return ", and ".join(changes), replace(scenario, services=tuple(services), regions=regions)
 
 

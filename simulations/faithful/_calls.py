@@ -5,7 +5,8 @@ reaches its instance if that runs, and packets pass both ways at that moment. Ot
 once if the host refuses the connection. If there is no answer, the caller's system asks for the
 connection again each second, as Linux does, until the time-out; this counts as a retry too. After a
 failure the caller tries another instance, as long as it has retries and its budget allows them.
-With regions, it chooses among the instances that the rule `failover` gives it.
+With regions, it chooses among the instances that the rule `failover` gives it; a retry that has
+tried all of them goes on in the next region, as in `Balancer`.
 """
 
 from __future__ import annotations
@@ -158,9 +159,13 @@ class Calls:
         now = self._world.now
         if found.reasons or not found:
             call.row.doubted.append(now)
+        target: Target | None
         try:
             target = call.pool.begin_call(found, now, None, call.tried)
         except NoInstanceError:
+            others = self._world.for_retry(call.peer, found.service) if call.tried else ()
+            target = call.pool.begin_elsewhere(others, now, None, call.tried)
+        if target is None:
             call.row.end(call.began, UNREACHED, now)
             return
         call.tried.append(target.name)

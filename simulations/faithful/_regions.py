@@ -8,12 +8,11 @@ Only scenarios with regions load this file.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from fnmatch import fnmatchcase
-from functools import partial
 from itertools import permutations
 from math import inf
 from typing import Final
 
+from gossamer.peers.balancing.policies import by_region
 from gossamer.peers.model import FAILOVER_KEYS, Lookup, Traffic
 from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
 from gossamer.peers.state.wiring import Stores
@@ -191,9 +190,12 @@ class RegionWorld(World):
             for name in bridged
         )
 
+    def _viewer(self, region: str) -> int | None:
+        return next((each for each in self.groups[region] if self.active[each]), None)
+
     def _view(self, region: str) -> Mapping[str, bool] | None:
         """Return whether a peer of the region shows each other one as up; None if none runs."""
-        peer = next((each for each in self.groups[region] if self.active[each]), None)
+        peer = self._viewer(region)
         if peer is None:
             return None
         return {each.name: each.verified for each in self.stores[peer].regions.start().others}
@@ -203,6 +205,14 @@ class RegionWorld(World):
     def to_call(self, peer: int, own: Lookup) -> Lookup:
         failover = self.stores[peer].regions.failover
         return own if failover is None else failover.lookup(own.service)
+
+    def for_retry(self, peer: int, service: str) -> Sequence[Lookup]:
+        if service not in self._rules:
+            return ()
+        stores, registry = self.stores[peer], self.registries[peer]
+        assert registry is not None
+        abroad = [x for each in stores.regions.start().others for x in each.lookup(service)]
+        return [registry.lookup(service), *by_region(Lookup(service, abroad), self._rules[service])]
 
     def called(self, peer: int, service: str, owner: int) -> None:
         here, there = self._region_of[peer], self._region_of[owner]
@@ -231,9 +241,10 @@ class RegionWorld(World):
             return
         self._note_instances(provider.service, self.now)
         home = self._scenario.regions[self.reach.meshes[provider.owner]]
-        is_exported = any(map(partial(fnmatchcase, provider.service), home.export or ("*",)))
         # The end of a process is known only when it is detected, which `crashes` measures.
-        if not (is_exported and self.active[provider.owner] and self._is_whole()):
+        if not (
+            home.exports(provider.service) and self.active[provider.owner] and self._is_whole()
+        ):
             return
         self._owners[provider.id] = provider.owner
         subject = provider.service, provider.id
@@ -303,7 +314,7 @@ class RegionWorld(World):
         self.mesh.clock.call_at(self.now + pause, self._sample, None)
 
     def _in_contact(self) -> dict[str, set[str]]:
-        """Return the regions with which each is in contact."""
+        """Return the regions with which the viewer of each is in contact, over its bridges."""
         bridges = [peer for peer in self._outer if self.active[peer]]
         contact: dict[str, set[str]] = {name: set() for name in self._names}
         while bridges:
@@ -312,6 +323,8 @@ class RegionWorld(World):
                 group += [each for each in bridges if self.reach.direct(one, each)]
                 bridges = [each for each in bridges if each not in group]
             regions = {self._region_of[peer] for peer in group}
-            for name in regions:
-                contact[name] |= regions
+            for bridge in group:
+                viewer = self._viewer(name := self._region_of[bridge])
+                if viewer is not None and (viewer == bridge or self.reach.direct(viewer, bridge)):
+                    contact[name] |= regions
         return contact

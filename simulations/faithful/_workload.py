@@ -294,7 +294,7 @@ class Workload:
             except NotFound:
                 self._publish(provider, "register", peer)
 
-    # The service's own peer, or any other that runs if this one does not answer.
+    # The service's own peer, or any other of its region if this one does not answer.
     def _peer_for(self, provider: Provider) -> int | None:
         world, own = self._world, provider.owner
         if world.active[own]:
@@ -302,7 +302,9 @@ class Workload:
         others = [
             peer
             for peer, active in enumerate(world.active)
-            if active and world.reach.stream(peer, own, beside=True)
+            if active
+            and world.reach.meshes[peer] == world.reach.meshes[own]
+            and world.reach.stream(peer, own, beside=True)
         ]
         return self._heartbeats.choice(others) if others else None
 

@@ -112,6 +112,10 @@ class World:
         """Return the instances from which a caller chooses, given those of its own mesh."""
         return own
 
+    def for_retry(self, peer: int, service: str) -> Sequence[Lookup]:
+        """Return the instances of each region in which a retry may go on, in their order."""
+        return ()
+
     def called(self, peer: int, service: str, owner: int) -> None:
         """Note that a call has reached an instance at `owner`."""
 

@@ -45,7 +45,8 @@ def _failover(found: FailOver) -> str:
     if found.after is not None:
         said += f", {_about([found.after])} after the last instance in {found.region} had ended"
     if found.until is None:
-        return f"{said}; they did not come back"
+        why = "although it had an" if found.missed_return else "since it had no"
+        return f"{said}; they did not come back to {found.region}, {why} instance at the end"
     if found.back_after is None:
         return f"{said}; they came back at second {found.until:,.0f}"
     return f"{said}; they came back {_about([found.back_after])} after one had started there"

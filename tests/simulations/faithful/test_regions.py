@@ -76,6 +76,50 @@ def test_the_advice_names_the_rule(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+def test_the_advice_names_the_export(tmp_path: Path) -> None:
+    """The rule alone does nothing if the other region hides the service."""
+    report = run(tmp_path, STOP, us='routed = true, export = "db*"', duration=5, advised=True)
+    assert [each.change for each in report.advice if each.helps] == ["orders in the export of us"]
+
+
+@pytest.mark.long
+def test_the_advice_puts_a_further_instance_on_another_host(tmp_path: Path) -> None:
+    """Beside the first one it would not help."""
+    report = run(tmp_path, 'event = [{ at = 1, crash = "p0" }]', rule="", duration=4, advised=True)
+    assert (report.advice[0].change, report.advice[0].helps) == (
+        "one more instance of orders in eu",
+        True,
+    )
+
+
+@pytest.mark.long
+def test_a_retry_goes_on_in_the_next_region(tmp_path: Path) -> None:
+    """As with real balancers, no call fails while the registry still lists the dead instance."""
+    report = run(tmp_path, 'event = [{ at = 1, crash = "p0" }]', duration=4)
+    assert report.reach[0].unreached == 0 < report.reach[0].retried
+    [said] = failover_findings(report.regions, 5)
+    assert said.endswith("since it had no instance at the end")
+
+
+@pytest.mark.long
+def test_a_lease_stays_in_its_region(tmp_path: Path) -> None:
+    """Its heartbeats would register it in another mesh while its peer does not run."""
+    crash = 'event = [{ at = 1, crash = "eu" }]'
+    report = run(tmp_path, crash, rule="lease = 1", duration=4)
+    assert (
+        report.convergence.changes == run(tmp_path, crash, rule="", duration=4).convergence.changes
+    )
+
+
+@pytest.mark.long
+def test_a_peer_without_its_bridges_has_no_contact(tmp_path: Path) -> None:
+    """The loss has a cause, although the bridges reach each other."""
+    report = run(tmp_path, 'event = [{ at = 1, cut = ["p0", "eu.bridges"] }]', duration=20)
+    [loss] = report.regions.losses
+    assert (loss.seen_from, loss.after is None) == ("eu", False)
+
+
+@pytest.mark.long
 def test_a_cut_off_region_is_lost_and_no_member_is_accused(tmp_path: Path) -> None:
     """The peers agree only when the region is up again."""
     report = run(tmp_path, 'event = [{ at = 1, for = 14, cut = ["us", "rest"] }]', duration=22)

@@ -1,6 +1,8 @@
 """How Envoy receives the calls for the program beside it.
 
 The program gets gRPC as HTTP/2, and all else as HTTP/1.1, unless its scheme says otherwise.
+What a gateway says about its client passes unchanged: programs read the first or the last address
+of such a list, or prefer one header to another, so Envoy may add to none of them.
 """
 
 from __future__ import annotations
@@ -24,17 +26,19 @@ WITHOUT_TLS: Final = {"https": "http", "wss": "ws", "grpcs": "grpc"}
 """The schemes of programs that speak TLS, each with the scheme of their inbound port."""
 _ONLY_HTTP2: Final = frozenset({"h2c", "grpc", "grpcs"})
 _CALLER: Final = "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"
+_OWN_HEADER: Final = {"x-gossamer-caller": _CALLER}
+_USUAL_HEADERS: Final = {"x-forwarded-for": _CALLER, "x-real-ip": _CALLER}
 
 
 def inbound_section(at: Address, port: int, scheme: str | None = None, name: str = "") -> Section:
     """Return the listener for a port of the program, which may have a name, and its clusters."""
     usual = f"{PROGRAM}//port:{name}" if name else PROGRAM
     for_grpc = f"{usual}//grpc"
-    host = {"name": "program", "domains": ["*"], "routes": routes_by_version(usual, for_grpc)}
+    host = {"name": "program", "domains": ["*"], "routes": _routes(usual, for_grpc)}
     table = {"name": "inbound", "virtual_hosts": [host], "response_headers_to_remove": [MARK]}
     routes = {
         **manager_options(default_host="localhost"),
-        "route_config": {**table, **_name_the_caller()},
+        "route_config": {**table, **_setting(_OWN_HEADER)},
         "local_reply_config": {"mappers": marks()},
     }
     clusters = [
@@ -44,15 +48,28 @@ def inbound_section(at: Address, port: int, scheme: str | None = None, name: str
     return Section([http_listener(f"inbound_{name}" if name else "inbound", at, routes)], clusters)
 
 
-def _name_the_caller() -> Mapping[str, Any]:
-    """Return the changes by which each header with the caller's address has the true one."""
-    headers = {
-        "x-original-forwarded-for": "%REQ(x-forwarded-for)%",
-        "x-forwarded-for": _CALLER,
-        "x-real-ip": _CALLER,
-    }
+def only_true_caller() -> Mapping[str, Any]:
+    """Return the fields of a route table by which no caller can claim another address."""
+    removed = ["forwarded", "x-envoy-external-address"]
+    return {"request_headers_to_remove": removed, **_setting(_OWN_HEADER | _USUAL_HEADERS)}
+
+
+def _routes(usual: str, for_grpc: str) -> list[Mapping[str, Any]]:
+    """Return the routes for requests that name no client, and then those for all others."""
+    routes = routes_by_version(usual, for_grpc)
+    absent = [{"name": each, "present_match": False} for each in (*_USUAL_HEADERS, "forwarded")]
+    copy = _setting({"x-original-forwarded-for": "%REQ(x-forwarded-for)%"})
+    return [
+        *(
+            {**e, "match": e["match"] | {"headers": absent}, **_setting(_USUAL_HEADERS)}
+            for e in routes
+        ),
+        *({**each, **copy} for each in routes),
+    ]
+
+
+def _setting(headers: Mapping[str, str]) -> Mapping[str, Any]:
     return {
-        "request_headers_to_remove": ["forwarded", "x-envoy-external-address"],
         "request_headers_to_add": [
             {"header": {"key": key, "value": value}, "append_action": "OVERWRITE_IF_EXISTS_OR_ADD"}
             for key, value in headers.items()

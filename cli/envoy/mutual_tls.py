@@ -12,6 +12,7 @@ from copy import deepcopy
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from gossamer.cli.envoy.inbound import only_true_caller
 from gossamer.cli.envoy.parts import EXTENSIONS
 
 # With `optional`, a TCP caller that is silent for this long waits for the program to speak first.
@@ -69,7 +70,8 @@ def _guard_listener(listener: Mapping[str, Any], tls: MutualTls) -> Mapping[str,
 
 
 def _secure_listener(listener: Mapping[str, Any], tls: MutualTls) -> Mapping[str, Any]:
-    (plain,) = listener["filter_chains"]
+    (plain,) = deepcopy(listener["filter_chains"])
+    plain["filters"][-1]["typed_config"].get("route_config", {}).update(only_true_caller())
     chain = {**deepcopy(plain), "transport_socket_connect_timeout": _HANDSHAKE_MOST}
     last = chain["filters"][-1]["typed_config"]
     is_http = "http_filters" in last

@@ -4,13 +4,14 @@
 2. The program accepts connections where Envoy sends the calls, and speaks HTTP if Envoy does.
 3. Envoy answers at the published address; `cli/envoy/probe.py` has its side.
 4. If all callers must speak TLS, its certificate has not expired.
+
+Each run also looks for named ports that have opened, so that they are listed when it passes.
 """
 
 from __future__ import annotations
 
 import socket
 import struct
-from collections.abc import Collection
 from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING
@@ -23,6 +24,8 @@ from gossamer.peers.runtime.health import CheckFailed, CheckWarning, GrpcCheck, 
 
 if TYPE_CHECKING:
     from gossamer.cli.envoy.certificates import Certificates
+
+    from ._proxy_ports import ListedPorts
 
 _HOME = "127.0.0.1"
 _GREETING = b"gossamer checks its Envoy\r\n"
@@ -55,7 +58,7 @@ class ThroughEnvoy:
         self,
         check: Check,
         *,
-        ports: Collection[int],
+        ports: ListedPorts,
         port: int,
         inbound: Address,
         source_port: int,
@@ -65,7 +68,7 @@ class ThroughEnvoy:
         """`port` is the program's main port, and `ports` are its named ones."""
         self._check = check
         self._port = port
-        self._ports = {None, port, *ports}
+        self._ports = ports
         self._inbound = inbound
         self._source_port = source_port
         self._certificates = certificates
@@ -80,7 +83,9 @@ class ThroughEnvoy:
     async def run(self, target: CheckTarget) -> str:
         """Return the output of the user's check."""
         program = target._replace(address=_HOME, port=self._port, ip=None)
-        is_at_home = getattr(self._check, "port", None) in self._ports
+        await self._look_at_ports(target)
+        at_home = {None, self._port, *self._ports.behind_envoy}
+        is_at_home = getattr(self._check, "port", None) in at_home
         try:
             output = await self._check.run(program if is_at_home else target)
         except CheckWarning:
@@ -88,6 +93,13 @@ class ThroughEnvoy:
             raise
         await self._check_way(program, target)
         return output
+
+    async def _look_at_ports(self, published: CheckTarget) -> None:
+        if self._ports.unseen:
+            with suppress(OSError):  # the way through Envoy reports a name that is not found
+                # What forwards another host's address does not know Envoy's ports.
+                if _is_own(host := await _resolve(published)):
+                    await self._ports.look(host)
 
     async def _check_way(self, program: CheckTarget, published: CheckTarget) -> None:
         if self._certificates is not None and self._certificates.has_expired:
@@ -97,6 +109,7 @@ class ThroughEnvoy:
         if self._doubts_http:
             await _refuse_other_protocols(self._port)
             self._doubts_http = False
+        await self._look_at_ports(published)  # the program may have started meanwhile
         where = format_address((published.address, published.port))
         # Before the check's own time-out, which could not say who is silent.
         with trio.move_on_after(_time_left() * 0.9):
@@ -112,11 +125,7 @@ class ThroughEnvoy:
         raise CheckFailed(f"Envoy does not answer at {where} in time")
 
     async def _reach(self, published: CheckTarget) -> None:
-        found = await trio.socket.getaddrinfo(
-            published.ip or published.address, None, type=socket.SOCK_STREAM
-        )
-        # Callers get the IPv4 address of a name that has both.
-        host = str(min(found, key=lambda each: each[0] != socket.AF_INET)[4][0])
+        host = await _resolve(published)
         if _is_own(host):
             await self._greet(host, published.port)
             return
@@ -135,6 +144,13 @@ class ThroughEnvoy:
             answer = await stream.receive_some(len(_GREETING))
             if not answer or not _GREETING.startswith(answer):
                 raise trio.BrokenResourceError("it closed the connection, or is another program")
+
+
+async def _resolve(published: CheckTarget) -> str:
+    name = published.ip or published.address
+    found = await trio.socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    # Callers get the IPv4 address of a name that has both.
+    return str(min(found, key=lambda each: each[0] != socket.AF_INET)[4][0])
 
 
 def _is_own(host: str) -> bool:

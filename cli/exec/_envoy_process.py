@@ -11,7 +11,7 @@ import os
 import shutil
 import socket
 import subprocess
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
@@ -41,7 +41,7 @@ from gossamer.peers.system.inputs import Credentials
 from ._companion import CommandSpec
 from ._envoy_admin import EnvoyAdmin
 from ._envoy_check import ThroughEnvoy, bind_source
-from ._proxy_ports import find_port, open_named_ports, publish_ports
+from ._proxy_ports import ListedPorts, find_port, open_named_ports, publish_ports
 from ._tls_options import TlsSpec
 
 if TYPE_CHECKING:
@@ -318,13 +318,21 @@ async def _await_seed(peer: Peer) -> None:
         await trio.sleep(_LOOK)
 
 
-def through(spec: CommandSpec, proxy: RunningProxy) -> CommandSpec:
-    """Return a command that others reach through its proxy, and whose check covers that."""
+def through(
+    spec: CommandSpec, proxy: RunningProxy, relist: Callable[[Mapping[str, int]], None]
+) -> CommandSpec:
+    """Return a command that others reach through its proxy, and whose check covers that.
+
+    `relist` gets the named ports when their numbers change.
+    """
     assert spec.proxy is not None, "the command has no proxy"
     if proxy.inbound is None or spec.proxy.port is None:
         return spec
-    host, _ = proxy.inbound
-    fields = publish_ports(spec.fields, proxy.inbound, proxy.named)
+    (host, port), named = proxy.inbound, spec.proxy.named
+    of_envoy = dict.fromkeys(named, port) | {each.name: each.at[1] for each in proxy.named}
+    hidden = spec.proxy.inbound_ports if spec.proxy.tls is None else named
+    ports = ListedPorts(named, of_envoy, hidden, relist)
+    fields = publish_ports(spec.fields, port, ports.numbers)
     own = as_check(spec.check["check"])
     if spec.proxy.scheme in WITHOUT_TLS:
         fields["scheme"] = WITHOUT_TLS[spec.proxy.scheme]
@@ -342,7 +350,7 @@ def through(spec: CommandSpec, proxy: RunningProxy) -> CommandSpec:
     check = ThroughEnvoy(
         own,
         port=spec.proxy.port,
-        ports=spec.fields.get("ports", {}).values(),
+        ports=ports,
         inbound=proxy.inbound,
         source_port=proxy.check_port,
         certificates=proxy.certificates if tls is not None and tls.mode == "required" else None,

@@ -1,13 +1,20 @@
-"""The ports at which a sidecar's Envoy listens, and those that its instance publishes."""
+"""The ports at which a sidecar's Envoy listens, and those that its instance publishes.
+
+Envoy listens for each named port, but the instance lists the program's own number: the port may be
+UDP, or callers may know the number. It lists Envoy's with mutual TLS, with `--inbound-port`, and
+once the program is seen to listen only on loopback, where callers cannot reach it.
+"""
 
 from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 import click
+import trio
 
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.envoy.parts import Address
@@ -21,6 +28,9 @@ from gossamer.peers.model import (
     format_address,
     show_program_ports,
 )
+
+# In seconds, for a connection within this host.
+_CONNECT_MOST = 0.2
 
 
 def find_port(host: str, port: int, flag: str) -> int:
@@ -105,13 +115,50 @@ def open_named_ports(
     return found
 
 
-def publish_ports(
-    fields: Mapping[str, Any], inbound: Address, named: Sequence[NamedPort]
-) -> dict[str, Any]:
-    """Return the fields of the instance with Envoy's ports in place of the program's."""
-    found = {**fields, "port": inbound[1]}
+class ListedPorts:
+    """The numbers that an instance lists for its named ports."""
+
+    def __init__(
+        self,
+        own: Mapping[str, int],
+        of_envoy: Mapping[str, int],
+        hidden: Collection[str],
+        relist: Callable[[Mapping[str, int]], None],
+    ) -> None:
+        """The `hidden` ports pass Envoy from the start; `relist` gets each later change."""
+        self.numbers = {name: of_envoy[name] if name in hidden else own[name] for name in own}
+        self.behind_envoy = {own[name] for name in hidden}
+        """The program's numbers of the ports that pass Envoy."""
+        self.unseen = {name: port for name, port in own.items() if name not in hidden}
+        """Those that have not accepted a connection yet."""
+        self._of_envoy = of_envoy
+        self._relist = relist
+
+    async def look(self, host: str) -> None:
+        """Find out where the program listens; `host` is the instance's address, on this host."""
+        for name, port in list(self.unseen.items()):
+            # Loopback first: a port that opens between the two tries must not seem to be local.
+            is_at_home = await _accepts("127.0.0.1", port)
+            if (is_open := await _accepts(host, port)) or is_at_home:
+                del self.unseen[name]
+            if is_at_home and not is_open:
+                self.behind_envoy.add(port)
+                self.numbers = {**self.numbers, name: self._of_envoy[name]}
+                self._relist(self.numbers)
+
+
+async def _accepts(host: str, port: int) -> bool:
+    with trio.move_on_after(_CONNECT_MOST), suppress(OSError):
+        await (await trio.open_tcp_stream(host, port)).aclose()
+        return True
+    return False
+
+
+def publish_ports(fields: Mapping[str, Any], port: int, named: Mapping[str, int]) -> dict[str, Any]:
+    """Return the fields of the instance with these ports in place of the program's."""
+    found = {**fields, "port": port}
     if own := fields.get("ports"):
-        found["ports"] = dict.fromkeys(own, inbound[1]) | {each.name: each.at[1] for each in named}
+        found["ports"] = named
         shown = show_program_ports(fields["port"], own)
         found["metadata"] = {**fields.get("metadata", {}), PROGRAM_PORTS: shown}
     return found

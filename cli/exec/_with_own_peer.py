@@ -31,10 +31,10 @@ async def open_own_peer(spec: CommandSpec, settings: PeerConfig) -> AsyncIterato
         if spec.proxy is None:
             yield OwnPeer(peer, spec)
         else:
-            from ._envoy_process import open_proxy, through
+            from ._envoy_process import open_proxy
 
             async with open_proxy(peer, spec.proxy, spec.fields.get("namespace", "")) as proxy:
-                yield OwnPeer(peer, through(spec, proxy), proxy)
+                yield OwnPeer(peer, spec, proxy)
         nursery.cancel_scope.cancel()
 
 
@@ -53,6 +53,16 @@ class OwnPeer:
         self._peer = peer
         self._spec = spec
         self._instance: Instance | None = None
+        if proxy is not None:
+            from ._envoy_process import through
+
+            self._spec = through(spec, proxy, self._relist)
+
+    def _relist(self, ports: Mapping[str, int]) -> None:
+        assert self._instance is not None
+        for each in self._peer.lookup(self._instance.service, all=True):
+            if each.id == self._instance.id:
+                self._peer.register_or_replace(each.change(ports=ports))
 
     async def find(
         self, service: str, patience: float | None

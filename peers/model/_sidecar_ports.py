@@ -1,7 +1,7 @@
 """What a sidecar and the peers that configure Envoy both know about the ports of an instance.
 
-Behind a sidecar, `port` and `ports` are those of its Envoy. Callers know the program's numbers,
-so the sidecar lists them in the metadata, as `8080,admin=8081`.
+Behind a sidecar, `port` and some `ports` are those of its Envoy. Callers know the program's
+numbers, so the sidecar lists them in the metadata, as `8080,admin=8081`.
 """
 
 from collections.abc import Mapping

@@ -8,7 +8,8 @@ import pytest
 from real.command_line import gossamer
 
 from gossamer.cli.envoy.program_ports import NamedPort, program_section
-from gossamer.cli.exec._proxy_ports import publish_ports
+from gossamer.cli.exec import _proxy_ports
+from gossamer.cli.exec._proxy_ports import ListedPorts, publish_ports
 
 AT = "10.0.0.1", 40_000
 
@@ -73,10 +74,31 @@ def test_only_ports_that_are_known_to_be_http_are_read_as_http() -> None:
     assert kinds == ["tcp", "http", "tcp", "tcp"]
 
 
-def test_an_instance_publishes_only_ports_of_its_envoy() -> None:
+def test_an_instance_has_the_programs_ports_in_its_metadata() -> None:
     fields = {"port": 8080, "ports": {"web": 8080, "admin": 8081}, "metadata": {"a": "b"}}
-    assert publish_ports(fields, AT, [NamedPort("admin", 8081, (AT[0], 40_001))]) == {
+    assert publish_ports(fields, 40_000, {"web": 40_000, "admin": 40_001}) == {
         "port": 40_000,
         "ports": {"web": 40_000, "admin": 40_001},
         "metadata": {"a": "b", "gossamer-ports": "8080,web=8080,admin=8081"},
     }
+
+
+async def test_a_named_port_passes_envoy_only_if_callers_need_that(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    own = {"udp": 1, "outer": 2, "all": 3, "asked": 4, "local": 5}
+    listening = {(AT[0], 2), (AT[0], 3), ("127.0.0.1", 3), (AT[0], 4)}
+
+    async def accepts(*at: object) -> bool:
+        return at in listening
+
+    monkeypatch.setattr(_proxy_ports, "_accepts", accepts)
+    changes: list[object] = []
+    ports = ListedPorts(own, {name: 40 + own[name] for name in own}, ["asked"], changes.append)
+    await ports.look(AT[0])
+    assert (ports.numbers, changes) == (own | {"asked": 44}, [])
+    listening.add(("127.0.0.1", 5))
+    for _ in range(2):
+        await ports.look(AT[0])
+    assert changes == [own | {"asked": 44, "local": 45}]
+    assert ports.behind_envoy == {4, 5}

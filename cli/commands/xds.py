@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import socket
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -17,6 +18,7 @@ from gossamer.cli.envoy.control_plane import ClientTls
 from gossamer.cli.envoy.parts import (
     Address,
 )
+from gossamer.cli.envoy.proxy_variables import outside_names
 from gossamer.cli.envoy.tcp import Upstream
 from gossamer.cli.envoy.upstream_option import refuse_shared_ports, upstream_option
 
@@ -118,7 +120,14 @@ def bootstrap(
         others = [("--listen", outbound), *([] if place is None else [("--admin", place)])]
         refuse_shared_ports(upstreams, others)
         document = configure_envoy(
-            node, peers, outbound, place, upstreams=upstreams, token=access.token, tls=files
+            node,
+            peers,
+            outbound,
+            place,
+            upstreams=upstreams,
+            outside_names=outside_names(os.environ),
+            token=access.token,
+            tls=files,
         )
     click.echo(json.dumps(document, indent=2))
 

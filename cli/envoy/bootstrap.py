@@ -38,6 +38,7 @@ def configure_envoy(
     named: Sequence[NamedPort] = (),
     upstreams: Sequence[Upstream] = (),
     outside: Outside | None = None,
+    outside_names: str = "",
     token: str | None = None,
     tls: ClientTls | None = None,
 ) -> Mapping[str, Any]:
@@ -52,6 +53,8 @@ def configure_envoy(
     if inbound is not None:
         sections.append(program_section(*inbound, scheme, named))
     metadata = node.get("metadata", {})
+    if outside_names:
+        metadata = {**metadata, "outside_names": outside_names}
     if upstreams:
         namespace = metadata.get("namespace", "")
         has_own_peer = inbound is not None or "sidecar" in metadata

@@ -32,7 +32,7 @@ def outbound_section(at: Address, outside: Outside) -> Section:
         **probes_of_servers(),
     }
     rds = {"route_config_name": "gossamer", "config_source": FROM_PEERS}
-    routes = {"rds": rds, "local_reply_config": {"mappers": [_service_down()]}}
+    routes = {"rds": rds, "local_reply_config": {"mappers": [_service_down(), _unknown_name()]}}
     filters = [{"name": "others", "typed_config": _dns("filters.http", "FilterConfig")}]
     listener = http_listener("outbound", at, routes, [hide_mark(), *filters], distrust_mark())
     listeners, clusters = accept_http2(listener)
@@ -49,6 +49,18 @@ def _service_down() -> Mapping[str, Any]:
         "filter": {"and_filter": {"filters": filters}},
         "body": {"inline_string": "no healthy upstream: this service has no instance that is UP"},
         "headers_to_add": [{"header": {"key": "x-gossamer-error", "value": "service-down"}}],
+    }
+
+
+def _unknown_name() -> Mapping[str, Any]:
+    """Return the answer for a name without a dot that neither the peer nor DNS knows."""
+    plain = {"name": ":authority", "string_match": {"safe_regex": {"regex": r"[^.\[]*"}}}
+    failed = {"response_flag_filter": {"flags": ["DF", "UH"]}}
+    filters = [failed, {"header_filter": {"header": plain}}]
+    return {
+        "filter": {"and_filter": {"filters": filters}},
+        "body": {"inline_string": "unknown service: no service and no host has this name."},
+        "headers_to_add": [{"header": {"key": "x-gossamer-error", "value": "unknown-service"}}],
     }
 
 

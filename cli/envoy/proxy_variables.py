@@ -11,6 +11,7 @@ import re
 from base64 import b64encode
 from collections.abc import Mapping
 from ipaddress import IPv4Network, ip_network
+from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import unquote_to_bytes, urlsplit
 
@@ -19,6 +20,8 @@ from gossamer.cli.envoy.parts import Address
 
 _LOOPBACK = ("localhost", "127.0.0.1", "::1")
 _ANY_PORT = "(:[0-9]+)?"
+# Docker's resolver knows the containers of one network.
+_DOCKER = "127.0.0.11"
 
 
 class ForwardProxy(NamedTuple):
@@ -73,8 +76,34 @@ def read_outside(outbound: Address, environment: Mapping[str, str]) -> Outside:
         if name
     }
     entries = ["localhost", "127.0.0.0/8", "::1", *_entries(environment, "no_proxy", "NO_PROXY")]
-    direct = tuple(dict.fromkeys(map(_pattern, entries)))
+    # Only the names of `outside_names` come here without a dot, and no proxy knows them.
+    direct = (*dict.fromkeys(map(_pattern, entries)), r"[^.\[]*")
     return Outside(proxies.get(for_requests), proxies.get(for_tunnels), direct)
+
+
+def outside_names(environment: Mapping[str, str], etc: Path = Path("/etc")) -> str:
+    """Return the names without a dot that mean an outside host here, with commas; `*` is all.
+
+    A search domain could lead the name of a service to a stranger, so its names are not among them.
+    """
+    resolver = _lines(etc / "resolv.conf")
+    servers = {word for key, *words in resolver if key == "nameserver" for word in words}
+    domains = {word for key, *words in resolver if key in {"search", "domain"} for word in words}
+    if servers == {_DOCKER} and domains <= {"."}:
+        return "*"
+    names = [each.partition(":")[0] for each in _entries(environment, "no_proxy", "NO_PROXY")]
+    names += [name for _, *aliases in _lines(etc / "hosts") for name in aliases]
+    plain = (each.lower() for each in names if re.fullmatch(r"[\w-]+", each))
+    return ",".join(each for each in dict.fromkeys(plain) if each != "localhost")
+
+
+def _lines(file: Path) -> list[list[str]]:
+    """Return the words of each line, without comments; nothing if the file cannot be read."""
+    try:
+        lines = file.read_text(errors="replace").splitlines()
+    except OSError:
+        return []
+    return [words for line in lines if (words := line.partition("#")[0].split())]
 
 
 def _first(environment: Mapping[str, str], *names: str) -> str:

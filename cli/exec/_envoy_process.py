@@ -30,7 +30,7 @@ from gossamer.cli.envoy.inbound import WITHOUT_TLS
 from gossamer.cli.envoy.mutual_tls import with_mutual_tls
 from gossamer.cli.envoy.parts import Address
 from gossamer.cli.envoy.program_ports import NamedPort
-from gossamer.cli.envoy.proxy_variables import read_outside, variables_for
+from gossamer.cli.envoy.proxy_variables import outside_names, read_outside, variables_for
 from gossamer.cli.envoy.supervised import listening_ports, supervised
 from gossamer.cli.envoy.tcp import Upstream
 from gossamer.peers import Peer
@@ -176,6 +176,8 @@ async def open_proxy(peer: Peer, spec: ProxySpec, namespace: str) -> AsyncIterat
         named=named,
         upstreams=spec.upstreams,
         outside=read_outside(spec.outbound, os.environ),
+        # A call to an outside host is plain, and such a name might be that of a service.
+        outside_names="" if spec.tls and spec.tls.mode == "required" else outside_names(os.environ),
         token=spec.access.token,
         tls=_tls(peer, spec.access),
     )

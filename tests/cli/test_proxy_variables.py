@@ -4,7 +4,12 @@ import re
 
 import pytest
 
-from gossamer.cli.envoy.proxy_variables import ForwardProxy, read_outside, variables_for
+from gossamer.cli.envoy.proxy_variables import (
+    ForwardProxy,
+    outside_names,
+    read_outside,
+    variables_for,
+)
 
 OUTBOUND, URL = ("127.0.0.1", 15001), "http://127.0.0.1:15001"
 
@@ -55,7 +60,7 @@ def test_a_proxy_that_envoy_cannot_use_is_named_without_its_password(url, capsys
     ("entry", "direct", "proxied"),
     [
         ("", "localhost:1 127.0.0.9 [::1]:80", "localhost.example.com 128.0.0.1"),
-        (".corp.com", "corp.com A.Corp.com:81", "acorp.com corp.com.evil.org corpxcom"),
+        (".corp.com", "corp.com A.Corp.com:81", "acorp.com corp.com.evil.org a.corpxcom"),
         ("*.corp.com", "a.corp.com", "acorp.com"),
         ("corp.com:80", "corp.com corp.com:80", "corp.com:8080"),
         ("172.16.0.0/12", "172.16.0.1 172.31.255.1:81", "172.32.0.1 172.16.0.1.evil.org"),
@@ -67,3 +72,17 @@ def test_exceptions_of_the_proxy(entry, direct, proxied):
     patterns = read_outside(OUTBOUND, {"no_proxy": entry}).direct
     hosts = f"{direct} {proxied}".split()
     assert [e for e in hosts if any(re.fullmatch(each, e) for each in patterns)] == direct.split()
+
+
+@pytest.mark.parametrize(
+    ("resolver", "names"),
+    [
+        ("nameserver 10.0.0.2", "wiki,db,cache"),
+        ("nameserver 127.0.0.11\nsearch .\noptions ndots:0", "*"),
+        ("nameserver 127.0.0.11\nsearch corp.example", "wiki,db,cache"),
+    ],
+)
+def test_names_without_a_dot_that_mean_outside_hosts(tmp_path, resolver, names):
+    (tmp_path / "resolv.conf").write_text(resolver)
+    (tmp_path / "hosts").write_text("::1 localhost\n\n10.0.0.3 db.corp DB cache # old\n# 1.1.1.1 x")
+    assert outside_names({"no_proxy": "wiki:80,.corp,*,::1"}, tmp_path) == names

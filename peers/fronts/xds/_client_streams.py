@@ -52,7 +52,7 @@ from ._requests import (
 )
 from ._resources import ClientLocality, Resources
 from ._restart_grace import RestartGrace, digest
-from ._routes import ALL_SERVICES, listener_for_grpc
+from ._routes import ALL_SERVICES, listener_for_grpc, read_outside_names
 from ._sources import PEERS, source_of_endpoints, with_source
 from ._virtual_hosts import HOSTS, VirtualHosts, can_take_hosts, is_whole, short_route
 
@@ -311,7 +311,9 @@ class XdsClient:
             # An instance's zone is shorter, so a longer one differs also when it is cut.
             zone = shorten(node.locality.zone)
             tls = read_mutual_tls(*(_text_in(node, key) for key in TLS_KEYS))
-            self._place = ClientLocality(zone, namespace, read_features(node), tls)
+            listed, has_features = _text_in(node, "outside_names"), "features" in node.metadata
+            outside = read_outside_names(listed, node.cluster, has_features=has_features)
+            self._place = ClientLocality(zone, namespace, read_features(node), tls, outside)
             # gRPC's own clients can send no header with a token.
             self._token = _text_in(node, "token")
             self._upstreams = read_upstreams(node, namespace)
@@ -538,14 +540,14 @@ class XdsClient:
             if kind == HOSTS:
                 return self._hosts.get(name, self._listing.hosts)
             if (kind, name) == (ROUTE, ALL_SERVICES):
-                return short_route()
+                return short_route(self._place.outside)
         if kind == LISTENER and self._keeps_whole_name(name):
             return pack(listener_for_grpc(name, self.kinds[kind].names[name]))
         if (kind, name) != (ROUTE, ALL_SERVICES):
             source = source_of_endpoints(self._API_TYPE, self._peers) if self._only else b""
             return with_source(self._resources.get(kind, name, self._place), source)
         assert self._listing is not None, "it is renewed first"
-        found = await self._resources.route(self._listing)
+        found = await self._resources.route(self._listing, self._place.outside)
         await self._pace.step()  # all clients have waited for it
         return found._replace(version=found.version + self._mark) if self._only else found
 
@@ -647,7 +649,7 @@ class DeltaXdsClient(XdsClient):
         if has_table and self._has_services and HOSTS not in self.kinds:
             self._hosts = None
         if kind == HOSTS and self._hosts is not None:
-            self._hosts.note_return(versions)
+            self._hosts.note_return(versions, self._place.outside)
         elif kind == CLUSTER and _EVERYTHING in known.names:
             await self._keep_clusters(versions)
         elif kind == ENDPOINTS or not _has_table(

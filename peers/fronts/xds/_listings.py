@@ -58,7 +58,7 @@ class Listing:
         self.entries: dict[str, _Entry] = {}
         """By the same names."""
         self.route: Resource | None = None
-        self.route_as_json: str | None = None
+        self.hosts_as_json: str | None = None
         self.building = trio.Lock()
         # Its own number, and those of earlier listings, each with the names that changed after it.
         self._steps: list[tuple[int, set[str]]] = [(next(self._numbers), set())]

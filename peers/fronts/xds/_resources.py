@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 
 from envoy.config.endpoint.v3.endpoint_pb2 import ClusterLoadAssignment
 from envoy.config.route.v3.route_pb2 import RouteConfiguration
+from google.protobuf.any_pb2 import Any as Packed
 from google.protobuf.json_format import MessageToDict
 
 from gossamer.peers.model import FAILOVER, Instance, Lookup, Traffic, split_name
@@ -77,6 +78,8 @@ class ClientLocality(NamedTuple):
     features: frozenset[str] = frozenset()
     """What its bootstrap can do: see `read_features`."""
     tls: MutualTls | None = None
+    outside: frozenset[str] = frozenset()
+    """See `read_outside_names`."""
 
 
 class _Endpoints(NamedTuple):
@@ -113,7 +116,7 @@ class Resources:
         self._counts = counts
         self._endpoints = BoundedMap[str, _Endpoints](_KEPT)
 
-    async def route(self, listing: Listing) -> Resource:
+    async def route(self, listing: Listing, outside: frozenset[str] = frozenset()) -> Resource:
         """Return the route that leads to all services of a listing."""
         async with listing.building:
             if listing.route is None:
@@ -122,22 +125,28 @@ class Resources:
                 for name in sorted(listing.hosts):
                     await self.pace.step()
                     parts.append(route_to(listing.hosts[name]).SerializeToString())
-                parts.append(route_to_others().SerializeToString(deterministic=True))
+                parts.append(pack(route_to_others()).packed.value)
                 listing.route = wrap(ROUTE, b"".join(parts))
+        if not outside:
             return listing.route
+        # Only the last host differs, so the others are neither built nor hashed again.
+        usual, own = pack(route_to_others()), pack(route_to_others(outside))
+        value = listing.route.packed.value[: -usual.size] + own.packed.value
+        version = wrap(ROUTE, f"{listing.route.version}{own.version}".encode()).version
+        return Resource(version, Packed(type_url=ROUTE, value=value), len(value))
 
-    async def route_as_json(self, listing: Listing) -> str:
+    async def route_as_json(self, listing: Listing, outside: frozenset[str] = frozenset()) -> str:
         """Return the same route in JSON."""
         async with listing.building:
-            if listing.route_as_json is None:
+            if listing.hosts_as_json is None:
                 hosts = []
                 for name in sorted(listing.hosts):
                     await self.pace.step()
                     hosts.append(host_as_json(listing.hosts[name]))
-                hosts.append(json.dumps(MessageToDict(route_to_others().virtual_hosts[0])))
-                head = f'"@type":"{ROUTE}","name":"{ALL_SERVICES}"'
-                listing.route_as_json = f'{{{head},"virtualHosts":[{",".join(hosts)}]}}'
-            return listing.route_as_json
+                listing.hosts_as_json = "".join(f"{each}," for each in hosts)
+        last = json.dumps(MessageToDict(route_to_others(outside).virtual_hosts[0]))
+        head = f'"@type":"{ROUTE}","name":"{ALL_SERVICES}"'
+        return f'{{{head},"virtualHosts":[{listing.hosts_as_json}{last}]}}'
 
     async def as_json(self, resource: Resource) -> str:
         """Return a resource of one service in JSON."""

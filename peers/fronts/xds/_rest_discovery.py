@@ -129,10 +129,16 @@ class XdsMount:
                 self._resources = make(catalog, self._keys, self._counts)
             from ._mutual_tls import TLS_KEYS, read_mutual_tls
             from ._resources import ClientLocality
+            from ._routes import read_outside_names
 
             tls = read_mutual_tls(*(request.fields["texts"].get(key, "") for key in TLS_KEYS))
             zone = request.fields["zone"]
-            place = ClientLocality(zone, request.namespace, _features(request), tls)
+            outside = read_outside_names(
+                request.fields["texts"].get("outside_names", ""),
+                request.fields["cluster"],
+                has_features=bool(request.fields["features"]),
+            )
+            place = ClientLocality(zone, request.namespace, _features(request), tls, outside)
             until = trio.current_time() + min(held, _HELD_MOST)
             while True:
                 changes: list[Callable[[], Awaitable[object]]]
@@ -192,8 +198,8 @@ class XdsMount:
                     is_whole = False
                     continue
             if listing is not None and (type_url, name) == (ROUTE, ALL_SERVICES):
-                resource = await resources.route(listing)
-                found.append(partial(resources.route_as_json, listing))
+                resource = await resources.route(listing, place.outside)
+                found.append(partial(resources.route_as_json, listing, place.outside))
             else:
                 resource = with_source(resources.get(type_url, name, place), source)
                 found.append(partial(resources.as_json, resource))
@@ -279,6 +285,7 @@ def _read(request: Request) -> Sequence[object]:
         raise HttpError(400, "The body is no request of xDS.") from None
     request.fields = {"version": version, "names": list(dict.fromkeys(names)), "zone": zone}
     request.fields |= {"node": client, "texts": texts, "is_envoy": is_envoy}
+    request.fields["cluster"] = node.get("cluster")
     request.fields["features"] = features[:_FEATURES_MOST] if isinstance(features, list) else []
     return (namespace,)
 

@@ -4,7 +4,8 @@ Routes are copies of models, since `ParseDict` takes 0.4 ms for one.
 """
 
 import json
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Sequence
 from functools import cache, lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -46,6 +47,7 @@ NO_RULES: Final = Traffic()
 _ALL: Final = 10_000
 # Models that are kept, each for one set of rules.
 _MODELS = 256
+_OUTSIDE_NAMES: Final = 256
 # Stands for the name of a service in a model; no name has such a character.
 _ANY: Final = "\x01"
 _NEVER_ARRIVED: Final = "connect-failure,refused-stream,retriable-headers"
@@ -162,10 +164,21 @@ def _routes_as_json(rules: Traffic | None, ports: Ports) -> Sequence[str]:
     return text.split(json.dumps(_ANY)[1:-1])
 
 
-@cache
-def route_to_others() -> Any:
+def read_outside_names(listed: str, cluster: str, *, has_features: bool) -> frozenset[str]:
+    """Return the names without a dot that a node wants looked up if they are no known service.
+
+    `*` means all. Bootstraps before 0.7.0 cannot list any, and their programs call such hosts.
+    """
+    if cluster == "gossamer" and not has_features:
+        return frozenset("*")
+    names = listed.lower().split(",", _OUTSIDE_NAMES)[:_OUTSIDE_NAMES]
+    return frozenset(each for each in names if re.fullmatch(r"\*|[a-z0-9_-]{1,63}", each))
+
+
+@lru_cache(_MODELS)
+def route_to_others(outside: frozenset[str] = frozenset()) -> Any:
     """Return the route to hosts that are no services: programs may send all to the proxy."""
-    host = {"name": OTHERS, "domains": ["*"], "routes": [*_lead_elsewhere(), *TO_OTHERS]}
+    host = {"name": OTHERS, "domains": ["*"], "routes": [*_lead_elsewhere(outside), *TO_OTHERS]}
     return ParseDict({"virtualHosts": [host]}, RouteConfiguration())
 
 
@@ -191,18 +204,23 @@ def _by_port(rules: Traffic, ports: Ports) -> list[dict[str, Any]]:
     return routes + ([_refuse("not-http")] if ports.is_tcp else _repeating(_ANY, rules))
 
 
-def _lead_elsewhere() -> list[dict[str, Any]]:
+def _lead_elsewhere(outside: Collection[str]) -> list[dict[str, Any]]:
     """Return the routes to hosts that are no services.
 
-    A name without a dot is never looked up: the search domains of DNS might lead to a stranger.
+    A name without a dot is looked up only if it is `outside`: DNS might lead to a stranger.
     A request for the address of Envoy itself would come back again and again.
     """
     again = {"prefix": "/", "headers": [{"name": _PASSED, "presentMatch": True}]}
     text = "Call a service by its name, as in 'Host: orders'.\n"
     refusal = {"match": again, "directResponse": {"status": 404, "body": {"inlineString": text}}}
     mark = {"header": {"key": _PASSED, "value": "1"}}
-    unknown = _refuse("unknown-service", headers=PLAIN_NAME)
-    return [unknown, refusal, {**_lead("/", OTHERS), "requestHeadersToAdd": [mark]}]
+    unlisted = [
+        {"name": ":authority", "stringMatch": {**match, "ignoreCase": True}, "invertMatch": True}
+        for name in sorted(outside)
+        for match in ({"exact": name}, {"prefix": f"{name}:"})
+    ]
+    unknown = [] if "*" in outside else [_refuse("unknown-service", headers=PLAIN_NAME + unlisted)]
+    return [*unknown, refusal, {**_lead("/", OTHERS), "requestHeadersToAdd": [mark]}]
 
 
 def _refuse(error: str, **match: Any) -> dict[str, Any]:

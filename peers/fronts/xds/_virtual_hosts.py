@@ -7,7 +7,7 @@ and fail calls until it has the hosts.
 """
 
 from collections.abc import Iterable, Mapping
-from functools import cache, lru_cache
+from functools import lru_cache
 from typing import Any, Final
 
 from envoy.config.route.v3.route_components_pb2 import VirtualHost
@@ -43,12 +43,12 @@ def is_whole(version: str) -> bool:
     return bool(version) and not version.startswith(SHORT)
 
 
-@cache
-def short_route() -> Resource:
+@lru_cache(_KEPT)
+def short_route(outside: frozenset[str]) -> Resource:
     """Return the route `gossamer` without the services."""
     document = {"name": ALL_SERVICES, "vhds": {"configSource": FROM_STREAM}}
     route = ParseDict(document, RouteConfiguration())
-    route.MergeFrom(route_to_others())
+    route.MergeFrom(route_to_others(outside))
     found = pack(route)
     return found._replace(version=SHORT + found.version)
 
@@ -56,8 +56,8 @@ def short_route() -> Resource:
 class VirtualHosts:
     """The hosts of one client: those of a listing, and some that only the client remembers.
 
-    A peer that has started later does not know that a name with a dot was a service. If it took the
-    host away, Envoy would look for the name in DNS.
+    A peer that has started later does not know that a name was a service. If it took the host away,
+    Envoy would look for the name in DNS, if it has a dot or is among the client's outside names.
     """
 
     def __init__(self) -> None:
@@ -65,9 +65,11 @@ class VirtualHosts:
         """Those that it has also if the listing lacks them."""
         self._earlier: set[str] = set()
 
-    def note_return(self, names: Iterable[str]) -> None:
+    def note_return(self, names: Iterable[str], outside: frozenset[str]) -> None:
         """Note the hosts that the client has from an earlier stream."""
-        self._earlier = {each for each in names if "." in each}
+        self._earlier = {
+            each for each in names if "." in each or outside & {"*", each.rpartition("/")[2]}
+        }
 
     def without_own(self, unlisted: set[str]) -> set[str]:
         """Return those names that the client loses, of some that the listing lacks."""

@@ -204,3 +204,40 @@ async def test_a_client_remembers_services_with_dots(autojump_clock: MockClock, 
         hosts = {each.name: answer(read(each.resource)) for each in found.resources}
         assert hosts["gossamer/pay.v1"] == "503 service-down"
         assert list(found.removed_resources) == ["gossamer/pay"]
+
+
+@pytest.mark.parametrize(
+    ("metadata", "exempt"),
+    [
+        pytest.param({"features": ["http2"]}, [], id="none"),
+        pytest.param({"features": ["http2"], "outside_names": "DB,a b"}, ["db"], id="listed"),
+        pytest.param({"features": ["http2"], "outside_names": "*"}, None, id="all"),
+        pytest.param({}, None, id="a bootstrap before 0.7.0"),
+    ],
+)
+@pytest.mark.parametrize("minor", [37, 40])
+async def test_a_node_says_which_names_without_a_dot_are_outside_hosts(
+    autojump_clock: MockClock, peer: Peer, minor, metadata, exempt
+) -> None:
+    async with discovering(peer) as connect:
+        stream = connect(delta=True)
+        node = {**envoy(minor), "cluster": "gossamer", "metadata": metadata}
+        await stream.say(ROUTE, node=node, resource_names_subscribe=["gossamer"])
+        *services, others = read((await stream.hear()).resources[0].resource)["virtualHosts"]
+    assert [answer(each) for each in services] == ["orders"] * (minor == 37)
+    first = others["routes"][0]
+    assert (first["directResponse"]["status"] == 503) is (exempt is not None)
+    matches = [each.get("stringMatch", {}) for each in first["match"]["headers"]]
+    assert [each["exact"] for each in matches if "exact" in each] == (exempt or [])
+
+
+async def test_a_client_remembers_a_service_that_is_also_an_outside_host(
+    autojump_clock: MockClock, peer: Peer
+) -> None:
+    async with discovering(peer) as connect:
+        await trio.sleep(RESTART_GRACE + 1)
+        stream = connect(delta=True)
+        await stream.say(CLUSTER, node={**envoy(), "metadata": {"outside_names": "db"}})
+        await stream.hear()
+        await stream.say(HOSTS, initial_resource_versions={"gossamer/db": "1", "gossamer/pay": "1"})
+        assert list((await stream.hear(within=7)).removed_resources) == ["gossamer/pay"]

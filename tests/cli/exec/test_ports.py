@@ -3,10 +3,12 @@
 import json
 import socket
 import sys
+from pathlib import Path
 
 import pytest
 from real.command_line import gossamer
 
+from gossamer.cli.envoy.mutual_tls import MutualTls, with_mutual_tls
 from gossamer.cli.envoy.program_ports import NamedPort, program_section
 from gossamer.cli.exec import _proxy_ports
 from gossamer.cli.exec._proxy_ports import ListedPorts, publish_ports
@@ -72,6 +74,16 @@ def test_only_ports_that_are_known_to_be_http_are_read_as_http() -> None:
     listeners = program_section(AT, 6379, "redis", named).listeners
     kinds = [each["filter_chains"][0]["filters"][-1]["name"] for each in listeners]
     assert kinds == ["tcp", "http", "tcp", "tcp"]
+
+
+def test_with_certificates_no_caller_can_claim_another_address() -> None:
+    plain = {"node": {}, "static_resources": program_section(AT, 80, None, ())._asdict()}
+    secured = with_mutual_tls(plain, MutualTls("optional", "gossamer", "a", None, Path()))
+    for chain in secured["static_resources"]["listeners"][0]["filter_chains"]:
+        table = chain["filters"][-1]["typed_config"]["route_config"]
+        replaced = [each["header"]["key"] for each in table["request_headers_to_add"]]
+        assert replaced == ["x-gossamer-caller", "x-forwarded-for", "x-real-ip"]
+        assert "forwarded" in table["request_headers_to_remove"]
 
 
 def test_an_instance_has_the_programs_ports_in_its_metadata() -> None:

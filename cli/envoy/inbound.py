@@ -1,8 +1,8 @@
 """How Envoy receives the calls for the program beside it.
 
 The program gets gRPC as HTTP/2, and all else as HTTP/1.1, unless its scheme says otherwise.
-What a gateway says about its client passes unchanged: programs read the first or the last address
-of such a list, or prefer one header to another, so Envoy may add to none of them.
+What a gateway says about its client passes, and the true caller is last in `X-Forwarded-For`:
+servers believe this header when it comes from loopback, as all calls through Envoy do.
 """
 
 from __future__ import annotations
@@ -26,8 +26,7 @@ WITHOUT_TLS: Final = {"https": "http", "wss": "ws", "grpcs": "grpc"}
 """The schemes of programs that speak TLS, each with the scheme of their inbound port."""
 _ONLY_HTTP2: Final = frozenset({"h2c", "grpc", "grpcs"})
 _CALLER: Final = "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%"
-_OWN_HEADER: Final = {"x-gossamer-caller": _CALLER}
-_USUAL_HEADERS: Final = {"x-forwarded-for": _CALLER, "x-real-ip": _CALLER}
+_CALLER_HEADERS: Final = ("x-forwarded-for", "x-real-ip")
 
 
 def inbound_section(at: Address, port: int, scheme: str | None = None, name: str = "") -> Section:
@@ -38,7 +37,7 @@ def inbound_section(at: Address, port: int, scheme: str | None = None, name: str
     table = {"name": "inbound", "virtual_hosts": [host], "response_headers_to_remove": [MARK]}
     routes = {
         **manager_options(default_host="localhost"),
-        "route_config": {**table, **_setting(_OWN_HEADER)},
+        "route_config": table,
         "local_reply_config": {"mappers": marks()},
     }
     clusters = [
@@ -50,31 +49,30 @@ def inbound_section(at: Address, port: int, scheme: str | None = None, name: str
 
 def only_true_caller() -> Mapping[str, Any]:
     """Return the fields of a route table by which no caller can claim another address."""
-    removed = ["forwarded", "x-envoy-external-address"]
-    return {"request_headers_to_remove": removed, **_setting(_OWN_HEADER | _USUAL_HEADERS)}
+    return {
+        "request_headers_to_remove": ["forwarded", "x-envoy-external-address"],
+        "request_headers_to_add": [_header(each, _CALLER) for each in _CALLER_HEADERS],
+    }
 
 
 def _routes(usual: str, for_grpc: str) -> list[Mapping[str, Any]]:
     """Return the routes for requests that name no client, and then those for all others."""
     routes = routes_by_version(usual, for_grpc)
-    absent = [{"name": each, "present_match": False} for each in (*_USUAL_HEADERS, "forwarded")]
-    copy = _setting({"x-original-forwarded-for": "%REQ(x-forwarded-for)%"})
+    absent = [{"name": each, "present_match": False} for each in (*_CALLER_HEADERS, "forwarded")]
+    direct = [_header(each, _CALLER) for each in _CALLER_HEADERS]
+    forwarded = [
+        _header("x-original-forwarded-for", "%REQ(x-forwarded-for)%"),
+        _header("x-forwarded-for", _CALLER, "APPEND_IF_EXISTS_OR_ADD"),
+    ]
     return [
-        *(
-            {**e, "match": e["match"] | {"headers": absent}, **_setting(_USUAL_HEADERS)}
-            for e in routes
-        ),
-        *({**each, **copy} for each in routes),
+        {**each, "match": each["match"] | match, "request_headers_to_add": headers}
+        for match, headers in (({"headers": absent}, direct), ({}, forwarded))
+        for each in routes
     ]
 
 
-def _setting(headers: Mapping[str, str]) -> Mapping[str, Any]:
-    return {
-        "request_headers_to_add": [
-            {"header": {"key": key, "value": value}, "append_action": "OVERWRITE_IF_EXISTS_OR_ADD"}
-            for key, value in headers.items()
-        ],
-    }
+def _header(key: str, value: str, action: str = "OVERWRITE_IF_EXISTS_OR_ADD") -> Mapping[str, Any]:
+    return {"header": {"key": key, "value": value}, "append_action": action}
 
 
 def _program(name: str, port: int, scheme: str | None, *, http2: bool) -> Mapping[str, Any]:

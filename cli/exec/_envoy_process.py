@@ -233,7 +233,7 @@ def _warn_of_open_port(inbound: Address, named: Sequence[NamedPort], why: str) -
     note(
         f"Warning: {why}, the inbound port {format_address(inbound)} opens the program to"
         f" {'all users of this machine' if is_local else 'the network'}, in plain text. Its calls"
-        " come from 127.0.0.1; the header X-Gossamer-Caller of HTTP has the true caller."
+        " come from 127.0.0.1; the header X-Forwarded-For of HTTP ends with the true caller."
         + "".join(f" Port {each.at[1]} opens its port {each.name} too." for each in named)
     )
 

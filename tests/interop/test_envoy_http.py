@@ -233,16 +233,23 @@ def test_callers_cannot_switch_on_retries(site: Site, service: str, http2: bool)
     assert answer.json()["calls"] == 1
 
 
-@pytest.mark.parametrize("sent", ["x-gossamer-caller", "x-forwarded-for", "x-real-ip", "forwarded"])
-def test_the_program_gets_its_caller_and_what_a_gateway_says(site: Site, sent: str) -> None:
-    usual = "x-forwarded-for", "x-real-ip", "forwarded"
+@pytest.mark.parametrize(
+    ("sent", "wanted"),
+    [
+        ("accept", ["127.0.0.7", "127.0.0.7", None, None]),
+        ("x-forwarded-for", ["10.9.9.9,127.0.0.7", None, None, "10.9.9.9"]),
+        ("x-real-ip", ["127.0.0.7", "10.9.9.9", None, None]),
+        ("forwarded", ["127.0.0.7", None, "10.9.9.9", None]),
+    ],
+)
+def test_the_program_gets_its_caller_after_what_a_gateway_says(
+    site: Site, sent: str, wanted: list[str | None]
+) -> None:
+    names = "x-forwarded-for", "x-real-ip", "forwarded", "x-original-forwarded-for"
     with httpx.Client(transport=httpx.HTTPTransport(local_address="127.0.0.7")) as client:
         url = f"http://{HOME}:{site.ports[site.need('http')]}/"
         got = client.get(url, headers={sent: "10.9.9.9"}).json()["headers"]
-    assert got["x-gossamer-caller"] == "127.0.0.7"
-    wanted = {sent: "10.9.9.9"} if sent in usual else dict.fromkeys(usual[:2], "127.0.0.7")
-    assert {each: got[each] for each in usual if each in got} == wanted
-    assert ("x-original-forwarded-for" in got) is (sent == "x-forwarded-for")
+    assert [got.get(each) for each in names] == wanted
 
 
 @only_all

@@ -82,7 +82,7 @@ def test_with_certificates_no_caller_can_claim_another_address() -> None:
     for chain in secured["static_resources"]["listeners"][0]["filter_chains"]:
         table = chain["filters"][-1]["typed_config"]["route_config"]
         replaced = [each["header"]["key"] for each in table["request_headers_to_add"]]
-        assert replaced == ["x-gossamer-caller", "x-forwarded-for", "x-real-ip"]
+        assert replaced == ["x-forwarded-for", "x-real-ip"]
         assert "forwarded" in table["request_headers_to_remove"]
 
 

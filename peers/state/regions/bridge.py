@@ -65,6 +65,8 @@ _MET_FOR = 1.5
 # A process that was stopped for so long has old imports, until its outer core has caught up.
 _STOPPED, _SYNCED_AFTER = 10.0, 5.0
 _PROBLEMS_MOST = 8
+# Below this share of its part, the imports are in the way of no local record.
+_FILLING = 1 / 3
 # The codes of reasons. With the first, a peer shows no mesh; with the second, not all of it yet.
 _UNJOINED = frozenset({"not-joined", "alone", "from-disk"})
 _BEHIND = frozenset({"catching-up", "missing-part"})
@@ -217,6 +219,11 @@ class Bridge:
 
     def _note(self, owner: str, keys: Sequence[str]) -> None:
         is_own = owner == self._inner.name
+        if is_own and not all(key.startswith(PACK) for key in keys):
+            # Imports must give way to local records, also to those that are not exported.
+            part = self._inner.parts[owner]
+            if max(len(part.records) / part.limit.records, part.size / part.limit.size) > _FILLING:
+                self._wake()
         for key in keys:
             if key.startswith(GIVEN_UP) or (not is_own and key.startswith((BRIDGE, REGION))):
                 self._notices.setdefault(owner, {})[key] = None

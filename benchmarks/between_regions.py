@@ -14,11 +14,13 @@ import gc
 import sys
 from dataclasses import replace
 from itertools import combinations, cycle
+from math import ceil
 from types import FunctionType, ModuleType
 
 from gossamer.gossip import GossipConfig
 from gossamer.peers.model import Registration
 from gossamer.peers.state.regions._format import PACK
+from gossamer.peers.state.regions._packs import JOINED_BYTES
 from gossamer.simulations import Mesh, SimulatedPeer, ZoneTraffic
 from gossamer.simulations.faithful._network_model import latency_rule
 from gossamer.simulations.faithful._regions import LongLinks, RegionWorld
@@ -168,8 +170,10 @@ def paper(given: argparse.Namespace) -> None:
     say(f"  a peer that joins fetches {imports * size * BRIDGES / 1e6:.0f} MB more")
     say(f"  if each instance changes once an hour ({rate:.0f} a second):", end="")
     say(f" {(idle + rate * change) / regions / BRIDGES / 1000:.0f} kB a second from each bridge")
+    # Where records are scarce, a bridge joins the packs of a service.
+    fewest = (regions - 1) * services * ceil(instances / services * size / JOINED_BYTES)
+    say(f"  a bridge needs {fewest:,} of the {part.limit.records // 2:,} records for imports")
     shares = {
-        "half of the records of a bridge's part": imports * records / (part.limit.records // 2),
         "half of the bytes of a bridge's part": imports * size / (part.limit.size // 2),
         "a quarter of a peer's store": imports * size * BRIDGES / (config.store_bytes // 4),
     }

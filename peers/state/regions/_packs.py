@@ -19,6 +19,8 @@ Subject = tuple[str, str]
 
 # In bytes. A pack of this size travels as a rumor; a larger one costs round trips for a stream.
 _PACK_BYTES = 1000
+# In bytes: packs grow to this size if the room has no further record.
+JOINED_BYTES = 8000
 # In bytes, at most: what a pack and a row need besides their texts.
 _PACK_COST, _ROW_COST = 28, 18
 # How many packs of a service are tried for a new row, and how many rows that did not fit.
@@ -147,6 +149,9 @@ class Packer:
         self._homes: dict[Subject, _OpenPack] = {}
         # By service: the packs that may have room for a further row.
         self._roomy: dict[str, dict[str, _OpenPack]] = {}
+        # The packs that `_join` has not seen as they are, and by service the one that it fills.
+        self._unjoined: dict[str, _OpenPack] = {}
+        self._joined: dict[str, _OpenPack] = {}
         self._waiting: dict[Subject, Row] = {}
         self._waiting_size = 0
         self._left_out = Counter[str]()
@@ -199,7 +204,7 @@ class Packer:
             self._wait(subject, row)
         elif row is not None and home is not None and self._homes[subject] is not home:
             self._unwritten[self._homes[subject].key] = True
-        if home is not None and not home.rows:
+        if home is not None and not home.rows and self._packs.get(home.key) is home:
             self._close(home)
 
     def fit(self, allowance: int) -> bool:
@@ -207,13 +212,16 @@ class Packer:
         while self._packs and not self._has_room(0, 0):
             if allowance <= 0:
                 return False
+            if len(self._packs) > self.room.records and (moved := self._join()):
+                allowance -= moved
+                continue
             home = self._packs[next(reversed(self._packs))]
             allowance -= len(home.rows)
             for row in [*home.rows.values()]:
                 self._remove(home, row.id)
                 self._wait((home.service, row.id), row)
             self._close(home)
-        failures, tried = 0, [*islice(self._waiting.items(), allowance + _TRIED)]
+        failures, tried = 0, [*islice(self._waiting.items(), max(allowance, 0) + _TRIED)]
         for subject, row in tried:
             if self._place(subject[0], row, None):
                 self._wait(subject, None)
@@ -253,8 +261,9 @@ class Packer:
         size, roomy = _size(row), self._roomy.get(service, {})
         if not self._has_room(0, size):
             return False
-        # A row that has grown stays in its pack while that can still travel as a rumor.
-        if home is None or home.size + size > (_PACK_BYTES + 80 if home.rows else VALUE_LIMIT):
+        # A row stays in its pack while that can travel as a rumor, or if no record is free.
+        may_move = home is not None and home.rows and self._has_room(1, 0)
+        if home is None or home.size + size > (_PACK_BYTES + 80 if may_move else VALUE_LIMIT):
             home = None
             for each in [*islice(roomy.values(), _TRIED)]:
                 if each.size + size <= _PACK_BYTES:
@@ -262,6 +271,10 @@ class Packer:
                     break
                 if each.size > _PACK_BYTES / 2:
                     del roomy[each.key]
+        if home is None and size < VALUE_LIMIT and not (self._has_room(1, 0) or self._join()):
+            home = self._joined.get(service)
+            if home is None or home.size + size > JOINED_BYTES:
+                return False
         if home is None:
             while (key := pack_key(self._region, self._number)) in self._packs:
                 self._number += 1
@@ -273,8 +286,24 @@ class Packer:
         self._add(home, row)
         return True
 
+    def _join(self) -> int:
+        """Free a record by making one pack of two; return a cost in rows, or 0 if none fit."""
+        while self._unjoined:
+            _, home = self._unjoined.popitem()
+            other = self._joined.get(home.service, home)
+            if other is home or other.size + home.size > JOINED_BYTES:
+                self._joined[home.service] = min(home, other, key=lambda each: each.size)
+                continue
+            for row in [*home.rows.values()]:
+                self._remove(home, row.id)
+                self._add(other, row)
+            self._unwritten[other.key] = True
+            self._close(home)
+            return 1 + len(other.rows)
+        return 0
+
     def _open(self, key: str, service: str) -> _OpenPack:
-        home = self._packs[key] = _OpenPack(key, service)
+        home = self._packs[key] = self._unjoined[key] = _OpenPack(key, service)
         self._roomy.setdefault(service, {})[key] = home
         self._size += home.size
         return home
@@ -283,6 +312,9 @@ class Packer:
         del self._packs[home.key]
         self._size -= home.size
         self._unwritten[home.key] = False
+        self._unjoined.pop(home.key, None)
+        if self._joined.get(home.service) is home:
+            del self._joined[home.service]
         roomy = self._roomy.get(home.service, {})
         roomy.pop(home.key, None)
         if not roomy:
@@ -296,7 +328,7 @@ class Packer:
     def _remove(self, home: _OpenPack, id: str) -> None:
         del self._homes[home.service, id]
         self._grow(home, -_size(home.rows.pop(id)))
-        self._roomy.setdefault(home.service, {})[home.key] = home
+        self._roomy.setdefault(home.service, {})[home.key] = self._unjoined[home.key] = home
 
     def _grow(self, home: _OpenPack, size: int) -> None:
         home.size += size

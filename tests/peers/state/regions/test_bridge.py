@@ -2,6 +2,7 @@
 
 from contextlib import suppress
 from itertools import pairwise
+from random import Random
 
 import pytest
 from campaigns.exploring import broken_rule
@@ -300,6 +301,26 @@ def test_a_row_that_outgrows_its_pack_is_never_missing():
         assert {row.id for each in part.values() for row in unpack(each).rows} == {*"abc"}
 
 
+@pytest.mark.parametrize("seed", [1, 2])
+def test_packs_grow_when_records_are_scarce_and_no_row_is_missing_meanwhile(seed):
+    rng, packer, part, rows = Random(seed), Packer("us"), {}, {}
+    for turn in range(240):
+        packer.room = Capacity(40 if turn // 60 % 2 == 0 else 4, 100_000)
+        subject, before = (rng.choice("abcd"), str(rng.randrange(15))), {*rows}
+        rows[subject] = records.Row(subject[1], turn, records.VERIFIED, bytes(rng.randrange(400)))
+        if rng.random() < 0.2:
+            del rows[subject]
+        packer.put(subject, rows.get(subject))
+        while not packer.fit(10):
+            pass
+        for key, value in packer.take_changes().items():
+            part[key] = unpack(value)
+            shown = {(each.service, row.id): row for each in part.values() for row in each.rows}
+            assert shown.keys() >= before & rows.keys()
+        assert sum(bool(each.rows) for each in part.values()) <= packer.room.records
+    assert (shown, packer.left_out) == (rows, ((), 0))
+
+
 # What crosses
 
 
@@ -353,6 +374,10 @@ def test_the_largest_instance_crosses_and_a_key_beyond_a_record_is_named():
     world.mesh.run_for(1)
     assert world.imported(eu[2], "us", service)["i" * 1024].metadata == metadata
     assert world.state(eu[2], "us").left_out == ("key:shop/large",)
+    assert world.codes(eu[2], "us") == problems(world, us[2]) == {"region-partial"}
+    world.put(us[2], "shop/large", "small")
+    world.mesh.run_for(1)
+    assert world.codes(eu[2], "us") == problems(world, us[2]) == set()
 
 
 @pytest.mark.parametrize("value", [b"", b"\x81\x01", b"\x81\x02", b"\x83\x01\x61a\x81\x80"])
@@ -368,9 +393,9 @@ def test_records_that_a_bridge_cannot_read_change_nothing(value):
 # Room
 
 
-def small_bridge(**config):
+def small_bridge(exports=(), **config):
     world = Regions()
-    eu = world.add_peer("eu", bridge=True, config=config)
+    eu = world.add_peer("eu", bridge=True, config=config, exports=exports)
     us, ap = world.add("us", 1, 1)[0], world.add("ap", 1, 1)[0]
     world.settle()
     for number in range(300):
@@ -417,7 +442,8 @@ def test_the_copies_of_all_bridges_take_a_quarter_of_the_store():
 
 @long
 @outside_ci
-def test_imports_give_way_to_local_registrations():
+@pytest.mark.parametrize("exports", [(), ("others",)])
+def test_imports_give_way_to_local_registrations(exports):
     def count(peer):
         with suppress(Unavailable):
             for number in range(160):
@@ -425,7 +451,7 @@ def test_imports_give_way_to_local_registrations():
                 world.mesh.run_for(0.002)
         return number
 
-    world, eu, *_ = small_bridge(part_records=160)
+    world, eu, *_ = small_bridge(exports, part_records=160)
     assert count(eu) == count(world.add_peer("other", config={"part_records": 160}))
 
 

@@ -22,6 +22,10 @@ then the state. So a slow bridge changes nothing, and no bridge is waited for.
 Versions come from the stamps of the region that has the row; clocks of regions are never compared.
 A row that is `GONE` only hides older copies, and is dropped after a while.
 
+When no bridge's part has a lost region any more, a peer that still knows it publishes a *reminder*
+for newcomers: a `gr` that is lost, not complete and has reasons, and a `gb` with the `since` 0 that
+is not accepted and has no problems.
+
 A member that returns from the dead has a new incarnation, and at first an old replica. So a bridge
 that was absent counts again only when its record has that incarnation.
 

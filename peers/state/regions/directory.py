@@ -8,6 +8,8 @@
 - A lost region ends when an operator gives it up, and returns when it is up again. A copy that is
   still lost then is older than the answers, and does not count until its bridge has news.
 - The name of the own region is that of its bridges, and stays while they are down.
+- When the bridges' parts are dropped, one peer reminds newcomers of this name and of the lost
+  regions, though not of their instances: those would take the room of its own.
 
 Nothing here changes the registry, or its reasons. `_answers.py` has what readers see.
 """
@@ -15,11 +17,21 @@ Nothing here changes the registry, or its reasons. `_answers.py` has what reader
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import field
 from functools import cache
 from math import inf
 
-from gossamer.gossip import Event, Gossip, MeshLeft, PartChanged, Quarantine, Reason, slotted
+from gossamer.gossip import (
+    Event,
+    Gossip,
+    MeshLeft,
+    PartChanged,
+    Quarantine,
+    Reason,
+    RecordTooLarge,
+    slotted,
+)
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     ALL_REGIONS,
@@ -73,6 +85,11 @@ _NO_BRIDGE = Reason(
     "no-bridge",
     "no bridge of this peer's own region answers, so the other regions seem lost, though they may"
     " be well: start a bridge before you give one up",
+)
+_NO_COPY = Reason(
+    "region-partial",
+    "this peer started when no bridge had a copy of the lost region any more, so it lacks the"
+    " instances and keys that older peers still show",
 )
 
 Report = Callable[[str, str, EventLevel, str], object]
@@ -152,7 +169,8 @@ class Directory:
         self._doubts = self._own_doubts()
         self._is_frozen = False
         self._is_due = False
-        self._fades_at = inf
+        self._wakes_at = self._reminds_at = inf
+        self._reminders: dict[str, bytes] = {}
         # The bridges whose records have changed since the last turn.
         self._writers: set[str] = set()
         self._subscribers = Subscribers(self, registry, quarantine)
@@ -296,12 +314,12 @@ class Directory:
     def deadline(self) -> float:
         """Zero if answers must follow a change."""
         is_due = self._is_due or (self._doubts and self._doubts != self._own_doubts())
-        if not is_due and self._fades_at == inf:
+        if not is_due and self._wakes_at == inf:
             return inf
         # The registry reads a large part in slices, and half of a copy would lack rows.
         if self._is_frozen or any(map(self._registry.is_reading, self._writers)):
             return inf
-        return 0.0 if is_due else self._fades_at
+        return 0.0 if is_due else self._wakes_at
 
     def handle_all(self, events: Sequence[Event], now: float) -> None:
         """Follow the members and the records of this turn."""
@@ -318,7 +336,7 @@ class Directory:
         """Bring the answers up to date, if something has changed."""
         if self.deadline > now:
             return
-        self._is_due, self._fades_at = False, inf
+        self._is_due, self._wakes_at = False, inf
         self._writers.clear()
         doubts, self._doubts = self._doubts, self._own_doubts()
         ended = cache(lambda bridge: self._ended(bridge, now))
@@ -327,8 +345,45 @@ class Directory:
             self._judge(name, known, ended, now)
         changes = [(each.shown, self._follow(each)) for each in self._known.values() if each.shown]
         self._list_regions(is_changed=doubts != self._doubts)
+        self._remind(now)
         for region, services in changes:
             self._subscribers.notify(region.name, services)
+
+    def _remind(self, now: float) -> None:
+        """Publish what newcomers would miss, unless a bridge or another peer does."""
+        me, wanted = self._mesh.name, {}
+        own = self._gossip.parts[me].records
+        # Without those that the bridge of this peer has replaced.
+        mine = {key: each for key, each in self._reminders.items() if own.get(key) == each}
+
+        def is_missed(key: str, owners: Mapping[str, bool]) -> bool:
+            """`owners` have the key, and say whether it is a reminder; then the first one stays."""
+            if key not in mine:
+                return not owners and key not in own
+            return all(is_reminder and x >= me for x, is_reminder in owners.items())
+
+        lost = {x: each for x, each in self._known.items() if each.lost and each.shown}
+        for name, known in lost.items():
+            owners = {x: not y.state.complete for x, y in known.copies.items() if y.state}
+            if is_missed(key := region_key(REGION, name), owners):
+                wanted[key] = RegionState(lost=known.lost, reasons=(_NO_COPY,)).encode()
+        if lost and self.name is not None and self._is_named:
+            reminder = BridgeState(self.name, 0, accepted=False)
+            if is_missed(BRIDGE, {x: each == reminder for x, each in self._bridges.items()}):
+                wanted[BRIDGE] = reminder.encode()
+        if self._doubts or wanted.keys() <= mine.keys():
+            self._reminds_at = inf
+        elif self._reminds_at == inf:
+            # The first members by name go first, so that few of a large mesh publish.
+            before = sum(x < me and each.status.living for x, each in self._gossip.members.items())
+            self._reminds_at = now + 1 + before.bit_length()
+        if now < self._reminds_at:
+            wanted = {key: each for key, each in wanted.items() if key in mine}
+            self._wakes_at = min(self._wakes_at, self._reminds_at)
+        with suppress(RecordTooLarge):
+            if wanted != mine:
+                self._mesh.publish_all(dict.fromkeys(mine) | wanted, now)
+            self._reminders = wanted
 
     def _own_doubts(self) -> tuple[Reason, ...]:
         return tuple(each for each in self._registry.reasons if each.code in _STARTING)
@@ -413,7 +468,7 @@ class Directory:
         if known.lost and known.was_complete:  # no other copy can catch up with these
             ends = dict.fromkeys([*known.sources, *known.fading], inf)
         known.fading = {x: end for x, end in ends.items() if now < end and x in known.copies}
-        self._fades_at = min([self._fades_at, *known.fading.values()])
+        self._wakes_at = min([self._wakes_at, *known.fading.values()])
         sources = [] if is_kept else sorted({*best, *known.fading})
         if sources and sources != known.sources:
             known.stale.update(dict.fromkeys(known.shown.services if known.shown else ()))

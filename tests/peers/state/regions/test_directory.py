@@ -299,3 +299,59 @@ def test_an_unfinished_copy_does_not_replace_the_one_that_a_newcomer_found():
     world.mesh.run_for(3)
     assert late.gossip.parts["eu0"].records.keys() == {"gr\nus"}
     assert shown(world, late) == LOST
+
+
+def reminders(peers):
+    return {x.name: keys for x in peers if (keys := {*x.gossip.parts[x.name].records} & REMINDERS)}
+
+
+REMINDERS = {"gb", "gr\nus"}
+REMINDED = {}, ["region-partial", "region-lost"]
+
+
+def without_bridges():
+    """Return a world in which the part of the only bridge of `eu` is dropped."""
+    world, eu = two_regions(4, 1, SHORT)
+    world.crash(eu[0])
+    world.mesh.run_until(lambda: all("eu0" not in x.gossip.parts for x in eu[1:]), 200, step=1)
+    world.mesh.run_for(4)
+    return world, eu
+
+
+@pytest.mark.long
+def test_a_newcomer_learns_the_regions_when_the_parts_of_all_bridges_are_dropped():
+    world, eu = without_bridges()
+    assert [*reminders(eu[1:]).values()] == [REMINDERS]
+    since = lookup(world, eu[2]).reasons[-1]
+    for old in eu[1:]:
+        late = world.add_peer("eu", config=SHORT)
+        become(world, [late], REMINDED, limit=5)
+        assert shown(world, old) == LOST
+        world.restart(old, seeds=[late.address])
+        world.mesh.run_for(5)
+    late = world.add_peer("eu", config=SHORT)
+    become(world, [late], REMINDED, limit=5)
+    own, _ = directory(world, late).regions(world.mesh.now)
+    assert (own.name, own.bridges, [x.code for x in own.reasons]) == ("eu", (), ["no-bridge"])
+    assert lookup(world, late).reasons[-1] == since
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("end", ["bridge", "given up"])
+def test_nothing_reminds_of_a_region_that_is_back_or_given_up(end):
+    world, eu = without_bridges()
+    late = world.add_peer("eu", config=SHORT)
+    become(world, [late], REMINDED, limit=5)
+    if end == "bridge":
+        world.cut_off("us")
+        world.restart(eu[0], seeds=[late.address])
+        world.mesh.run_for(15)
+        become(world, [world.add_peer("eu"), eu[0]], REMINDED, limit=5)
+        world.mesh.heal()
+    else:
+        directory(world, late).give_up("us", world.mesh.now)
+        late.drain()
+    peers = [*eu[1:], late]
+    become(world, peers, UP if end == "bridge" else UNKNOWN)
+    world.mesh.run_for(5)
+    assert not reminders(peers)

@@ -522,7 +522,7 @@ class DnsAnswers:
                     if zone in table.zones or zone in mesh or zone in others
                     else self._without_name(question)
                 )
-            case AskedPeer(name, zone, None) if zone in others:
+            case AskedPeer(name, str(zone), None) if zone in others:
                 return await self._of_node_abroad(question, name, zone)
             case AskedPeer(name, zone, str(region)) if region != self._catalog.region:
                 if zone is None and region in self._regions.others():

@@ -164,6 +164,8 @@ def _show_each(
 ) -> None:
     known: dict[str, Instances] = {}
     for found in lookups:
+        for each in () if in_regions else found["instances"]:
+            each.pop("region", None)  # all have the same, so lines show the plain id
         name, now = _by_id(found)
         if not now and service is not None and name not in known:
             note(f"There is no such instance of {service} yet; waiting for one.")

@@ -106,7 +106,7 @@ class Instance(Copyable):
     permanent: bool = False
     """Whether it stays until it is deregistered; its owner is the peer that has it at present."""
     region: str | None = None
-    """The name of its region; None if the answer does not name one."""
+    """The name of its region; None while its peer knows none."""
     routed: bool = True
     """False for an instance of another region that yours cannot call; it is never chosen."""
     region_address: str | None = None

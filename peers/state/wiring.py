@@ -142,6 +142,9 @@ def wire_stores(
         subscribers = regions.of_failover
         return Failover(registry, regions.start(), store, subscribers, quarantine, region_changed)
 
+    def name_instances(name: str | None, when: float) -> None:
+        registry.name_region(name, when)
+
     def make_broadcasts() -> Broadcasts:
         from gossamer.peers.state.broadcasts import Broadcasts
 
@@ -157,7 +160,7 @@ def wire_stores(
     gossip.answer_with(answer)
     broadcasts = LazyBroadcasts(make_broadcasts)
     first_index = int(wall() * 1000)
-    regions = LazyDirectory(make_directory, make_failover, region, first_index)
+    regions = LazyDirectory(make_directory, make_failover, name_instances, region, first_index)
     kv = LazyStore(
         gossip,
         make_store,
@@ -185,6 +188,7 @@ def wire_stores(
         readiness_changed=readiness_changed,
         quarantine=quarantine,
     )
+    registry.name_region(region, now)
     return Stores(registry, kv)
 
 
@@ -256,7 +260,7 @@ class LazyStore:
             self._cas.tick(now)
         if self.regions.directory is not None:
             self.regions.directory.tick(now)
-            self.regions.fail_over(self._store, now)
+            self.regions.follow(self._store, now)
         if self.broadcasts.started is not None:
             self.broadcasts.started.tick(now)
 
@@ -270,7 +274,7 @@ class LazyStore:
             self._cas.tick(now)
         if self.regions.directory is not None:
             self.regions.directory.handle_all(events, now)
-            self.regions.fail_over(self._store, now)
+            self.regions.follow(self._store, now)
         if self.broadcasts.started is not None or any(map(_returns_broadcasts, events)):
             self.broadcasts.start().handle_all(events, now)
 
@@ -315,10 +319,12 @@ class LazyDirectory:
         self,
         make: Callable[[], Directory],
         make_failover: Callable[[KeyValueStore], Failover],
+        name_instances: Callable[[str | None, float], object],
         name: str | None,
         index: int,
     ) -> None:
         self._make, self._make_failover = make, make_failover
+        self._name_instances = name_instances
         self.failover: Failover | None = None
         """The answers for `region=FAILOVER`; while it is None, they are those of the registry."""
         self.of_failover: dict[str | None, dict[FailoverSubscription, None]] = {}
@@ -350,8 +356,9 @@ class LazyDirectory:
         """As `Directory.apply`."""
         self.start().apply(owner, key, value, now)
 
-    def fail_over(self, store: KeyValueStore | None, now: float) -> None:
-        """As `Failover.tick`, after that of the directory; without a store there is no rule."""
+    def follow(self, store: KeyValueStore | None, now: float) -> None:
+        """Pass a turn of the directory on to the registry, and to the rules in the store."""
+        self._name_instances(self.name, now)
         if store is not None:
             self.failover = self.failover or self._make_failover(store)
             self.failover.tick(now)

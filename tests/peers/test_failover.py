@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import AsyncIterator
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -32,13 +33,13 @@ def called(balancer: Balancer, count: int = 100) -> Counter[str]:
     found = Counter[str]()
     for number in range(count):
         with balancer.call(key=str(number)) as instance:
-            found[f"{instance.region or 'eu'}/{instance.id}"] += 1
+            found[f"{instance.region}/{instance.id}"] += 1
     return found
 
 
 def chosen(peer: Peer, **filters) -> set[str]:
     found = [peer.choose("orders", "round-robin", **filters) for _ in range(6)]
-    return {f"{each.region or 'eu'}/{each.id}" for each in found}
+    return {f"{each.region}/{each.id}" for each in found}
 
 
 async def test_callers_leave_and_come_back(world: Regions, autojump_clock: MockClock) -> None:
@@ -86,6 +87,13 @@ async def test_equal_ids_of_two_regions_are_two_instances(
     assert called(balancer).keys() == {"eu/a", "us/a", "us/b"}
 
 
+async def test_the_own_zone_is_near_for_a_stand_in_that_knows_no_region(
+    world: Regions, autojump_clock: MockClock
+) -> None:
+    us = SimpleNamespace(lookup=world["us"][0].lookup)
+    assert called(Balancer(us, "orders", zone="y")).keys() == {"us/b"}
+
+
 async def test_what_is_not_routed_is_never_chosen(
     world: Regions, autojump_clock: MockClock
 ) -> None:
@@ -104,7 +112,7 @@ async def test_a_retry_leaves_before_the_registry_knows(
     regions = [attempts.instance.region]
     while attempts.retry(FailureKind.UNSENT):
         regions.append(attempts.instance.region)
-    assert regions == [None, "us", "us"]
+    assert regions == ["eu", "us", "us"]
 
 
 async def test_a_hedge_stays_in_its_region(world: Regions, autojump_clock: MockClock) -> None:
@@ -116,7 +124,7 @@ async def test_a_hedge_stays_in_its_region(world: Regions, autojump_clock: MockC
         await trio.sleep(5)
 
     await balancer.hedge(ask)
-    assert asked == [None]
+    assert asked == ["eu"]
 
 
 async def test_clients_find_a_service_that_only_another_region_has(

@@ -32,7 +32,7 @@ async def test_lookups_name_a_region_or_all(autojump_clock):
         await here.wait_for("orders", namespace="staging", region="us")
 
         assert here.region == "eu"
-        assert places(here.lookup("orders")) == [(None, "a")]
+        assert places(here.lookup("orders")) == [("eu", "a")]
         assert places(here.lookup("orders", region="eu")) == [("eu", "a")]
         assert places(here.lookup("orders", region="US")) == [("us", "a")]
         assert places(here.lookup("orders", region="*")) == [("eu", "a"), ("us", "a")]
@@ -49,6 +49,25 @@ async def test_lookups_name_a_region_or_all(autojump_clock):
             ("us", False, 4),
         ]
         assert here.info().counters["unknown_records"] == 0
+
+
+@pytest.mark.parametrize("count", [2, pytest.param(700, marks=pytest.mark.long)])
+async def test_instances_get_the_name_that_their_peer_learns(count, autojump_clock):
+    """Also those that are still packed, in slices; for the history it is no change."""
+    async with open_regions() as world:
+        one, two = await world.start("eu"), await world.start("eu")
+        for number in range(count):
+            one.register(("used", "packed")[number % 2], id=f"i{number}", port=80)
+        await until(lambda: sum(each.up for each in two.services()) == count, 5)
+        assert two.choose("used").region is None
+        before = two.events(kind="instance")
+        await world.start("eu", is_bridge=True)
+        await trio.sleep(5)
+        for peer in one, two:
+            found = [*peer.lookup("used"), *peer.lookup("packed"), peer.choose("used")]
+            assert [each.region for each in found] == ["eu"] * (count + 1)
+        assert two.events(kind="instance") == before
+        assert one.register("new", port=80) == one.lookup("new")[0]
 
 
 async def test_watches_follow_their_region_alone(autojump_clock):

@@ -6,7 +6,6 @@ import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
-from functools import partial
 from random import Random
 from types import TracebackType
 from typing import Generic, Protocol, TypeVar
@@ -267,7 +266,6 @@ class Balancer:
         self._service = _read_service(service, namespace)
         region = read_region(region)
         self._region = None if region == FAILOVER else region
-        self._home = partial(home_of, peer, region)
         _check_whole("subset", subset, 1)
         _check_whole("eject_after", eject_after, 0)
         check_seconds("slow_start", slow_start, 0, _SLOW_START_MOST)
@@ -397,6 +395,13 @@ class Balancer:
     def _find_in(self, **region: str) -> Lookup:
         # `Finder` has no `region`, so that the objects in tests of users still are one.
         return self._peer.lookup(self._service, **region)
+
+    def _home(self) -> str | None:
+        # In tests of users, the peer may be an object with `lookup` alone.
+        home = home_of(self._peer, self._region)
+        if home is None and not hasattr(self._peer, "region"):
+            return next((each.region for each in self._find_in()), None)
+        return home
 
     def _bar(self, tried: _Barred, rules: Traffic) -> frozenset[str]:
         home = self._home()

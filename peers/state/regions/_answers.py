@@ -291,12 +291,12 @@ class _Derived:
         self,
         key: tuple[str, bool, bool],
         parts: Sequence[Lookup],
-        make: Callable[[Sequence[Lookup], Lookup | None], Lookup],
+        make: Callable[[], Lookup],
     ) -> Lookup:
-        """Return the answer for `parts`; `make` gets the parts and the answer of the last time."""
+        """Return the answer for `parts`."""
         before, found = self._kept.get(key, ((), None))
         if found is None or not all(map(_is_same, parts, before)):
-            found = make(before, found)
+            found = make()
             if len(self._kept) >= _KEPT:
                 self._kept.clear()
             if len(key[0]) <= 2 * SERVICE_LENGTH:  # else it is a client's text, and no name
@@ -311,57 +311,21 @@ def _is_same(one: Lookup, two: Lookup) -> bool:
     )
 
 
-_fields = attrgetter(*Instance.__match_args__)
-_REGION_AT = Instance.__match_args__.index("region")
-
-
 class OwnRegion:
-    """The registry, with the name of its region in each instance."""
+    """The registry, by the name of its region."""
 
     def __init__(self, registry: Registry, name: str | None) -> None:
         self._registry = registry
         self.name = name
-        self._derived = _Derived()
+        self.lookup, self.peek, self.index_of = registry.lookup, registry.peek, registry.index_of
         self.knows, self.each_service = registry.knows, registry.each_service
-        self.index_of = registry.index_of
 
     @property
     def reasons(self) -> tuple[Reason, ...]:
         return self._registry.reasons
 
-    def lookup(self, service: str, *, all: bool = False, **filters: Unpack[LookupFields]) -> Lookup:
-        portless = bool(filters.pop("portless", False))
-        plain = self._registry.lookup(service, all=all, portless=portless)
-
-        def label(before: Sequence[Lookup], last: Lookup | None) -> Lookup:
-            known = dict(zip(map(id, chain(*before)), last or (), strict=True))
-            return _with(plain, [known.get(id(each)) or self._label(each) for each in plain])
-
-        found = self._derived.get((service, bool(all), portless), [plain], label)
-        if not filters:
-            return found
-        wanted = Filter.read(**filters)
-        found = _with(found, wanted.select(tuple(found)))
-        found.filter = wanted
-        return found
-
-    # `replace` takes three times as long.
-    def _label(self, instance: Instance) -> Instance:
-        fields = [*_fields(instance)]
-        fields[_REGION_AT] = self.name
-        return Instance(*fields)
-
-    def peek(self, service: str, wanted: Wanted = None) -> Iterator[Instance]:
-        return map(self._label, self._registry.peek(service, wanted))
-
     def names(self) -> Iterable[str]:
         return list(self._registry.snapshots)
-
-
-def _with(found: Lookup, instances: Iterable[Instance]) -> Lookup:
-    return Lookup(
-        found.service, instances, reasons=found.reasons, index=found.index, meant=found.meant
-    )
 
 
 class AllRegions:
@@ -390,7 +354,7 @@ class AllRegions:
         if filters:
             return self._join(parts, Filter.read(**filters))
         key = service, bool(all), portless
-        return self._derived.get(key, parts, lambda *_: self._join(parts, Filter()))
+        return self._derived.get(key, parts, lambda: self._join(parts, Filter()))
 
     def _join(self, parts: Sequence[Lookup], wanted: Filter) -> Lookup:
         return Lookup(

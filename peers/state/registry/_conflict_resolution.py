@@ -85,6 +85,8 @@ class RegistryView:
         self._owners: dict[str, Owner] = {}
         self._entries: dict[InstanceKey, Entry] = {}
         self._packed = PackedRecords(self._owners, self._entries, mesh.clock, self._needs_entry)
+        self.region: str | None = None
+        """The name that each instance shows; `name_region` sets it."""
         self.followed: tuple[Container[InstanceKey], ...] = ()
         """Instances of which every change must be in `touched`, so that none is packed."""
         self._due: Deadlines[InstanceKey] = Deadlines()
@@ -216,7 +218,7 @@ class RegistryView:
             return None
         decision, report = entry.decision(), entry.report(record.place, record)
         verified = self._owners[name].is_verified
-        return show(subject, name, record, report, decision, verified)
+        return show(subject, name, record, report, decision, verified, self.region)
 
     def absent(self, subject: InstanceKey) -> Instance | None:
         """Return an instance without a lease that lookups do not show, since its owner is away.
@@ -418,6 +420,12 @@ class RegistryView:
         if owner is not None:
             self._refresh_all(owner, now)
 
+    def name_region(self, region: str | None, now: float) -> None:
+        """Show all instances with this region; many are updated in slices."""
+        self.region = self._packed.region = region
+        for owner in list(self._owners.values()):
+            self._refresh_all(owner, now)
+
     def update(self, subject: InstanceKey, now: float) -> None:
         """Update one instance in lookups."""
         self._update((subject,), now)
@@ -534,7 +542,8 @@ class RegistryView:
                 self._expiries.forget(subject)
                 decision = Decision(record.override_stamp, None)
                 decision = self._maintenances.decide(name, entry, decision, self._owners)
-                return show(subject, name, record, None, decision, not only.is_remembered), inf
+                verified = not only.is_remembered
+                return show(subject, name, record, None, decision, verified, self.region), inf
         due = inf
         best: Rank | None = None
         records = entry.records
@@ -571,7 +580,7 @@ class RegistryView:
         own = self._tombstones.later_report(subject, entry, record, now) or own
         verified = best[0] and self._owners[name].is_verified
         decision = self._maintenances.decide(name, entry, decision, self._owners)
-        return show(subject, name, record, own, decision, verified), due
+        return show(subject, name, record, own, decision, verified, self.region), due
 
     def _process_of(self, subject: InstanceKey, name: str, record: Record) -> Owner | None:
         """Return the owner whose process an instance ends with; None if it has ended there."""

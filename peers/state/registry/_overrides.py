@@ -44,6 +44,7 @@ def show(
     report: StatusReport | None,
     decision: Decision,
     verified: bool,
+    region: str | None = None,
 ) -> Instance:
     """Return the instance that lookups show for a record, with its latest report and decision."""
     tail, override = read_tail(record.tail), decision.override
@@ -80,6 +81,7 @@ def show(
         foreign=tail.foreign,
         ip=record.ip_at(owner),
         permanent=tail.held_since > 0 and record.ttl_ms is None,
+        region=region,
         region_address=tail.region_address or None,
     )
 

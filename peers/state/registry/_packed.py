@@ -41,7 +41,8 @@ class PackedInstance:
     """
 
     __slots__ = (
-        "_kept", "id", "is_fresh", "is_leased", "owner", "service", "status", "value", "verified",
+        "_kept", "id", "is_fresh", "is_leased", "owner", "region", "service", "status", "value",
+        "verified",
     )  # fmt: skip
 
     def __init__(
@@ -53,13 +54,14 @@ class PackedInstance:
         *,
         verified: bool,
         is_fresh: bool,
+        region: str | None,
     ) -> None:
         self.service, self.id = subject
         self.owner = owner
         self.value = value
         self.status: InstanceStatus = record.status
         self.is_leased = record.ttl_ms is not None
-        self.verified = verified
+        self.verified, self.region = verified, region
         self.is_fresh = is_fresh
         """Whether it arrived within `FRESH` seconds of its last change."""
         self._kept: Instance | None = None
@@ -83,17 +85,17 @@ class PackedInstance:
         if self._kept is not None:
             return self._kept
         subject = self.service, self.id
-        return show(subject, self.owner, self.record, None, NO_DECISION, self.verified)
+        return show(subject, self.owner, self.record, None, NO_DECISION, self.verified, self.region)
 
     def kept(self) -> Instance:
         """Return the instance, and keep it for later calls."""
         self._kept = found = self.unpacked()
         return found
 
-    def flipped(self) -> "PackedInstance":
-        """Return the same instance as verified if it is not, and else as unverified."""
+    def renewed(self, verified: bool, region: str | None) -> "PackedInstance":
+        """Return the same record with these values."""
         other = copy(self)
-        other.verified, other._kept = not self.verified, None
+        other.verified, other.region, other._kept = verified, region, None
         return other
 
     def confirms(self, before: "Shown") -> bool:
@@ -105,7 +107,7 @@ class PackedInstance:
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, PackedInstance | Instance):
             return NotImplemented
-        if _summary(self) != _summary(other):
+        if _summary(self) != _summary(other) or self.region != other.region:
             return False
         if isinstance(other, PackedInstance):
             if self.value == other.value:
@@ -151,6 +153,7 @@ class PackedRecords:
         self._needs_entry = needs_entry
         # By the keys of their records, which the parts have anyway.
         self._by_key: dict[str, PackedInstance] = {}
+        self.region: str | None = None
 
     def __len__(self) -> int:
         return len(self._by_key)
@@ -181,7 +184,13 @@ class PackedRecords:
         is_fresh = self._clock.time(now) - record.updated_ms <= FRESH * 1000
         value, verified = owner.values[key], not owner.is_remembered
         found = self._by_key[key] = PackedInstance(
-            subject, owner.name, value, record, verified=verified, is_fresh=is_fresh
+            subject,
+            owner.name,
+            value,
+            record,
+            verified=verified,
+            is_fresh=is_fresh,
+            region=self.region,
         )
         owner.packed += 1
         if self._entries.pop(subject, None) is not None:
@@ -198,8 +207,8 @@ class PackedRecords:
         if not self._may_pack(subject, owner):
             self.unpack(subject)
             return None
-        if found.verified != owner.is_verified:
-            found = self._by_key[key] = found.flipped()
+        if found.verified != owner.is_verified or found.region != self.region:
+            found = self._by_key[key] = found.renewed(owner.is_verified, self.region)
         return found
 
     def ends_simply(self, owner: Owner, key: str) -> bool:

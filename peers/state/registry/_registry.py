@@ -206,6 +206,13 @@ class Registry:
         """Whether some changed records of an owner are still to be read."""
         return owner in self._view.backlog
 
+    def name_region(self, region: str | None, now: float) -> None:
+        """Give all instances the name of this peer's region, which it may learn at any time."""
+        if region != self._view.region:
+            self._view.name_region(region, now)
+            if self._services.instances:
+                self._commit(now)
+
     def freeze(self, reason: Reason) -> None:
         """Keep all answers as they are, unverified and with one more reason to doubt them.
 

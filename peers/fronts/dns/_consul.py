@@ -48,10 +48,8 @@ def node_abroad(instance: Instance) -> tuple[str, str] | None:
     kept, address = _read(instance), instance.ip or instance.address
     if not instance.routed or not address:
         return None
-    if "node" not in kept:
-        return str(kept.get("peer", instance.owner)), address
-    host = host_of(instance)
-    return host if host is not None and host[1] == address else None
+    # Instances of the catalog have no region address, so then their whole region is routed.
+    return host_of(instance) if "node" in kept else (str(kept.get("peer", instance.owner)), address)
 
 
 def _read(instance: Instance) -> dict[str, Any]:

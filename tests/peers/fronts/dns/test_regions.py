@@ -93,7 +93,7 @@ async def test_a_host_of_another_catalog_has_its_name(
 ) -> None:
     (eu,), (us,) = world["eu"], world["us"]
     async with open_client(us) as client:
-        service = {"Service": "db", "Port": 5432}
+        service = {"Service": "db", "Address": "10.2.7.8", "Port": 5432}
         host = {"Node": "Db-1", "Address": "10.2.7.7", "Service": service}
         assert (await client.put("catalog/register", host)).status == 200
         await until(lambda: eu.lookup("db", region="us"), 5)

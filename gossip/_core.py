@@ -477,7 +477,7 @@ class Gossip:
     ) -> None:
         """Write many records as one change, and remove those that are None.
 
-        With `bulk`, others fetch a change of more than a few rumors, which leaves no gaps.
+        With `bulk`, others fetch a change that needs several rumors, which leaves no gaps.
         Raises `RecordTooLarge`, with nothing changed.
         """
         self._components.local_state.publish_all(records, now, bulk=bulk)

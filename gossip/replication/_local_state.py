@@ -37,8 +37,6 @@ from gossamer.gossip.util import NAME_LIMIT
 _RUMOR_BYTES = 600
 # More changes than this are cheaper to fetch than to send as rumors.
 _RUMORED = 64
-# Many rumors at once miss some members, and all later changes wait there until the gap is repaired.
-_BULK_BYTES = 3 * _RUMOR_BYTES
 # In bytes: a datagram's body without the sender's name, and a delta without the owner's name.
 _BODY_COST = 24
 _DELTA_COST = 32
@@ -114,7 +112,8 @@ class LocalState(Component):
         """Write many records, and remove those that are None, as one change.
 
         If there is not enough room, nothing is changed.
-        With `bulk`, others fetch a change of more than a few rumors.
+        With `bulk`, others fetch a change that needs several rumors. Those would take different
+        trees and miss some members, where all later changes would wait until the gap is repaired.
         """
         for key, value in records.items():
             if value is not None:
@@ -129,7 +128,7 @@ class LocalState(Component):
         operations += [(key, value) for key, value in records.items() if value is not None]
         if operations:
             self._make_room(operations, now)
-            if bulk and sum(operation_size(*each) for each in operations) > _BULK_BYTES:
+            if bulk and not _are_rumors(operations, self._rumor_limit, at_once=True):
                 self._is_bulk = True
             self._write(operations, now)
 

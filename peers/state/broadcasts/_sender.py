@@ -34,11 +34,12 @@ _OVERHEAD = 80
 _PART_SHARE, _STORE_SHARE = 7 / 8, 3 / 4
 # In seconds: old ones are withdrawn together, in few changes.
 _LATE = 10.0
-# In seconds: the pause after a change, in which it spreads; between these, it grows with the bytes.
-# Closer changes overtake each other, and use up the datagrams that a peer reads from one sender.
-_SHORTEST, _LONGEST, _FOR_A_BYTE = 0.02, 0.1, 0.02 / 600
+# In seconds: the pause after a change, in which it spreads; a large one is fetched, and slower.
+# Members pass on closer changes in batches, which miss some of them: then a registration behind
+# them would wait for a repair. So the shortest is above their longest pause between two flushes.
+_SHORTEST, _LONGEST, _LARGE = 0.05, 0.1, 600
 # So many seconds of pauses are left out after a quiet time, so that a few broadcasts never wait.
-_CREDIT = 0.2
+_CREDIT = 0.5
 # One change. Two fit into a part's log, so nobody has to fetch the whole part.
 _STEP = Capacity(250, 256 * 1024)
 
@@ -204,7 +205,7 @@ class Sender:
                 when, name, payload = self._release(number)
                 sent = when if isinstance(when, Sent) else self._sent(when)
                 records[key_of(self._life, number)] = encode_record(sent, name, payload)
-            pause = min(max(_SHORTEST, (before - self._held_size) * _FOR_A_BYTE), _LONGEST)
+            pause = _LONGEST if before - self._held_size > _LARGE else _SHORTEST
             self._step_at = max(self._step_at, now - self._credit) + pause
             self._gossip.publish_all(records, now, bulk=True)
 

@@ -321,6 +321,18 @@ def test_a_registration_overtakes_a_flood_of_its_own_peer_on_one_host(size, at_o
 
 
 @pytest.mark.long
+def test_small_ones_in_a_stream_leave_no_gaps_where_peers_pass_them_on():
+    world = World(12)
+    world.mesh.run_for(3)
+    for _ in range(150):
+        world.send(world.peers[0], bytes(50), bytes(50))
+        world.mesh.run_for(0.01)
+    world.mesh.run_for(0.3)
+    assert sum(each.gossip.statistics()["gaps"] for each in world.peers) == 0
+    assert [len(world.got(each)) for each in world.peers] == [300] * 12
+
+
+@pytest.mark.long
 def test_many_are_withdrawn_in_steps_and_a_new_one_does_not_wait_for_that():
     world = World(2)
     a, b = world.peers

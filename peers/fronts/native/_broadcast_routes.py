@@ -13,7 +13,6 @@ from contextlib import closing
 from functools import partial
 from typing import Annotated, TypedDict
 
-from gossamer.gossip import slotted
 from gossamer.peers.model import Unavailable
 from gossamer.peers.model.api import BroadcastStream, Catalog
 from gossamer.peers.system.http import (
@@ -58,17 +57,17 @@ class SentJson(TypedDict):
     earlier_release: Annotated[list[str], "The members before 0.11.0, which do not get it."]
 
 
-@slotted
 class _Cursor:
     """What a client has had; times are in milliseconds of the mesh's time."""
 
-    place: str
-    floor: int
-    """Up to this time, it may have had broadcasts from another process."""
-    latest: int
-    """It has had none that is later."""
-    began: int
-    """`latest` at its first connection."""
+    def __init__(self, place: str, floor: int, latest: int, began: int) -> None:
+        self.place = place
+        self.floor = floor
+        """Up to this time, it may have had broadcasts from another process."""
+        self.latest = latest
+        """It has had none that is later."""
+        self.began = began
+        """`latest` at its first connection."""
 
     def line(self, place: str) -> bytes:
         return f"id: {place}@{self.floor}@{self.latest}@{self.began}\n\n".encode()

@@ -214,7 +214,8 @@ class Batch:
             with suppress(NotFound):
                 present = self._catalog.find(**parameters)
         alone = Request("PUT", (), "", (), parameters=parameters, fields=fields)
-        instance, is_new = self._catalog.register_or_replace(read_registration(alone, present))
+        wanted = read_registration(alone, present, self._catalog)
+        instance, is_new = self._catalog.register_or_replace(wanted)
         return 201 if is_new else 200, instance
 
 

@@ -61,6 +61,8 @@ class RegistrationJson(RegistrationFields, total=False):
     updated_at: str
     output: str
     override: OverrideJson | None
+    region: str
+    rtt: float | None
 
 
 CHANGED = "The instance has another stamp, or is registered already."
@@ -81,7 +83,7 @@ REGISTRATION = Contract(
 )
 
 
-def read_registration(request: Request, present: Instance | None) -> Registration:
+def read_registration(request: Request, present: Instance | None, catalog: Catalog) -> Registration:
     """Return the registration in a request; `present` is the instance that it replaces.
 
     Raises 400 that names the field; the registry checks the values.
@@ -91,6 +93,8 @@ def read_registration(request: Request, present: Instance | None) -> Registratio
         raise HttpError(
             400, 'The port is missing; give the one that consumers call, or "none".', "port"
         )
+    if "region" in body:
+        _check_region(body["region"], catalog)
     service, namespace = request.parameters["service"], None
     # Without the word, a slash in the name of a new service is usually a mistake.
     if request.arguments.get("namespace") or body.get("namespace"):
@@ -124,6 +128,17 @@ def read_registration(request: Request, present: Instance | None) -> Registratio
         stamp=read_stamp(request, present),
         **wishes,
     )
+
+
+# A name that this peer does not know is ignored: the document is a copy from an unrelated mesh.
+def _check_region(region: object, catalog: Catalog) -> None:
+    if region != catalog.region and any(each.name == region for each in catalog.regions()):
+        raise HttpError(
+            400,
+            f"This instance belongs to the region {region}: send the change to a peer there, or"
+            " leave out the region to register it here.",
+            "region",
+        )
 
 
 def _read_ip(body: Mapping[str, Any]) -> Any:
@@ -312,7 +327,7 @@ class InstanceRoutes:
 
     def _register(self, request: Request) -> Answer:
         """Register an instance, or replace it."""
-        wanted = read_registration(request, self._present(request))
+        wanted = read_registration(request, self._present(request), self._catalog)
         secured = read_securing(self._catalog.securing, request)
         instance, created = self._catalog.register_or_replace(wanted)
         return secured(show(instance, 201 if created else 200))

@@ -176,3 +176,32 @@ async def test_a_token_reads_of_other_regions_what_it_reads_here(
         for path in "/v1/regions", "/v1/info":
             (region,) = (await ask("GET", path)).json["regions"]
             assert region["left_out"] == ["orders", "key:app/mode"]
+
+
+ONE = "/v1/services/orders/instances/1"
+
+
+@pytest.mark.parametrize("query", ["", "?region=*", "?nearest=true"])
+async def test_a_document_from_a_lookup_can_be_sent_back(autojump_clock, query):
+    async with two_regions() as at:
+        shown = (await at.get(f"/v1/services/orders{query}")).json["instances"][0]
+        put = await at.ask("PUT", ONE, shown | {"weight": 5})
+        assert (put.status, put.json.get("weight")) == (200, 5)
+        operation = put.json | {"op": "register", "weight": 6}
+        await at.ask("POST", "/v1/batch", {"operations": [operation]})
+        assert at.eu.lookup("orders")[0].weight == 6
+
+
+async def test_the_document_of_an_instance_in_another_region_is_refused(autojump_clock):
+    async with two_regions() as at:
+        shown = (await at.get("/v1/services/orders?region=us")).json["instances"][0]
+        put = await at.ask("PUT", "/v1/services/orders/instances/2", shown | {"id": "2"})
+        assert (put.status, put.json["field"]) == (400, "region")
+        assert [each.id for each in at.eu.lookup("orders")] == ["1"]
+
+
+async def test_a_document_from_an_unrelated_mesh_registers_its_instance(autojump_clock):
+    async with two_regions() as at:
+        shown = (await at.get(ONE)).json | {"id": "2", "region": "elsewhere"}
+        put = await at.ask("PUT", "/v1/services/orders/instances/2", shown)
+        assert (put.status, put.json.get("region")) == (201, "eu")

@@ -321,6 +321,17 @@ def agent_check(
     pools = Pools(namespace=named_namespace(peers[0]))
     following = ServiceWatch(peers, pools, note)
 
+    async def find(service: str, instance: str) -> str:
+        while True:
+            try:
+                return answer(pools, service, instance)
+            except PoolUnknown as missing:
+                following.supply(missing)
+                # In a named region, the first question by id begins a stream of the own region.
+                if missing.region is not None:
+                    raise
+            await following.changed.wait()
+
     async def reply(stream: trio.SocketStream) -> None:
         try:
             with trio.move_on_after(_QUESTION_WITHIN):
@@ -328,10 +339,8 @@ def agent_check(
                 if instance is None:
                     service, instance = read_question(await _read_line(stream))
                 if service in services:
-                    await stream.send_all(f"{answer(pools, service, instance)}\n".encode())
-        except PoolUnknown as missing:
-            following.supply(missing)
-        except (PoolUncertain, ValueError, trio.BrokenResourceError):
+                    await stream.send_all(f"{await find(service, instance)}\n".encode())
+        except (PoolUnknown, PoolUncertain, ValueError, trio.BrokenResourceError):
             pass  # without an answer, HAProxy leaves the server as it is
 
     async def work() -> None:

@@ -1,11 +1,13 @@
 """Pools with instances of other regions."""
 
+import socket
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from real.command_line import LIMIT, spawn
 from real.needed import outside_ci
+from real.ports import free_port
 from real.processes import eventually, peers_in
 from real.two_regions import start_regions
 
@@ -86,6 +88,33 @@ def test_a_file_follows_the_fail_over_and_the_other_region(tmp_path: Path) -> No
             eventually(lambda: out.read_text() == "mail=3 orders=2 us=2", LIMIT)
             us.ask("DELETE", "/v1/services/mail/instances/a")
             eventually(lambda: out.read_text() == "orders=2 us=2", LIMIT)
+        finally:
+            command.kill()
+            command.communicate()
+
+
+@outside_ci
+@pytest.mark.processes
+def test_the_first_agent_check_by_id_gets_an_answer_in_a_named_region(tmp_path: Path) -> None:
+    port = free_port()
+
+    def ask(which: str) -> bytes:
+        try:
+            with socket.create_connection(("127.0.0.1", port), LIMIT) as asked:
+                asked.sendall(f"orders/{which}\n".encode())
+                return asked.recv(100)
+        except OSError:
+            return b""
+
+    with peers_in(tmp_path) as peers:
+        peer = peers.start("one", "--region", "eu")
+        peer.register("orders", "a", address="127.0.0.1", port=1)
+        command = spawn(
+            "agent-check", "orders", "--listen", f"127.0.0.1:{port}", "--http", peer.http
+        )
+        try:
+            eventually(lambda: ask("127.0.0.1:1") == b"up ready 100%\n", LIMIT)
+            assert ask("a") == b"up ready 100%\n"
         finally:
             command.kill()
             command.communicate()

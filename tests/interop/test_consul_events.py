@@ -36,7 +36,7 @@ def test_events_go_both_ways_and_round_trips_agree(peers: Peers, tmp_path: Path)
             return b"".join(b64decode(event["Payload"]) for each in lists for event in each)
 
         eventually(lambda: watch.output.read_text() and len(first.members("alive")) == 2, LIMIT)
-        assert not consul("event", "-name=deploy", "-node=a", "0")
+        assert consul("event", "-name=deploy", "-node=^a$", "0").startswith("Event ID: ")
         assert consul("event", "-name=deploy", "1").startswith("Event ID: ")
         eventually(watched, LIMIT)
         assert gossamer("broadcast", "deploy", "2", http=first.http).code == 0
@@ -46,7 +46,7 @@ def test_events_go_both_ways_and_round_trips_agree(peers: Peers, tmp_path: Path)
         client.event.fire("deploy", "3")
         eventually(lambda: watched() == b"123", LIMIT)
         eventually(lambda: handled.exists() and handled.read_text() == "123", LIMIT)
-        assert [each["Payload"] for each in client.event.list()[1]] == [b"1", b"2", b"3"]
+        assert [each["Payload"] for each in client.event.list()[1]] == [b"0", b"1", b"2", b"3"]
 
     def agree() -> bool:  # a probe may move the coordinates between the two commands
         ours = gossamer("rtt", "a", "b", http=first.http).out.rpartition(" ")[2].rstrip("ms\n")

@@ -73,7 +73,7 @@ class VirtualHosts:
 
     def without_own(self, unlisted: set[str]) -> set[str]:
         """Return those names that the client loses, of some that the listing lacks."""
-        for name in sorted(unlisted & self._earlier):
+        for name in sorted((unlisted & self._earlier) - {_ALWAYS}):
             if len(self.own) <= _REMEMBERED:
                 self.own[name] = Host(name.rpartition("/")[2], None)
         return {each for each in unlisted if each not in self.own}

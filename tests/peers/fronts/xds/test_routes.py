@@ -241,3 +241,17 @@ async def test_a_client_remembers_a_service_that_is_also_an_outside_host(
         await stream.hear()
         await stream.say(HOSTS, initial_resource_versions={"gossamer/db": "1", "gossamer/pay": "1"})
         assert list((await stream.hear(within=7)).removed_resources) == ["gossamer/pay"]
+
+
+async def test_a_returning_client_with_all_outside_names_gets_no_second_wildcard(
+    autojump_clock: MockClock, peer: Peer
+) -> None:
+    """Envoy would refuse all hosts of that response, and learn of no new service."""
+    async with discovering(peer) as connect:
+        await trio.sleep(RESTART_GRACE + 1)
+        stream = connect(delta=True)
+        await stream.say(CLUSTER, node={**envoy(), "metadata": {"outside_names": "*"}})
+        await stream.hear()
+        await stream.say(HOSTS, initial_resource_versions={"gossamer/*": "1"})
+        hosts = [read(each.resource) for each in (await stream.hear(within=7)).resources]
+    assert [each["domains"][0] for each in hosts] == ["no service.invalid", "orders"]

@@ -34,7 +34,7 @@ def sources(peer: RunningPeer) -> dict[str, set[str]]:
 def documented(servers: list[int], mesh: list[RunningPeer]) -> dict[str, Any]:
     """Return the page's settings for Spring's clients meanwhile, with these addresses."""
     page = manual_page("eureka.md").read_text()
-    (block,) = re.findall(r"```yaml\n([^`]*availability-zones[^`]*)```", page)
+    (block,) = re.findall(r"```yaml\n([^`]*servers,peers[^`]*)```", page)
     for number, port in enumerate(servers, 1):
         block = block.replace(f"eureka-{number}:8761", f"localhost:{port}")
     for host, peer in zip(("10.0.0.7", "10.0.0.8"), mesh, strict=True):

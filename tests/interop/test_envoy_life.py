@@ -49,7 +49,8 @@ class Sidecar:
         eventually(lambda: self.instance().get("status") == status, LIMIT, what=status)
 
     def await_output(self, text: str) -> None:
-        eventually(lambda: text in json.dumps(self.instance().get("checks")), LIMIT, what=text)
+        """If the program was late for the first check, the next output comes a minute later."""
+        eventually(lambda: text in json.dumps(self.instance().get("checks")), 60 + LIMIT, what=text)
 
     def connect(self) -> socket.socket:
         """Return a connection to the published address, whose buffer holds little."""

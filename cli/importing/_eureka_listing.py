@@ -56,6 +56,7 @@ class ForeignListing(Listing):
         self._leases = {key: self._leases[key] for key in self.entries}
         self.silent &= self.entries.keys()
         self.dead &= self.entries.keys()
+        self._note_servers()
 
     def update(self, answer: object) -> bool:
         """Apply a delta; return whether the result agrees with the registry."""
@@ -72,12 +73,8 @@ class ForeignListing(Listing):
             if key in self.entries:
                 self._end(self.entries.pop(key))
                 del self._leases[key]
+        self._note_servers()
         return _hash(answer) == self._count()
-
-    @property
-    def servers(self) -> set[str]:
-        """The applications of the registry's own servers; only the called server is marked."""
-        return {name for name, _ in self._answering()}
 
     def overdue(self, now: float) -> list[Key]:
         """Return the instances whose known leases have expired."""
@@ -105,6 +102,10 @@ class ForeignListing(Listing):
         renewed = [lease.renewed for key, lease in self._leases.items() if key[0] not in servers]
         latest = max([*renewed, now - patience])
         self.dead = {key for key in self.silent if self._leases[key].over < latest}
+
+    def _note_servers(self) -> None:
+        # Only the called server is marked, and it no longer lists itself when it stops.
+        self.servers = {name for name, _ in self._answering()} or self.servers
 
     def _answering(self) -> list[Key]:
         return [

@@ -47,12 +47,9 @@ class Listing:
         """Listed instances with expired leases."""
         self.dead: set[Key] = set()
         """The silent ones whose clients have failed; the others may only be cut off."""
-        self._changes = ListingChanges({}, {})
-
-    @property
-    def servers(self) -> set[str]:
+        self.servers: set[str] = set()
         """The services that the registry's own servers are listed as."""
-        return set()
+        self._changes = ListingChanges({}, {})
 
     def take_changes(self) -> ListingChanges:
         """Return the changes since the last call."""

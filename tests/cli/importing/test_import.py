@@ -15,6 +15,7 @@ from real.command_line import LIMIT, gossamer, spawn
 from real.processes import RunningPeer, eventually, peers_in
 from releases.versions import earlier_version
 from trio.testing import MockClock
+from vendors.eureka import instance
 from vendors.old_registry import ANSWERS, old_registry
 
 from gossamer.cli.importing._consul import Answer, ConsulRegistry
@@ -150,6 +151,16 @@ def test_a_delta_says_what_has_ended() -> None:
     assert (listing.entries, any(listing.take_changes())) == ({}, False)
     # A client without a listing cannot use this delta.
     assert not listing.update({"applications": {"apps__hashcode": "UP_9_", "application": []}})
+
+
+def test_the_other_servers_are_no_service_when_the_called_one_stops() -> None:
+    """A server that stops deregisters first, and only it has the mark."""
+    called = instance(1, app="EUREKA", isCoordinatingDiscoveryServer="true")
+    other = instance(2, app="EUREKA")
+    listing = ForeignListing()
+    for listed in ([called, other], [other]):
+        listing.replace({"applications": {"application": [{"instance": listed}]}})
+        assert listing.servers == {"EUREKA"}
 
 
 @pytest.mark.parametrize(

@@ -57,7 +57,7 @@ spec:
         fsGroup: 7940
       containers:
         - name: peer
-          image: gossamer:0.11.0
+          image: gossamer:0.12.0
           args:
             - run
             - --kubernetes

@@ -26,7 +26,6 @@ from gossamer.peers.system.http import (
     Streamed,
     json_response,
     next_event,
-    read_flag,
 )
 
 from ._shared import NativeLimits
@@ -43,7 +42,8 @@ _AHEAD = 1000
 # In seconds, by the limit that is reached. Room returns when old broadcasts are withdrawn.
 _RETRY_AFTER: dict[str | None, bytes] = {"rate": b"1", "broadcasts": b"10"}
 _SINCE = Parameter("since", "The id of an event to begin behind; empty for all that are kept.")
-_REPEATS = Parameter("repeats", "After a move to another peer, send all that you may lack.", bool)
+# A header, because a peer of 0.11.0 refuses a query parameter that it does not know.
+_REPEATS = Parameter("X-Gossamer-Repeats", "`true`: another peer sends all that you may lack.")
 _LAST_ID = Parameter("Last-Event-ID", "The id of the last event, to continue behind it.")
 
 
@@ -85,8 +85,8 @@ class BroadcastRoutes:
         full = {429: "The peer has sent too many; Retry-After says when to try again."}
         sending = Contract(body=bytes, answer=SentJson, refusals=full)
         following = Contract(
-            query=(_SINCE, _REPEATS),
-            headers=(_LAST_ID,),
+            query=(_SINCE,),
+            headers=(_LAST_ID, _REPEATS),
             answer=str,
             content_type="text/event-stream",
         )
@@ -129,7 +129,7 @@ class BroadcastRoutes:
                 behind[found[1]] = int(found[2])
         if not again:
             cursor.began = cursor.latest
-        repeats = read_flag(request.arguments, "repeats")
+        repeats = request.header(b"x-gossamer-repeats") == b"true"
         watch = self._catalog.broadcasts(request.parameters.get("name"), since=cursor.place)
         if since in ("", "now") or watch.place.split(".")[0] == cursor.place.split(".")[0]:
             cursor.place = watch.place

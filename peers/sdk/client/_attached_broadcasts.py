@@ -60,7 +60,8 @@ class _Receiver:
         self._events.id = last
         connection = self.attachment.connect(self.attachment.access.timeout)
         try:
-            connection.send(replace(self._question, headers={"Last-Event-ID": last}))
+            headers = {**self._question.headers, "Last-Event-ID": last}
+            connection.send(replace(self._question, headers=headers))
             if connection.read_head() != 200:
                 read_reply(self._question, connection.read_reply())
             self._pieces = connection.pieces()

@@ -1,7 +1,7 @@
 """Broadcasts for clients and attached programs: their requests, and the reader of their stream.
 
 A stream continues behind its last event. Another peer, or one that has restarted, does not know
-that place: it sends a notice, and then all that it has kept since the stream began (`repeats`).
+that place: it sends a notice, and then all that it has kept since the stream began.
 Of these the client drops the ones that it has had; those of one sender come in their order.
 """
 
@@ -41,8 +41,9 @@ def stream(name: str | None, since: str | None) -> ApiRequest[None]:
     if not isinstance(since, str | None):
         raise BadInput("since", "since must be the place of a watch, or the id of a broadcast")
     name = None if name is None else check_broadcast_name(name)
-    line = routes.broadcasts(name, since=since).with_query(repeats="true")
-    return ApiRequest(line, accepts=(404,), read=_check_release)
+    line = routes.broadcasts(name, since=since)
+    headers = {"X-Gossamer-Repeats": "true"}
+    return ApiRequest(line, headers=headers, accepts=(404,), read=_check_release)
 
 
 def _check_release(reply: Reply) -> None:

@@ -163,15 +163,15 @@ async def test_another_peer_warns_and_sends_those_since_the_first_connection(
 
 
 @pytest.mark.parametrize(
-    ("target", "again", "wanted"),
+    ("repeats", "again", "wanted"),
     [
-        ("", True, ["missed", "new"]),
-        ("?repeats=true", True, ["missed", "own", "1", "2", "new"]),
-        ("?since={}&repeats=true", False, ["missed", "new"]),
+        ("false", True, ["missed", "new"]),
+        ("true", True, ["missed", "own", "1", "2", "new"]),
+        ("true", False, ["missed", "new"]),
     ],
 )
 async def test_another_peer_repeats_none_unless_the_same_client_asks_for_it(
-    town: Town, peer: Peer, autojump_clock: MockClock, target: str, again: bool, wanted: list[str]
+    town: Town, peer: Peer, autojump_clock: MockClock, repeats: str, again: bool, wanted: list[str]
 ) -> None:
     other = await town.start(2)
     await trio.sleep(1)
@@ -185,7 +185,8 @@ async def test_another_peer_repeats_none_unless_the_same_client_asks_for_it(
     other.broadcast("flush", "new")
     async with open_peer_lab(other) as lab:
         headers = {"Last_Event_ID": stream.parser.id} if again else {}
-        moved = await follow(lab, FLUSH + target.format(stream.parser.id), **headers)
+        target = FLUSH if again else f"{FLUSH}?since={stream.parser.id}"
+        moved = await follow(lab, target, X_Gossamer_Repeats=repeats, **headers)
         assert await moved.read(len(wanted)) == wanted
 
 

@@ -91,16 +91,20 @@ def test_a_server_that_lists_the_dead_does_not_bring_them_back(
 def test_services_move_from_eureka_servers_to_peers(peers: Peers, programs: Programs) -> None:
     """No lookup and no call fails while clients get longer server lists and the servers stop."""
     ports = free_port(), free_port()
-    at_once = {"eureka.server.use-read-only-response-cache": False}
+    at_once = {"eureka.server.use-read-only-response-cache": False} | QUICK
     servers = [programs.server(*ports, **at_once), programs.server(*ports[::-1], **at_once)]
     mesh = peers.mesh(2)
     old = [f"http://localhost:{port}/eureka" for port in ports]
     both = old + [f"http://{peer.http}/eureka" for peer in mesh]
     for server in servers:
         server.await_ready("/eureka/apps")
+    # A server that has just started does not list itself yet; then nothing marks the servers.
+    own = re.compile(r"isCoordinatingDiscoveryServer\W+true")
+    eventually(lambda: all(own.search(each.ask("/eureka/apps") or "") for each in servers), LIMIT)
 
     payments = programs.client("python", "payments", old)
-    audit = programs.client("python", "audit", both)
+    # Not the Python client, which can hang when it loses a server during a poll.
+    audit = programs.client("javascript", "audit", both)
     settings = documented([*ports], mesh)
     programs.service("orders", [], settings)
     stock = programs.service("stock", [], settings)
@@ -116,7 +120,7 @@ def test_services_move_from_eureka_servers_to_peers(peers: Peers, programs: Prog
             "a lookup in the mesh": lambda: mesh[1].lookup("payments"),
         }
         with meanwhile(lookups):
-            restarted = programs.client("python", "payments", both)
+            restarted = programs.client("javascript", "payments", both)
             eventually(lambda: restarted.id in mesh[1].lookup("payments"), LIMIT)
             payments.stop()
             eventually(lambda: mesh[1].lookup("payments") == {restarted.id}, LIMIT)

@@ -129,7 +129,7 @@ class BroadcastRoutes:
                 behind[found[1]] = int(found[2])
         if not again:
             cursor.began = cursor.latest
-        repeats = request.header(b"x-gossamer-repeats") == b"true"
+        repeats = (request.header(b"x-gossamer-repeats") or b"").lower() == b"true"
         watch = self._catalog.broadcasts(request.parameters.get("name"), since=cursor.place)
         if since in ("", "now") or watch.place.split(".")[0] == cursor.place.split(".")[0]:
             cursor.place = watch.place

@@ -167,6 +167,7 @@ async def test_another_peer_warns_and_sends_those_since_the_first_connection(
     [
         ("false", True, ["missed", "new"]),
         ("true", True, ["missed", "own", "1", "2", "new"]),
+        ("True", True, ["missed", "own", "1", "2", "new"]),
         ("true", False, ["missed", "new"]),
     ],
 )

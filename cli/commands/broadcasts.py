@@ -11,7 +11,7 @@ from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.failures import NegativeAnswer, UserError
 from gossamer.cli.common.options import not_empty, peer_options
 from gossamer.cli.common.output import moment, note, number, print_json, say
-from gossamer.peers.system.inputs import routes
+from gossamer.peers.inputs import routes
 
 # Up to this size a peer names its own limit; and an endless input ends here.
 _READ_MOST = 64 * 1024

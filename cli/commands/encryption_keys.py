@@ -12,7 +12,7 @@ from gossamer.cli.common.completion import suggest_files, suggest_key_ids
 from gossamer.cli.common.failures import UserError
 from gossamer.cli.common.options import json_option, peer_options
 from gossamer.cli.common.output import Column, Row, note, print_json, say, show
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 
 _force = click.option("--force", is_flag=True, help="Do it even if some members are not ready.")
 

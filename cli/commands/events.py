@@ -12,7 +12,7 @@ from gossamer.cli.common.completion import suggest_every_member, suggest_keys, s
 from gossamer.cli.common.failures import UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import moment, note, print_json
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 
 KINDS = ("instance", "member", "key", "peer", "region")
 _COMES = {"registered", "found", "joined", "returned", "written", "recovered"}

@@ -12,7 +12,7 @@ from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.mesh_problems import find_problems
 from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import brief, moment, number, print_json, show_pairs, terminal
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 
 from .lookup import clock
 from .regions import age, problems as region_problems, round_trip

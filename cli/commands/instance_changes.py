@@ -33,7 +33,7 @@ from gossamer.cli.common.options import (
 )
 from gossamer.cli.common.output import note, print_json, say
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

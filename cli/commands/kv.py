@@ -31,7 +31,7 @@ from gossamer.cli.common.output import (
     terminal,
 )
 from gossamer.cli.common.regions import find_regions, region_option
-from gossamer.peers.system.inputs import ENCRYPTED, BadText, Json, parse_json, routes
+from gossamer.peers.inputs import ENCRYPTED, BadText, Json, parse_json, routes
 
 if TYPE_CHECKING:
     from gossamer.peers import ValueKeys

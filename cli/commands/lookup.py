@@ -24,7 +24,7 @@ from gossamer.cli.common.options import (
 )
 from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 
 from .rtt import milliseconds, without_coordinates
 

@@ -25,7 +25,7 @@ from gossamer.cli.common.output import (
     show,
     terminal,
 )
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 
 from .lookup import PLACE, clock, note_doubt, text, why
 

@@ -14,7 +14,7 @@ from gossamer.cli.common.completion import suggest_members, suggest_services
 from gossamer.cli.common.failures import NegativeAnswer
 from gossamer.cli.common.options import Seconds, namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import Column, natural, note, number, print_json, say, show
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 
 from .lookup import PLACE, text
 

@@ -10,7 +10,7 @@ from gossamer.cli.common.completion import suggest_members
 from gossamer.cli.common.failures import NegativeAnswer, harmless
 from gossamer.cli.common.options import not_empty, peer_options
 from gossamer.cli.common.output import print_json, say
-from gossamer.peers.system.inputs import routes
+from gossamer.peers.inputs import routes
 
 
 @click.command(cls=Command, short_help="Estimate the round trip between two members.")

@@ -20,7 +20,7 @@ from gossamer.cli.common.log import FORMATS, LEVELS, LogSettings, configure_logg
 from gossamer.cli.common.options import SECONDS, json_option
 from gossamer.cli.common.output import note, print_json, say
 from gossamer.cli.common.standard_streams import never_wait
-from gossamer.peers.system.inputs import rename_settings
+from gossamer.peers.inputs import rename_settings
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -22,7 +22,7 @@ from gossamer.cli.common.options import (
     service_argument,
 )
 from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
-from gossamer.peers.system.inputs import routes
+from gossamer.peers.inputs import routes
 
 if TYPE_CHECKING:
     from gossamer.peers.model import Canary, Traffic

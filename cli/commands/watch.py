@@ -25,7 +25,7 @@ from gossamer.cli.common.failures import NegativeAnswer, UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import STYLES, natural, note, print_json
 from gossamer.cli.common.regions import find_regions, region_option
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 
 from .lookup import address, portless_hint, remark
 

@@ -10,7 +10,7 @@ from typing import Any
 import click
 from click.core import iter_params_for_processing
 
-from gossamer.peers.system.inputs import at_home, nearest
+from gossamer.peers.inputs import at_home, nearest
 
 # Placeholders that stand for a path of the file system.
 _PATHS = {"FILE", "[FILE]", "FILE|plain", "DIR", "PATH"}

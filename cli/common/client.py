@@ -20,7 +20,7 @@ from select import select
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 from urllib.parse import unquote
 
-from gossamer.peers.system.inputs import (
+from gossamer.peers.inputs import (
     BadText,
     Credentials,
     EventStreamParser,
@@ -32,7 +32,7 @@ from gossamer.peers.system.inputs import (
     query_of,
     read_server,
 )
-from gossamer.peers.system.inputs.routes import RequestLine, lookup
+from gossamer.peers.inputs.routes import RequestLine, lookup
 
 from .failures import NegativeAnswer, NoPeer, UserError
 from .output import note

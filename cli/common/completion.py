@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 
 from .click_classes import Command
 from .client import PeerClient, read_peer

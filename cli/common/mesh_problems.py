@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 
 from .client import PeerClient
 from .failures import UserError

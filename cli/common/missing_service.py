@@ -13,7 +13,7 @@ from datetime import datetime
 
 from click import ClickException
 
-from gossamer.peers.system.inputs import Json, nearest, routes
+from gossamer.peers.inputs import Json, nearest, routes
 
 from .client import PeerClient
 from .failures import NegativeAnswer

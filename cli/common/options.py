@@ -8,7 +8,7 @@ from typing import Any, TypeVar, cast
 
 import click
 
-from gossamer.peers.system.inputs import read_duration, read_server, routes
+from gossamer.peers.inputs import read_duration, read_server, routes
 
 from .client import ACCESS, DEFAULT_HTTP, PeerAt, read_peer
 from .completion import suggest_files, suggest_instances, suggest_services

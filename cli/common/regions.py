@@ -8,7 +8,7 @@ from typing import TypeVar
 
 import click
 
-from gossamer.peers.system.inputs import Json, nearest, routes
+from gossamer.peers.inputs import Json, nearest, routes
 
 from .client import PeerClient
 from .completion import suggest_regions

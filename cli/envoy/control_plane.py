@@ -15,7 +15,7 @@ from gossamer.cli.envoy.parts import (
     Address,
     fixed_cluster,
 )
-from gossamer.peers.system.inputs import Credentials
+from gossamer.peers.inputs import Credentials
 
 
 class ClientTls(NamedTuple):

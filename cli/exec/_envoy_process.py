@@ -34,9 +34,9 @@ from gossamer.cli.envoy.proxy_variables import outside_names, read_outside, vari
 from gossamer.cli.envoy.supervised import listening_ports, supervised
 from gossamer.cli.envoy.tcp import Upstream
 from gossamer.peers import Peer
+from gossamer.peers.inputs import Credentials
 from gossamer.peers.model import TLS_MARK, format_address, is_loopback, is_wildcard, numeric
 from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, as_check
-from gossamer.peers.system.inputs import Credentials
 
 from ._companion import CommandSpec
 from ._envoy_admin import EnvoyAdmin

@@ -21,9 +21,9 @@ from gossamer.cli.common.failures import NegativeAnswer, NoPeer
 from gossamer.cli.common.output import note
 from gossamer.cli.exec._companion import InstanceAddress, missing
 from gossamer.peers import KnownStatus
+from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import CheckState
 from gossamer.peers.runtime.health import CheckTarget, follow, gravest, read_plan
-from gossamer.peers.system.inputs import Json, routes
 
 from ._companion import CommandSpec
 

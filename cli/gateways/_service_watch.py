@@ -21,8 +21,8 @@ import trio
 
 from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
+from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import FAILOVER, RESTART_GRACE, Lookup, LookupJson
-from gossamer.peers.system.inputs import Json, routes
 
 from ._pools import Pools, PoolUnknown, UnknownKey, is_newcomer
 

@@ -22,7 +22,7 @@ from gossamer.cli.common.options import (
     peers_options,
 )
 from gossamer.cli.common.output import note
-from gossamer.peers.system.inputs import split_authority
+from gossamer.peers.inputs import split_authority
 
 if TYPE_CHECKING:
     import trio

@@ -25,10 +25,10 @@ import trio
 
 from gossamer.peers.fronts.consul.codec import DEFAULT_NAMESPACE, read_fields
 from gossamer.peers.fronts.consul.server import node_id, read_host_service
+from gossamer.peers.inputs import Credentials, query_of
 from gossamer.peers.model import BadInput, KnownStatus, Registration
 from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiUnavailable
 from gossamer.peers.system.http import HttpError
-from gossamer.peers.system.inputs import Credentials, query_of
 
 from ._consul_ids import ConsulIds, LookUp
 from ._eureka import RegistryUnavailable

@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 
 from gossamer.peers.fronts.consul.server import is_local, longer_id
-from gossamer.peers.system.inputs import Json
+from gossamer.peers.inputs import Json
 
 from ._instance_copies import is_copy
 from ._listed_instances import ForeignEntry

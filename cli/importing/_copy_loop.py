@@ -26,9 +26,9 @@ import trio
 
 from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
+from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import IMPORT, GossamerError, KnownStatus, Registration, split_name
 from gossamer.peers.system.http import HttpError
-from gossamer.peers.system.inputs import Json, routes
 
 from ._eureka import RegistryUnavailable
 from ._instance_copies import LEASE, InstanceCopies, is_copy

@@ -18,8 +18,8 @@ import trio
 
 from gossamer.cli.common.client import PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
+from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import KeyValue
-from gossamer.peers.system.inputs import Json, routes
 
 from ._copy_loop import ImportEvent, What
 from ._eureka import RegistryUnavailable

@@ -15,9 +15,9 @@ from typing import Any, TypeVar
 import trio
 
 from gossamer.peers.fronts.nacos.codec import full_name, read_instance, registry_name, split_name
+from gossamer.peers.inputs import Credentials, Json, query_of
 from gossamer.peers.model import IMPORT, BadInput, KnownStatus, Registration
 from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiStream, ApiUnavailable
-from gossamer.peers.system.inputs import Credentials, Json, query_of
 
 from ._eureka import RegistryUnavailable
 from ._listed_instances import ForeignEntry, Key, unreadable

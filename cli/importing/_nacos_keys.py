@@ -12,9 +12,9 @@ from urllib.parse import unquote
 
 from gossamer.cli.common.failures import UserError
 from gossamer.peers.fronts.nacos.codec import PUBLIC, SETTINGS, content_type_of, setting_key
+from gossamer.peers.inputs import Json, query_of
 from gossamer.peers.model import BadInput
 from gossamer.peers.runtime.sources import ApiRefusal, ApiStream
-from gossamer.peers.system.inputs import Json, query_of
 
 from ._eureka import RegistryUnavailable
 from ._key_copies import ForeignValue, KeyCopies

@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 
 import trio
 
+from gossamer.peers.inputs import Credentials, split_authority
 from gossamer.peers.runtime.sources import Api, ApiRefusal, ApiUnavailable
-from gossamer.peers.system.inputs import Credentials, split_authority
 
 from ._eureka import RegistryUnavailable
 from ._instance_copies import InstanceCopies, KnownInstance, Step

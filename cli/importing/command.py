@@ -18,7 +18,7 @@ from gossamer.cli.common.failures import NegativeAnswer, NoPeer, harmless
 from gossamer.cli.common.options import Seconds, namespace_option, peer_options
 from gossamer.cli.common.output import note, number, print_json, say
 from gossamer.cli.common.standard_streams import never_wait
-from gossamer.peers.system.inputs import Credentials, Json, clean_token, routes
+from gossamer.peers.inputs import Credentials, Json, clean_token, routes
 
 if TYPE_CHECKING:
     from ._copy_loop import ImportEvent, OtherRegistry

@@ -15,7 +15,7 @@ from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.options import several_peers
 from gossamer.cli.common.output import natural, note
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 from gossamer.simulations.scenario import REGION_LIMIT, ZONE_LIMIT
 
 from ._scenario_writer import Mesh, Peer, Region, RoundTrip, Service, left_out, mesh_file

@@ -11,7 +11,7 @@ from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError
 from gossamer.cli.common.options import json_option
 from gossamer.cli.common.output import note, print_json
-from gossamer.peers.system.inputs import split_authority
+from gossamer.peers.inputs import split_authority
 
 from .command import changing_the_scenario, cost_option, model_option, suggest_scenarios
 

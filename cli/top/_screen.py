@@ -16,7 +16,7 @@ from rich.text import Text
 from gossamer.cli.commands.lookup import PLACE, address, remark, sort_failing_first
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.common.output import age, moment
-from gossamer.peers.system.inputs import Json
+from gossamer.peers.inputs import Json
 
 from ._screen_data import MeshView
 

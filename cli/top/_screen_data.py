@@ -13,7 +13,7 @@ from click import ClickException
 
 from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.output import natural
-from gossamer.peers.system.inputs import Json, routes
+from gossamer.peers.inputs import Json, routes
 
 # In seconds.
 PERIOD = 1.0

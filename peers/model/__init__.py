@@ -6,7 +6,7 @@ from gossamer.gossip import (
     is_loopback as is_loopback,
     set_module,
 )
-from gossamer.peers.system.inputs import (
+from gossamer.peers.inputs import (
     BadText as BadText,
     decode_text as decode_text,
     parse_json as parse_json,

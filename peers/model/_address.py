@@ -5,7 +5,7 @@ from ipaddress import IPv6Address, ip_address
 from typing import NamedTuple
 
 from gossamer.gossip import Address, show_value
-from gossamer.peers.system.inputs import has_name_form
+from gossamer.peers.inputs import has_name_form
 
 from ._errors import BadInput
 from ._limits import ADDRESS_LENGTH

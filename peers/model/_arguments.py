@@ -13,7 +13,7 @@ from textwrap import wrap
 from typing import Any, Required, TypeVar, get_args, get_origin, get_type_hints
 
 from gossamer.gossip import show_value
-from gossamer.peers.system.inputs import suggest
+from gossamer.peers.inputs import suggest
 
 from ._errors import BadInput
 

@@ -6,7 +6,7 @@ from dataclasses import field, fields
 from typing import cast
 
 from gossamer.gossip import Address, late_dataclass, show_value
-from gossamer.peers.system.inputs import read_duration
+from gossamer.peers.inputs import read_duration
 
 from ._errors import ConfigError
 from ._validation import one_name

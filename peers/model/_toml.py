@@ -10,7 +10,7 @@ from bisect import bisect_left
 from collections.abc import Mapping
 from typing import Any, Final
 
-from gossamer.peers.system.inputs import BadText, decode_text, name_foreign
+from gossamer.peers.inputs import BadText, decode_text, name_foreign
 
 TomlPath = tuple[str | int, ...]
 

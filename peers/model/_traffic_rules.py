@@ -13,7 +13,7 @@ from functools import lru_cache
 from typing import Any, Self
 
 from gossamer.gossip import late_dataclass, show_value
-from gossamer.peers.system.inputs import BadText, decode_text, read_duration
+from gossamer.peers.inputs import BadText, decode_text, read_duration
 
 from ._errors import BadInput
 from ._instance import Instance

@@ -14,7 +14,7 @@ from typing import Final, TypeVar, cast, get_args
 from unicodedata import category, name as name_of, normalize
 
 from gossamer.gossip import format_address, show_value
-from gossamer.peers.system.inputs import read_duration
+from gossamer.peers.inputs import read_duration
 
 from ._address import numeric, parse_address
 from ._errors import BadInput

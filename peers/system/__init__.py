@@ -1,1 +1,1 @@
-"""Parts without knowledge of the mesh: input, files, the process, the log, HTTP and gRPC."""
+"""Parts without knowledge of the mesh: files, the process, the log, HTTP and gRPC."""

@@ -17,7 +17,7 @@ from gossamer.cli import main
 from gossamer.cli.commands import lookup, mesh
 from gossamer.cli.common.failures import harmless
 from gossamer.cli.entry_point import COMMANDS, Commands
-from gossamer.peers.system.inputs import split_authority
+from gossamer.peers.inputs import split_authority
 
 # These print no document: they draw, run a program, write a format of their own, or have commands.
 WITHOUT_JSON = {

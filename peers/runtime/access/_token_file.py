@@ -24,10 +24,10 @@ from typing import Generic, TypeVar
 import trio
 
 from gossamer.gossip import frozen
+from gossamer.peers.inputs import suggest
 from gossamer.peers.model import BadInput, ConfigError, check_text, check_visible
 from gossamer.peers.system.files import SecretFiles
 from gossamer.peers.system.http import Scopes
-from gossamer.peers.system.inputs import suggest
 from gossamer.peers.system.log import logger
 
 # In seconds.

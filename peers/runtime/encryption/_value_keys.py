@@ -16,8 +16,8 @@ from contextlib import suppress
 from unicodedata import normalize
 
 from gossamer.gossip import PLAIN, set_module
+from gossamer.peers.inputs import ENCRYPTED
 from gossamer.peers.model import BadInput, ConfigError
-from gossamer.peers.system.inputs import ENCRYPTED
 
 from ._key_file import StrPath, read_key_file
 

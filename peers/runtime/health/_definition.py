@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from gossamer.gossip import show_value
+from gossamer.peers.inputs import nearest
 from gossamer.peers.model import (
     CHECK_COUNT,
     CHECK_NAME_LENGTH,
@@ -31,7 +32,6 @@ from gossamer.peers.model import (
     parse_address,
     read_duration,
 )
-from gossamer.peers.system.inputs import nearest
 
 from ._base import CheckAddress
 from ._consul_alias import NodeAliasCheck

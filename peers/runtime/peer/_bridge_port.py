@@ -34,6 +34,7 @@ from gossamer.gossip import (
     Reason,
 )
 from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
+from gossamer.peers.inputs import rename_settings
 from gossamer.peers.model import ConfigError, parse_address
 from gossamer.peers.runtime.encryption import read_key_file
 from gossamer.peers.runtime.network import (
@@ -47,7 +48,6 @@ from gossamer.peers.runtime.settings import PeerConfig, parse_seed
 from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.wiring import LazyStore
-from gossamer.peers.system.inputs import rename_settings
 from gossamer.peers.system.log import log_event, logger
 from gossamer.peers.system.process import Supervisor
 

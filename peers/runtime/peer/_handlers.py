@@ -23,6 +23,7 @@ from pathlib import Path
 import trio
 
 from gossamer.gossip import slotted
+from gossamer.peers.inputs import at_home
 from gossamer.peers.model import (
     ConfigError,
     GossamerError,
@@ -36,7 +37,6 @@ from gossamer.peers.model.broadcasts import Broadcast
 from gossamer.peers.model.queries import QUERY_BYTES, Query
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.runtime.settings.handlers import Handler, read_handlers
-from gossamer.peers.system.inputs import at_home
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process.commands import describe_status, run_command
 

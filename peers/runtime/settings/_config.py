@@ -15,6 +15,7 @@ from gossamer.gossip import (
     late_dataclass,
     show_value,
 )
+from gossamer.peers.inputs import at_home
 from gossamer.peers.model import (
     ZONE_LENGTH,
     BadInput,
@@ -34,7 +35,6 @@ from gossamer.peers.model import (
     parse_advertise,
     read_duration,
 )
-from gossamer.peers.system.inputs import at_home
 
 from ._toml import place_of, read_table, unknown_key
 from ._validation import (

@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 
 from gossamer.gossip import show_value
+from gossamer.peers.inputs import suggest
 from gossamer.peers.model import BadText, ConfigError, decode_text, find_lines, parse_toml
 from gossamer.peers.system.files import read_file
-from gossamer.peers.system.inputs import suggest
 
 _SIZE_LIMIT = 1 << 20
 # Settings are at the top of the file, or in a table there.

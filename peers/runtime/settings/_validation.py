@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from gossamer.gossip import NAME_LIMIT, Address, show_value
+from gossamer.peers.inputs import at_home, split_addresses
 from gossamer.peers.model import (
     BadInput,
     ConfigError,
@@ -28,7 +29,6 @@ from gossamer.peers.model import (
     numeric,
     parse_address,
 )
-from gossamer.peers.system.inputs import at_home, split_addresses
 
 from ._variables import split_list
 

@@ -16,8 +16,8 @@ from dataclasses import Field
 from typing import Any, get_args, get_origin
 
 from gossamer.gossip import show_value
+from gossamer.peers.inputs import rename_settings
 from gossamer.peers.model import ConfigError
-from gossamer.peers.system.inputs import rename_settings
 
 _BOOLEANS = {
     **dict.fromkeys(("true", "yes", "on", "1"), True),

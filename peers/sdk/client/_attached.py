@@ -18,6 +18,7 @@ from time import monotonic, time
 from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar, Unpack
 
 from gossamer.gossip import set_module
+from gossamer.peers.inputs import Credentials, EventStreamParser, Json, clean_token, routes
 from gossamer.peers.model import (
     BadInput,
     Conflict,
@@ -37,7 +38,6 @@ from gossamer.peers.model import (
     full_name,
 )
 from gossamer.peers.model.api import Condition
-from gossamer.peers.system.inputs import Credentials, EventStreamParser, Json, clean_token, routes
 
 from . import _requests as questions
 from ._attached_kv import AttachedKeyValues, AwaitedKeyValues

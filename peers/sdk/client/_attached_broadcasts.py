@@ -14,9 +14,9 @@ from dataclasses import replace
 from time import monotonic
 
 from gossamer.gossip import set_module
+from gossamer.peers.inputs import EventStreamParser
 from gossamer.peers.model import GossamerError, WaitTimeout
 from gossamer.peers.model.broadcasts import Broadcast
-from gossamer.peers.system.inputs import EventStreamParser
 
 from ._attachment_state import AttachedFollowing, Attachment, seconds
 from ._blocking_http import Connection, why

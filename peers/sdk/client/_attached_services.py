@@ -14,6 +14,7 @@ from math import inf
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Unpack, cast
 
+from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import (
     FAILOVER,
     ID_LENGTH,
@@ -41,7 +42,6 @@ from gossamer.peers.model import (
     one_name,
     read_region,
 )
-from gossamer.peers.system.inputs import Json, routes
 
 from . import _requests as questions
 from ._attachment_state import AttachedWatch, Attachment, is_name, request_method, seconds

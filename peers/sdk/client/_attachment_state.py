@@ -18,8 +18,8 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 from weakref import WeakSet
 
 from gossamer.gossip import set_module
+from gossamer.peers.inputs import routes
 from gossamer.peers.model import KV_KEY_BYTES, BadInput, Reason, Unavailable, WaitTimeout
-from gossamer.peers.system.inputs import routes
 
 from ._blocking_http import Connection, ConnectionSettings, why
 from ._failover import AccessDenied, NoAnswer, PeerFailover, Unreachable, read_reply

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gossamer import __version__
-from gossamer.peers.system.inputs import Server
+from gossamer.peers.inputs import Server
 
 from ._requests import ApiRequest, Reply
 

@@ -12,6 +12,7 @@ from weakref import WeakSet
 import httpx
 
 from gossamer.gossip import set_module
+from gossamer.peers.inputs import Credentials, Json, Server, clean_token, routes
 from gossamer.peers.model import (
     BadInput,
     EventFields,
@@ -25,7 +26,6 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import Changing, KeyValueAccess, Operator, Reading
 from gossamer.peers.model.broadcasts import Broadcast
-from gossamer.peers.system.inputs import Credentials, Json, Server, clean_token, routes
 
 from . import _broadcasts, _kv_requests as key_questions, _requests as questions
 from ._failover import Failure, PeerFailover, failure_of, reply_of, request_of

@@ -13,6 +13,7 @@ from collections.abc import Generator, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gossamer.gossip import set_module
+from gossamer.peers.inputs import Server, read_server, split_addresses
 from gossamer.peers.model import (
     BadInput,
     Changed,
@@ -24,7 +25,6 @@ from gossamer.peers.model import (
     Unavailable,
     is_starting,
 )
-from gossamer.peers.system.inputs import Server, read_server, split_addresses
 
 from ._requests import ApiRequest, Reply, Result, without_regions
 

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
+from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import (
     DEFAULT_TYPE,
     TEXT_TYPE,
@@ -18,7 +19,6 @@ from gossamer.peers.model import (
     is_starting,
     read_region,
 )
-from gossamer.peers.system.inputs import Json, routes
 
 from ._requests import ApiRequest, Reply, if_match
 

@@ -19,6 +19,7 @@ from functools import partial
 from time import monotonic
 from typing import Any
 
+from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import (
     UNNAMED,
     BadInput,
@@ -35,7 +36,6 @@ from gossamer.peers.model import (
     Unavailable,
     split_name,
 )
-from gossamer.peers.system.inputs import Json, routes
 
 from . import _requests as questions
 from ._failover import refusal

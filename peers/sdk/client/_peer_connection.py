@@ -22,8 +22,8 @@ from random import random
 from time import monotonic
 from typing import Any, Generic
 
+from gossamer.peers.inputs import Json, Server, routes
 from gossamer.peers.model import FAILOVER, GossamerError, Instance, KeyValue, Reason, Unavailable
-from gossamer.peers.system.inputs import Json, Server, routes
 
 from ._blocking_http import Connection, ConnectionSettings, why
 from ._failover import MADE, AccessDenied, NoAnswer, PeerFailover, Unreachable, read_reply, refusal

@@ -19,6 +19,7 @@ from itertools import count, islice
 from typing import Any, Protocol
 from weakref import WeakSet
 
+from gossamer.peers.inputs import Json
 from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
@@ -32,7 +33,6 @@ from gossamer.peers.model import (
     read_reasons,
     split_name,
 )
-from gossamer.peers.system.inputs import Json
 
 from ._failover import refusal
 from ._requests import without_regions

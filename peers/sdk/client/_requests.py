@@ -10,6 +10,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, Unpack
 
 from gossamer.gossip import Address, Reason
+from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import (
     BadInput,
     CheckRun,
@@ -43,7 +44,6 @@ from gossamer.peers.model import (
     spelled_out,
 )
 from gossamer.peers.model.api import DeregisterFields, StatusFields
-from gossamer.peers.system.inputs import Json, routes
 
 if TYPE_CHECKING:
     from gossamer.peers.model.distances import Distances

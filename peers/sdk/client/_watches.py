@@ -10,9 +10,9 @@ from typing import Any, Generic, NamedTuple, Self, TypeVar
 import httpx
 
 from gossamer.gossip import set_module
+from gossamer.peers.inputs import EventStreamParser, Json, Server, routes
 from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
 from gossamer.peers.model.broadcasts import Broadcast
-from gossamer.peers.system.inputs import EventStreamParser, Json, Server, routes
 
 from ._failover import Failure, PeerFailover, failure_of, reply_of, request_of
 from ._kv_requests import value_of

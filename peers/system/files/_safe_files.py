@@ -21,8 +21,8 @@ from pathlib import Path
 from typing import Any
 
 from gossamer.gossip import frozen
+from gossamer.peers.inputs import at_home
 from gossamer.peers.model import BadText, ConfigError, parse_toml
-from gossamer.peers.system.inputs import at_home
 
 _log = logging.getLogger("gossamer")
 

@@ -12,8 +12,8 @@ from gossamer.cli.commands.lookup import choose
 from gossamer.cli.common.client import PeerClient
 from gossamer.cli.common.failures import UserError
 from gossamer.peers.balancing.policies import Chooser
+from gossamer.peers.inputs import routes
 from gossamer.peers.model import Filter, Instance, Lookup
-from gossamer.peers.system.inputs import routes
 
 
 @pytest.fixture(scope="module")

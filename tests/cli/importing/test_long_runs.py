@@ -22,8 +22,8 @@ from gossamer.cli.importing._key_copies import KeyCopies, follow_keys
 from gossamer.cli.importing._nacos import NacosRegistry, NacosServers
 from gossamer.cli.importing._nacos_keys import NacosKeys
 from gossamer.cli.importing._polling import UntimedCopies
+from gossamer.peers.inputs import Credentials, routes
 from gossamer.peers.model import KeyValue
-from gossamer.peers.system.inputs import Credentials, routes
 
 # Nacos' answer to a name that its check of parameters refuses.
 ILLEGAL = 400, "Param 'dataId' is illegal, illegal characters should not appear in the param.\r\n"

@@ -17,7 +17,7 @@ from vendors.recorded_nacos import recorded_nacos
 
 from gossamer.cli.importing._eureka import RegistryUnavailable
 from gossamer.cli.importing._nacos import NacosServers
-from gossamer.peers.system.inputs import Credentials
+from gossamer.peers.inputs import Credentials
 
 pytestmark = pytest.mark.processes
 

@@ -22,7 +22,7 @@ from gossamer.cli.common.client import PeerClient, read_peer
 from gossamer.cli.top._screen import Screen
 from gossamer.cli.top._screen_data import MeshView
 from gossamer.cli.top.command import split_keys
-from gossamer.peers.system.inputs import routes
+from gossamer.peers.inputs import routes
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from gossamer.cli.common.client import PeerClient
-from gossamer.peers.system.inputs.routes import RequestLine
+from gossamer.peers.inputs.routes import RequestLine
 
 _NOW = datetime.fromisoformat("2026-01-31T12:00:00Z").timestamp()
 

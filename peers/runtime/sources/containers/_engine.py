@@ -14,6 +14,7 @@ from urllib.parse import quote, urlsplit
 
 import trio
 
+from gossamer.peers.inputs import at_home
 from gossamer.peers.model import BadInput, ConfigError, Registration, parse_address
 from gossamer.peers.runtime.sources import (
     Api,
@@ -24,7 +25,6 @@ from gossamer.peers.runtime.sources import (
     RemoteSource,
     SourceInstance,
 )
-from gossamer.peers.system.inputs import at_home
 from gossamer.peers.system.log import logger
 
 from ._registrator_variables import Unclaimed, network_of, offers_of, share_ports

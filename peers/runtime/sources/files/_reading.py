@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+from gossamer.peers.inputs import suggest
 from gossamer.peers.model import (
     ID_LENGTH,
     SERVICE_LENGTH,
@@ -45,7 +46,6 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.runtime.health import read_checks
 from gossamer.peers.system.files import read_file
-from gossamer.peers.system.inputs import suggest
 
 from ._consul import read_definitions
 

@@ -11,9 +11,9 @@ from virtual.http_wire import HttpLab, Wire, open_peer_lab
 from virtual.whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
+from gossamer.peers.inputs import EventStreamParser
 from gossamer.peers.model.broadcasts import PAYLOAD_BYTES, Broadcast
 from gossamer.peers.runtime.access import Authenticator
-from gossamer.peers.system.inputs import EventStreamParser
 
 FLUSH = "/v1/broadcasts/flush"
 

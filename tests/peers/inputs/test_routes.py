@@ -11,9 +11,9 @@ from virtual.whole_peers import open_town
 
 from gossamer.peers.fronts.kv import KeyValueMount
 from gossamer.peers.fronts.native import FollowMount, NativeMount
+from gossamer.peers.inputs import routes
+from gossamer.peers.inputs.routes import RequestLine
 from gossamer.peers.system.http import HttpFront
-from gossamer.peers.system.inputs import routes
-from gossamer.peers.system.inputs.routes import RequestLine
 
 
 def _all_lines() -> Iterator[RequestLine]:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gossamer.peers.system.inputs import read_duration
+from gossamer.peers.inputs import read_duration
 
 
 @pytest.mark.parametrize(

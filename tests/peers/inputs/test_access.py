@@ -7,8 +7,8 @@ from samples.certificates import certificate_for
 
 from gossamer import ValueKeys
 from gossamer.gossip import KeyRing
+from gossamer.peers.inputs import Credentials
 from gossamer.peers.runtime.encryption import make_key, write_key_file
-from gossamer.peers.system.inputs import Credentials
 
 
 def test_files_may_be_at_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

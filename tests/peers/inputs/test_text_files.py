@@ -2,7 +2,7 @@
 
 import pytest
 
-from gossamer.peers.system.inputs import BadText, decode_text
+from gossamer.peers.inputs import BadText, decode_text
 
 TEXT = "server größe;\r\n# 準備"
 

@@ -20,16 +20,19 @@ from typing import Unpack
 from gossamer.gossip import BoundedMap
 from gossamer.peers.model import (
     FAILOVER,
+    Effect,
     Filter,
     FilterFields,
     Instance,
     Lookup,
     Reason,
     full_name,
+    has_effect,
     may_lack,
     one_name,
     read_region,
     split_name,
+    without_effect,
 )
 
 LookupQuery = tuple[str, str | None, Filter, bool]
@@ -79,7 +82,7 @@ def lend_weights(instances: tuple[Instance, ...]) -> tuple[Instance, ...]:
 
 def is_newcomer(found: Lookup) -> bool:
     """Return whether the peer has not joined its mesh yet, and lists only its own instances."""
-    return any(each.code == "not-joined" for each in found.reasons)
+    return has_effect(found.reasons, Effect.NOT_JOINED)
 
 
 def _usable(found: Lookup) -> Lookup:
@@ -87,7 +90,7 @@ def _usable(found: Lookup) -> Lookup:
 
     The peer itself keeps the instances of a lost region, until an operator gives them up.
     """
-    reasons = [each for each in found.reasons if not each.code.startswith("region-")]
+    reasons = without_effect(found.reasons, Effect.OTHER_REGION)
     return Lookup(found.service, [each for each in found if each.routed], reasons=reasons)
 
 

@@ -158,7 +158,6 @@ from ._limits import (
     RegistryConfig as RegistryConfig,
 )
 from ._lookup import (
-    KEYS_ON_DISK as KEYS_ON_DISK,
     UNFILTERED as UNFILTERED,
     Filter as Filter,
     FilterFields as FilterFields,
@@ -169,7 +168,6 @@ from ._lookup import (
     MemberTuple as MemberTuple,
     ServiceList as ServiceList,
     ServiceTuple as ServiceTuple,
-    is_starting as is_starting,
     left_out as left_out,
 )
 from ._member import (
@@ -199,6 +197,16 @@ from ._plan import (
     LocalRegistry as LocalRegistry,
     ServiceFields as ServiceFields,
     without_check as without_check,
+)
+from ._reasons import (
+    EFFECTS as EFFECTS,
+    KEYS_ON_DISK as KEYS_ON_DISK,
+    Effect as Effect,
+    effects_of as effects_of,
+    has_effect as has_effect,
+    is_starting as is_starting,
+    with_effect as with_effect,
+    without_effect as without_effect,
 )
 from ._region_names import (
     ALL_REGIONS as ALL_REGIONS,

@@ -168,17 +168,6 @@ def _show(text: str, wanted: bool) -> str:
     return repr(shorten(text if wanted else f"!{text}"))
 
 
-KEYS_ON_DISK = "keys-on-disk"
-"""The code of the reason that a peer may lack keys which only the disk of another peer has."""
-
-
-def is_starting(codes: Iterable[str]) -> bool:
-    """Return whether reasons say that a peer shows neither its mesh nor its disk yet."""
-    found = set(codes)
-    shows_disk = "from-disk" in found and "catching-up" not in found
-    return not found.isdisjoint({"not-joined", "clock"}) and not shows_disk
-
-
 def left_out(records: int) -> Reason:
     """Return the reason for an answer that lacks records because processing them failed."""
     return Reason(

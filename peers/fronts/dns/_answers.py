@@ -24,7 +24,16 @@ import dns.rcode
 import trio
 from dns.rdatatype import AAAA, ANY, CNAME, NS, PTR, SOA, SRV, TXT, A
 
-from gossamer.peers.model import ALL_NAMESPACES, FAILOVER, DnsConfig, Instance, Lookup, split_name
+from gossamer.peers.model import (
+    ALL_NAMESPACES,
+    FAILOVER,
+    DnsConfig,
+    Effect,
+    Instance,
+    Lookup,
+    has_effect,
+    split_name,
+)
 from gossamer.peers.model.api import Address, BoundedMap, Catalog
 from gossamer.peers.system.http import ResponseCache
 
@@ -157,8 +166,6 @@ Later = Callable[[], Awaitable[DnsReply | None]]
 
 _CLASSES = (1, 255)
 _KINDS = (A, AAAA, SRV, TXT, ANY)
-# Reasons that mean that other peers may have services which this peer lacks.
-_CUT_OFF = {"isolated", "loss", "missing-part", "stalled", "catching-up"}
 _LOST = "region-lost"
 # No answer has room for more: 64 KiB are enough for 4,000 addresses.
 _OFFERS = 4096
@@ -589,7 +596,7 @@ class DnsAnswers:
     def _without_service(self, question: AskedName) -> DnsReply:
         condition = self._catalog.condition()
         # A peer that began a mesh is not ready again while it joins another one.
-        if not condition.answers or any(each.code in _CUT_OFF for each in condition.reasons):
+        if not condition.answers or has_effect(condition.reasons, Effect.SERVICES_INCOMPLETE):
             return self.refusal(dns.rcode.SERVFAIL)
         return self._without_name(question)
 

@@ -10,7 +10,6 @@ import trio
 
 from gossamer.peers.model import (
     ALL_REGIONS,
-    KEYS_ON_DISK,
     KV_BATCH,
     KV_KEY_BYTES,
     KV_VALUE_BYTES,
@@ -19,6 +18,7 @@ from gossamer.peers.model import (
     BadInput,
     Changed,
     Conflict,
+    Effect,
     GossamerError,
     KeyValue,
     KeyValueJson,
@@ -26,6 +26,7 @@ from gossamer.peers.model import (
     Reason,
     TooLarge,
     Unavailable,
+    has_effect,
     one_name,
     read_duration,
     read_region,
@@ -90,8 +91,6 @@ class NoLocks:
 # In seconds, as in the native interface.
 WAIT_MOST = 300.0
 KEEP_ALIVE = 15.0
-# The codes of the reasons with which a ready peer may not show all keys yet.
-_INCOMPLETE = frozenset({"catching-up", KEYS_ON_DISK})
 _WHOLE = re.compile(r"[0-9]{1,19}", re.ASCII)
 # curl sends this type with every body, unless you give another one.
 _NO_TYPE = {b"", b"application/x-www-form-urlencoded"}
@@ -449,7 +448,7 @@ class KeyValueMount:
 def _has_all(catalog: Catalog) -> bool:
     """Return whether this peer shows all keys that it is about to get."""
     found = catalog.condition()
-    return found.answers and _INCOMPLETE.isdisjoint(each.code for each in found.reasons)
+    return found.answers and not has_effect(found.reasons, Effect.KEYS_INCOMPLETE)
 
 
 def _scope(request: Request) -> tuple[str, str]:

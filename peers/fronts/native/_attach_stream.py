@@ -45,10 +45,10 @@ from gossamer.peers.model import (
     ALL_NAMESPACES,
     ALL_REGIONS,
     ID_LENGTH,
-    KEYS_ON_DISK,
     KV_KEY_BYTES,
     RULE_KEYS,
     BadInput,
+    Effect,
     GossamerError,
     Instance,
     KeyValue,
@@ -56,11 +56,13 @@ from gossamer.peers.model import (
     NotFound,
     Reason,
     Traffic,
+    has_effect,
     one_name,
     read_region,
     ruled_service,
     show_reasons,
     split_name,
+    without_effect,
 )
 from gossamer.peers.model.api import Catalog, KeyValueAccess
 from gossamer.peers.system.http import (
@@ -99,8 +101,6 @@ _PAUSE_USUAL = 1.0
 # Lines that are encoded in one slice, which takes 2 to 3 ms.
 _SLICE = 200
 _SLICE_BYTES = 128 * 1024
-# With these reasons a ready peer may not show all keys yet.
-_INCOMPLETE = frozenset({"catching-up", KEYS_ON_DISK})
 
 _Line = dict[str, Any]
 
@@ -254,7 +254,7 @@ def _may_see_peer() -> bool:
 
 def _lasting(reasons: Iterable[Reason]) -> tuple[Reason, ...]:
     # `stalled` ends without a change, so it would stay in the client's answers.
-    return tuple(each for each in reasons if each.code != "stalled")
+    return without_effect(reasons, Effect.PAUSED)
 
 
 class _Wake:
@@ -412,7 +412,7 @@ class _Session:
 
     def _batch(self) -> Iterator[_Line]:
         scopes, reasons = current_caller_anew().scopes, self._catalog.condition().reasons
-        lacks_keys = not _INCOMPLETE.isdisjoint(each.code for each in reasons)
+        lacks_keys = has_effect(reasons, Effect.KEYS_INCOMPLETE)
         has_new_scopes = self._scopes is not None and scopes.texts != self._scopes.texts
         is_new = self._mount.is_new()
         is_all_due = has_new_scopes or (self._is_new and not is_new)

@@ -13,6 +13,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Literal, NamedTuple, TypedDict, get_args
 
 from gossamer.peers.model import (
+    EFFECTS,
+    Effect,
     HistoryEvent,
     Instance,
     MemberInfo,
@@ -42,7 +44,7 @@ _CLOCK_TOLERATED = 5.0
 _REMEMBERED = 10_000
 _NUMBERS = re.compile(r"[0-9]+")
 _DATING = ("suspected", "path", "clock", "conflict")
-_OF_PARTITION = ("isolated", "loss")
+_OF_PARTITION = [code for code, effect in EFFECTS.items() if Effect.MAYBE_PARTITIONED in effect]
 # The reasons for degraded answers that a problem of each kind explains.
 _EXPLAINS = {
     "partition": (*_OF_PARTITION, "unverified"),

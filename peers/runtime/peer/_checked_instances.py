@@ -4,7 +4,15 @@ import json
 from collections.abc import Iterable, Sequence
 
 from gossamer.gossip import Gossip
-from gossamer.peers.model import CheckState, Instance, KnownStatus, Lookup, split_name
+from gossamer.peers.model import (
+    CheckState,
+    Effect,
+    Instance,
+    KnownStatus,
+    Lookup,
+    has_effect,
+    split_name,
+)
 from gossamer.peers.runtime.health import NODE_CHECKS, gravest
 from gossamer.peers.state.registry import PackedInstance, Registry, Shown
 
@@ -90,5 +98,5 @@ class CheckedInstances:
         Peers on the other side of the partition may still reach it.
         """
         shown = self._registry.find(service, id)
-        is_cut_off = any(each.code in ("loss", "isolated") for each in self._registry.reasons)
+        is_cut_off = has_effect(self._registry.reasons, Effect.MAYBE_PARTITIONED)
         return not (is_cut_off and shown is not None and shown.permanent)

@@ -15,6 +15,7 @@ from gossamer.gossip import Metric, Reason, measured
 from gossamer.peers.model import (
     ALL_NAMESPACES,
     FAILOVER,
+    Effect,
     EventFields,
     EventFilter,
     Filter,
@@ -31,6 +32,7 @@ from gossamer.peers.model import (
     check_subject,
     check_whole,
     full_name,
+    has_effect,
     one_name,
     read_region,
     spelled_out,
@@ -386,7 +388,7 @@ class Lookups(Reading):
     def _count_certain(self, found: Lookup) -> int:
         """Return the number of instances, without those of a mesh that is only partly read."""
         readiness = self._registry.readiness
-        if readiness.is_ready or all(each.code != "not-joined" for each in found.reasons):
+        if readiness.is_ready or not has_effect(found.reasons, Effect.NOT_JOINED):
             return len(found)
         # A program whose seeds are down can use its own services.
         return 0 if readiness.is_loading else sum(each.owner == self._me for each in found)

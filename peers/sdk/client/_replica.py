@@ -23,6 +23,7 @@ from gossamer.peers.inputs import Json
 from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
+    Effect,
     GossamerError,
     Instance,
     KeyValue,
@@ -32,6 +33,7 @@ from gossamer.peers.model import (
     Unavailable,
     read_reasons,
     split_name,
+    without_effect,
 )
 
 from ._failover import refusal
@@ -376,7 +378,7 @@ class Replica:
 
 def lasting(reasons: Iterable[Reason]) -> tuple[Reason, ...]:
     """Return the reasons that hold without the peer: not those about its own process."""
-    return tuple(each for each in reasons if each.code not in {"overloaded", "stalled", "disk"})
+    return without_effect(reasons, Effect.LOCAL)
 
 
 def _states(regions: list[Json]) -> list[object]:

@@ -35,7 +35,11 @@ from gossamer.gossip import (
     TimeCorrected,
     encode,
 )
-from gossamer.peers.model import RegistryConfig
+from gossamer.peers.model import (
+    Effect,
+    RegistryConfig,
+    has_effect,
+)
 
 from ._families import (
     FORM,
@@ -276,9 +280,7 @@ class NoopDecisions:
 
     def _may_be_partitioned(self) -> bool:
         if self._is_partitioned is None:
-            self._is_partitioned = any(
-                each.code in {"isolated", "loss"} for each in self._mesh.reasons
-            ) or any(
+            self._is_partitioned = has_effect(self._mesh.reasons, Effect.MAYBE_PARTITIONED) or any(
                 each.status is Status.DEAD and not each.definite
                 for each in self._mesh.members.values()
             )

@@ -29,6 +29,7 @@ from gossamer.gossip import (
     Status,
     format_address,
 )
+from gossamer.peers.model import Effect, effects_of
 from gossamer.peers.state.kv import KeyValueStore
 from gossamer.peers.state.records import RecordRefused, RecordUnknown
 from gossamer.peers.state.registry import Registry
@@ -67,10 +68,6 @@ _STOPPED, _SYNCED_AFTER = 10.0, 5.0
 _PROBLEMS_MOST = 8
 # Below this share of its part, the imports are in the way of no local record.
 _FILLING = 1 / 3
-# The codes of reasons. With the first, a peer shows no mesh; with the second, not all of it yet.
-_UNJOINED = frozenset({"not-joined", "alone", "from-disk"})
-_BEHIND = frozenset({"catching-up", "missing-part"})
-_DOUBTS = frozenset({"isolated", "loss"})
 _CONFLICT = "region-conflict"
 # A forgotten --join makes two meshes of one region; a new name would hide that mistake.
 _TWO_MESHES = (
@@ -287,15 +284,15 @@ class Bridge:
         if now > self._resumed_at + _SYNCED_AFTER:
             self._incarnation = self._inner.incarnation
         self.deadline, self._rested = now + _REVIEW_EVERY, now + _NEXT_SLICE
-        codes = {each.code for each in self._registry.reasons}
+        effects = effects_of(reason.code for reason in self._registry.reasons)
         is_joined = self._registry.readiness.joined and not self._inner.aside
-        is_ready = is_joined and codes.isdisjoint(_UNJOINED)
+        is_ready = is_joined and not effects & Effect.WITHOUT_MESH
         exporters = self._exporters() if self._outer.joined else []
         siblings = dict(self._siblings())
         if is_ready:
             self._review_claims(exporters, siblings, now)
         refusal = self._name.refusal or self._mesh.refusal or self._name_taken()
-        is_done = self._export(exporters, refusal, codes if is_ready else None, now)
+        is_done = self._export(exporters, refusal, effects if is_ready else None, now)
         if is_joined:
             self._publish_state(exporters, siblings, refusal, now)
         if is_joined and not self._is_undecided:
@@ -402,21 +399,21 @@ class Bridge:
         )
 
     def _export(
-        self, exporters: Sequence[Exporter], refusal: Reason | None, codes: set[str] | None,
+        self, exporters: Sequence[Exporter], refusal: Reason | None, effects: Effect | None,
         now: float,
     ) -> bool:  # fmt: skip
-        """Export a slice; `codes` are those of the registry's reasons, or None if it is unready."""
+        """Export a slice; `effects` are those of the registry's reasons; None if it is unready."""
         exports, inner, region = self._exports, self._inner, self._settings.region
         reasons: tuple[Reason, ...] = () if refusal is None else (refusal,)
         is_done = True
-        if codes is None or refusal is not None or not self._mesh.since:
+        if effects is None or refusal is not None or not self._mesh.since:
             self._is_complete = False
             exports.siblings.follow({})
         else:
             parts = self._outer.parts
             allies = (x.member.name for x in exporters if self._is_ally(x.header))
             exports.siblings.follow({x: Source(parts[x].records, is_living=True) for x in allies})
-            if doubts := not codes.isdisjoint(_DOUBTS):
+            if doubts := Effect.MAYBE_PARTITIONED in effects:
                 text = f"the bridges of region {region} may be cut off from some of its peers"
                 reasons = (Reason("loss", text),)
             heard = (each.status is Status.ALIVE for each in inner.members.values())
@@ -424,8 +421,8 @@ class Bridge:
             is_done = exports.work(
                 _ALLOWANCE, now, is_cut_off=is_cut_off, is_new=not self._is_complete
             )
-            self._is_complete |= is_done and codes.isdisjoint(_BEHIND)
-        is_current = is_done and codes is not None and codes.isdisjoint(_BEHIND)
+            self._is_complete |= is_done and not effects & Effect.BEHIND
+        is_current = is_done and effects is not None and not effects & Effect.BEHIND
         if inner.is_alone:
             self._alone_at = now
         elif is_current and now >= self._alone_at + _MET_FOR:

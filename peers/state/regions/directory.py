@@ -36,10 +36,12 @@ from gossamer.peers.model import (
     ALL_NAMESPACES,
     ALL_REGIONS,
     Conflict,
+    Effect,
     EventLevel,
     NotFound,
     one_name,
     show_moment,
+    with_effect,
 )
 from gossamer.peers.model.regions import RegionInfo
 from gossamer.peers.state.records import MemberFromDisk, Replication, family_of, raising_unavailable
@@ -77,8 +79,6 @@ REGIONS_MOST = 256
 # The order of regions follows a round trip only if it changes by this share, and by these
 # milliseconds. Else the jitter of the links, or the death of a bridge, would change answers.
 _DRIFT, _DRIFT_MS = 0.2, 5
-# The peer's own reasons that also concern what it knows of other regions.
-_STARTING = frozenset({"not-joined", "from-disk"})
 # The moment since which a bridge sends no news, if this peer has not heard of the bridge itself.
 _LONG_AGO = 1
 _NO_BRIDGE = Reason(
@@ -386,7 +386,7 @@ class Directory:
             self._reminders = wanted
 
     def _own_doubts(self) -> tuple[Reason, ...]:
-        return tuple(each for each in self._registry.reasons if each.code in _STARTING)
+        return with_effect(self._registry.reasons, Effect.UNCONFIRMED)
 
     def _ended(self, bridge: str, now: float) -> int:
         """Return the moment since which a bridge sends this peer no news; 0 while it does."""

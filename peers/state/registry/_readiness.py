@@ -19,6 +19,7 @@ from collections.abc import Callable, Sequence
 from math import inf
 
 from gossamer.gossip import Member, Reason
+from gossamer.peers.model import Effect, has_effect, with_effect
 from gossamer.peers.state.records import Replication
 
 from ._conflict_resolution import RegistryView
@@ -26,8 +27,6 @@ from ._conflict_resolution import RegistryView
 # In seconds: how long after a partition its records may arrive, and how long a backlog may last.
 _AFTER_PARTITION = 10.0
 _LATE = 1.0
-# The codes of the reasons at whose end many records may arrive.
-_APART = frozenset({"alone", "isolated", "loss", "missing-part", "from-disk"})
 
 _NOT_JOINED = Reason(
     "not-joined", "this peer has not joined the mesh yet: it still reads what it has received"
@@ -61,7 +60,7 @@ class Readiness:
         self._arrived_at = inf
         self._has_disk = False
         self._is_behind = False
-        self._apart = frozenset[str]()
+        self._apart = set[str]()
         self._apart_until = -inf
 
     @property
@@ -91,10 +90,11 @@ class Readiness:
 
     def follow_core(self, reasons: Sequence[Reason], now: float) -> None:
         """Read whether the core has joined; `reasons` are all others that answers have."""
-        before, self._apart = self._apart, _APART.intersection(each.code for each in reasons)
+        before = self._apart
+        self._apart = {reason.code for reason in with_effect(reasons, Effect.DISCONNECTED)}
         if not before <= self._apart:
             self.reconnected(now)
-        self._has_disk = "from-disk" in self._apart
+        self._has_disk = has_effect(reasons, Effect.FROM_DISK)
         if not self._mesh.joined:
             self.joined, self._arrived_at = False, inf
         elif not self.joined and not self.is_loading:

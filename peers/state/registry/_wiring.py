@@ -26,7 +26,11 @@ from gossamer.gossip import (
     Status,
     TimeCorrected,
 )
-from gossamer.peers.model import RegistryConfig
+from gossamer.peers.model import (
+    Effect,
+    RegistryConfig,
+    has_effect,
+)
 from gossamer.peers.state.records import (
     ACCEPTANCES,
     NOOPS,
@@ -160,10 +164,6 @@ class RegistryObjects:
         self.quarantine.attempt("history", self.changes.notify, now)
 
 
-# The codes of the core's reasons for "many members do not answer".
-_LOSSES = frozenset({"isolated", "loss"})
-
-
 def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
     """Handle one event of the core."""
     inside.tombstones.noops.handle(event, now)
@@ -213,7 +213,7 @@ def update_reasons(inside: RegistryObjects, now: float, *, of_core: bool = True)
     if of_core:
         inside.reasons = inside.mesh.reasons
     reasons, partition = inside.reasons, inside.partition.reason
-    is_loss = any(each.code in _LOSSES for each in reasons)
+    is_loss = has_effect(reasons, Effect.MAYBE_PARTITIONED)
     if partition is not None and not is_loss:
         reasons = (*reasons, partition)
     if of_core:
@@ -273,7 +273,7 @@ def _update_losses(inside: RegistryObjects, event: Event, name: str, now: float)
 
 def _inherit_losses(inside: RegistryObjects, lost: int, now: float) -> None:
     """Take over the losses of the mesh, if it may be cut off or this peer shows its disk."""
-    if not lost and all(each.code != "from-disk" for each in inside.mesh.reasons):
+    if not lost and not has_effect(inside.mesh.reasons, Effect.FROM_DISK):
         return
     members = [x for x in inside.mesh.members.values() if not isinstance(x, MemberFromDisk)]
     if lost:

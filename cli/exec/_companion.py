@@ -12,8 +12,7 @@ import signal
 import socket
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import click
 import trio
@@ -23,13 +22,11 @@ from gossamer.cli.common.client import PeerAt
 from gossamer.cli.common.failures import sentence
 from gossamer.peers import GossamerError
 
+from ._needed_services import InstanceAddress, variables
+from ._specs import CommandSpec
+
 if TYPE_CHECKING:
     from types import FrameType
-
-    from gossamer.peers import PeerConfig
-    from gossamer.peers.runtime.health import CheckFields
-
-    from ._envoy_process import ProxySpec
 
 
 _PIECE = 65_536
@@ -74,28 +71,6 @@ class CompanionsEnd:
         while data := await self._socket.recv(_PIECE):
             for document in lines.read(data):
                 yield document["order"]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CommandSpec:
-    """A command to run, with its registration and its peer."""
-
-    command: tuple[str, ...]
-    service: str
-    fields: Mapping[str, Any]
-    """The arguments of `peer.register`."""
-    check: CheckFields
-    """The health check, as arguments of `peer.register`; empty without one."""
-    needs: Mapping[str, str]
-    """The services that the command needs, with the prefixes of their environment variables."""
-    wait: float | None
-    """Seconds to wait for these services; None does not wait."""
-    grace: float
-    """Seconds to wait at the end until all peers have stopped listing the instance."""
-    peer: PeerConfig | PeerAt
-    """The settings of a new peer, or a running peer."""
-    proxy: ProxySpec | None = None
-    """The Envoy beside the command; it needs a new peer."""
 
 
 class CommandHome(Protocol):
@@ -203,40 +178,3 @@ async def _until_over(channel: CompanionsEnd) -> AsyncIterator[trio.MemoryReceiv
         nursery.start_soon(listen)
         yield read
         nursery.cancel_scope.cancel()
-
-
-class InstanceAddress(NamedTuple):
-    """The address of an instance."""
-
-    host: str
-    port: int
-
-    def __str__(self) -> str:
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
-
-
-def variables(
-    prefix: str, chosen: InstanceAddress, every: Sequence[InstanceAddress]
-) -> dict[str, str]:
-    """Return the environment variables for a service: the chosen instance, and all of them.
-
-    Programs written for Kubernetes use the two with `SERVICE` in their names.
-    """
-    return {
-        f"{prefix}_HOST": chosen.host,
-        f"{prefix}_PORT": str(chosen.port),
-        f"{prefix}_ADDRS": ",".join(map(str, every)),
-        f"{prefix}_SERVICE_HOST": chosen.host,
-        f"{prefix}_SERVICE_PORT": str(chosen.port),
-    }
-
-
-def missing(service: str, patience: float | None, why: str = "") -> str:
-    """Return the error for a needed service without an instance."""
-    why = f" ({why})" if why else ""
-    if patience is None:
-        return (
-            f"{service}, which --env names, has no instance that is UP{why}; start one, or wait for"
-            " it with --wait SECONDS."
-        )
-    return f"{service}, which --env names, has no instance that is UP after {patience:g} s{why}."

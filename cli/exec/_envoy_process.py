@@ -13,7 +13,7 @@ import socket
 import subprocess
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
@@ -32,17 +32,15 @@ from gossamer.cli.envoy.parts import Address
 from gossamer.cli.envoy.program_ports import NamedPort
 from gossamer.cli.envoy.proxy_variables import outside_names, read_outside, variables_for
 from gossamer.cli.envoy.supervised import listening_ports, supervised
-from gossamer.cli.envoy.tcp import Upstream
 from gossamer.peers import Peer
 from gossamer.peers.inputs import Credentials
 from gossamer.peers.model import TLS_MARK, format_address, is_loopback, is_wildcard, numeric
 from gossamer.peers.runtime.health import GrpcCheck, HttpCheck, as_check
 
-from ._companion import CommandSpec
 from ._envoy_admin import EnvoyAdmin
 from ._envoy_check import ThroughEnvoy, bind_source
 from ._proxy_ports import ListedPorts, find_port, open_named_ports, publish_ports
-from ._tls_options import TlsSpec
+from ._specs import CommandSpec, ProxySpec
 
 if TYPE_CHECKING:
     from gossamer.cli.envoy.certificates import Certificates
@@ -57,43 +55,6 @@ _TEMPORARY_MOST = 64
 # Not --disable-hot-restart: that also keeps Envoy running after the companion was killed.
 _FLAGS = "--log-level error --use-dynamic-base-id --concurrency 2 --file-flush-interval-msec 500"
 _PLAIN_HTTP = (None, "http", "ws", "h2c", "grpc")
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ProxySpec:
-    """An Envoy to run."""
-
-    program: Path
-    folder: Path
-    """For its files; see `private_folder`."""
-    inbound: Address | None
-    """Where it receives requests for the command; port 0 means any free one, and None a free port
-    at the peer's own host."""
-    outbound: Address
-    """Where the command finds all other services."""
-    port: int | None
-    """The command's own port; None if it only calls others, so that nothing comes in."""
-    scheme: str | None = None
-    """What the command speaks at this port."""
-    named: Mapping[str, int] = field(default_factory=dict)
-    """The command's named ports."""
-    inbound_ports: Mapping[str, int] = field(default_factory=dict)
-    """Where Envoy listens for some of them; the others get a free port."""
-    upstreams: Sequence[Upstream] = ()
-    access: Credentials = field(default=Credentials(), repr=False)
-    """What Envoy shows to the peer, if that has tokens or TLS."""
-    tls: TlsSpec | None = None
-    """Mutual TLS with other sidecars."""
-    metrics: Address | None = None
-    access_log: str | None = None
-    """An absolute path, or `TERMINAL`."""
-    drain_timeout: float = 30.0
-    """The seconds that answers under way may take after the end of the command."""
-
-    @property
-    def variables(self) -> Mapping[str, str]:
-        """The environment variables by which programs find the proxy."""
-        return variables_for(self.outbound, os.environ)
 
 
 def find_envoy(given: str | None) -> Path:
@@ -137,6 +98,11 @@ class RunningProxy(NamedTuple):
     """The port from which the health check connects."""
     admin: EnvoyAdmin
     certificates: Certificates | None
+
+    @property
+    def variables(self) -> Mapping[str, str]:
+        """The environment variables by which programs find the proxy."""
+        return variables_for(self.spec.outbound, os.environ)
 
     async def finish_calls(self) -> None:
         """Accept no more connections, and wait for the answers under way."""

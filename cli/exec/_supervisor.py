@@ -35,7 +35,9 @@ from gossamer.cli.common.failures import (
 )
 from gossamer.cli.common.output import note
 from gossamer.cli.common.standard_streams import finish_streams
-from gossamer.cli.exec._companion import CommandSpec, JsonLines, accompany, write
+
+from ._companion import JsonLines, accompany, write
+from ._specs import CommandSpec
 
 # SI_KERNEL: Linux sets this code for signals that come from a key of the terminal.
 _FROM_KERNEL = 0x80

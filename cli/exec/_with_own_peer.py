@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.cli.common.failures import NegativeAnswer
-from gossamer.cli.exec._companion import InstanceAddress, missing
 from gossamer.peers import Instance, Lookup, NotFound, Peer, PeerConfig, Unavailable, open_peer
 from gossamer.peers.model import full_name
 
-from ._companion import CommandSpec
+from ._needed_services import InstanceAddress, missing
+from ._specs import CommandSpec
 
 if TYPE_CHECKING:
     from ._envoy_process import RunningProxy
@@ -48,7 +48,7 @@ class OwnPeer:
     """Keeps the command registered with a peer in this process; see `CommandHome`."""
 
     def __init__(self, peer: Peer, spec: CommandSpec, proxy: RunningProxy | None = None) -> None:
-        self.variables: Mapping[str, str] = {} if proxy is None else proxy.spec.variables
+        self.variables: Mapping[str, str] = {} if proxy is None else proxy.variables
         self._proxy = proxy
         self._peer = peer
         self._spec = spec

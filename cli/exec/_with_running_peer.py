@@ -19,13 +19,13 @@ from gossamer.cli.commands.lookup import choose
 from gossamer.cli.common.client import PeerAt, PeerClient, says_starting
 from gossamer.cli.common.failures import NegativeAnswer, NoPeer
 from gossamer.cli.common.output import note
-from gossamer.cli.exec._companion import InstanceAddress, missing
 from gossamer.peers import KnownStatus
 from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import CheckState
 from gossamer.peers.runtime.health import CheckTarget, follow, gravest, read_plan
 
-from ._companion import CommandSpec
+from ._needed_services import InstanceAddress, missing
+from ._specs import CommandSpec
 
 # In seconds: the lease, and the time between heartbeats. Two heartbeats may be lost.
 _LEASE = 15.0

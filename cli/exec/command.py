@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from gossamer.peers import PeerConfig
     from gossamer.peers.runtime.health import CheckFields
 
-    from ._envoy_process import ProxySpec
+    from ._specs import ProxySpec
 
 # Options of `gossamer register`.
 _OF_INSTANCE = (
@@ -179,7 +179,7 @@ def exec_command(
     except GossamerError as error:
         raise UserError(str(error)) from error
 
-    from ._companion import CommandSpec
+    from ._specs import CommandSpec
     from ._supervisor import supervise
 
     if wait is not None and not needs:

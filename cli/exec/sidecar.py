@@ -93,8 +93,9 @@ def sidecar(
     own_port = _read_own_port(given, inbound)
     if own_port is not None and not any(given[each] for each in _CHECKS):
         given["check_tcp"] = True
-    from ._envoy_process import ProxySpec, find_envoy, private_folder
+    from ._envoy_process import find_envoy, private_folder
     from ._proxy_ports import check_further_ports, find_port
+    from ._specs import ProxySpec
 
     host, port = read_address(outbound)
     inbound_at = None if inbound is None else read_address(inbound)

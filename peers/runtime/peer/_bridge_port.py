@@ -52,8 +52,8 @@ from gossamer.peers.system.log import log_event, logger
 from gossamer.peers.system.process import Supervisor
 
 from ._address_watch import AddressWatch
+from ._bind_errors import bind_error
 from ._driver import Driver, PauseSwitch
-from ._fronts_and_sources import bind_error
 
 _SETTINGS = {"bind": "bridge", "advertise": "bridge_advertise"}
 _WORDS = {

@@ -44,8 +44,9 @@ from gossamer.peers.system.log import describe_event, logger
 from gossamer.peers.system.process import Supervisor
 
 from ._address_watch import AddressWatch
+from ._bind_errors import bind_error, is_taken
 from ._driver import PauseSwitch
-from ._fronts_and_sources import bind_error, check_fronts, is_taken
+from ._fronts_and_sources import check_fronts
 from ._instance_dns_refresh import HostNameWatch
 from ._lazy_checks import LazyChecks
 from ._lifecycle import Lifecycle

@@ -3,7 +3,6 @@
 The module of a front or source is imported only if the peer has it.
 """
 
-import errno
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -26,8 +25,9 @@ from gossamer.peers.model.api import Catalog, Front, Source
 from gossamer.peers.runtime.network import SocketNetwork
 from gossamer.peers.runtime.settings import PeerConfig
 from gossamer.peers.system.log import logger
-from gossamer.peers.system.process import RAISE, open_listeners
+from gossamer.peers.system.process import open_listeners
 
+from ._bind_errors import bind_error
 from ._peer import Fronts, Peer
 
 if TYPE_CHECKING:
@@ -281,29 +281,6 @@ async def _serve(peer: Peer, front: Front, text: str, nursery: trio.Nursery) -> 
     if at[1] == 0:
         at = bound  # a restart uses the same port
     return bound
-
-
-def is_taken(error: Exception) -> bool:
-    """Whether binding has failed because another socket uses the port."""
-    return isinstance(error, OSError) and error.errno == errno.EADDRINUSE
-
-
-def bind_error(field: str, host: str, port: int, error: Exception) -> ConfigError:
-    """Return the error for an address that cannot be bound, which names the setting to change."""
-    code = error.errno if isinstance(error, OSError) else None
-    match code:
-        case errno.EADDRINUSE:
-            reason = f"port {port} is taken on {host}"
-        case errno.EADDRNOTAVAIL:
-            reason = f"{host} is not an address of this host"
-        case errno.EACCES | errno.EPERM:
-            reason = f"port {port} on {host} needs more permissions"
-        case errno.EMFILE | errno.ENFILE:
-            return ConfigError(field, f"no file descriptor is left for {field}: {RAISE}")
-        case _:
-            said = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
-            reason = f"{field} {format_address((host, port))} cannot be used ({said})"
-    return ConfigError(field, f"{reason}: choose another with the setting {field}")
 
 
 # In seconds after the peer has joined: how long records of its earlier life may still arrive.

@@ -1,0 +1,41 @@
+"""The services that `--env` names: their variables, and the error for a missing one."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+
+class InstanceAddress(NamedTuple):
+    """The address of an instance."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+def variables(
+    prefix: str, chosen: InstanceAddress, every: Sequence[InstanceAddress]
+) -> dict[str, str]:
+    """Return the environment variables for a service: the chosen instance, and all of them.
+
+    Programs written for Kubernetes use the two with `SERVICE` in their names.
+    """
+    return {
+        f"{prefix}_HOST": chosen.host,
+        f"{prefix}_PORT": str(chosen.port),
+        f"{prefix}_ADDRS": ",".join(map(str, every)),
+        f"{prefix}_SERVICE_HOST": chosen.host,
+        f"{prefix}_SERVICE_PORT": str(chosen.port),
+    }
+
+
+def missing(service: str, patience: float | None, why: str = "") -> str:
+    """Return the error for a needed service without an instance."""
+    why = f" ({why})" if why else ""
+    if patience is None:
+        return (
+            f"{service}, which --env names, has no instance that is UP{why}; start one, or wait for"
+            " it with --wait SECONDS."
+        )
+    return f"{service}, which --env names, has no instance that is UP after {patience:g} s{why}."

@@ -1,0 +1,73 @@
+"""What `gossamer exec` and `gossamer sidecar` are asked to run."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from gossamer.cli.common.client import PeerAt
+from gossamer.peers.inputs import Credentials
+
+if TYPE_CHECKING:
+    from gossamer.cli.envoy.parts import Address
+    from gossamer.cli.envoy.tcp import Upstream
+    from gossamer.peers import PeerConfig
+    from gossamer.peers.runtime.health import CheckFields
+
+    from ._tls_options import TlsSpec
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CommandSpec:
+    """A command to run, with its registration and its peer."""
+
+    command: tuple[str, ...]
+    service: str
+    fields: Mapping[str, Any]
+    """The arguments of `peer.register`."""
+    check: CheckFields
+    """The health check, as arguments of `peer.register`; empty without one."""
+    needs: Mapping[str, str]
+    """The services that the command needs, with the prefixes of their environment variables."""
+    wait: float | None
+    """Seconds to wait for these services; None does not wait."""
+    grace: float
+    """Seconds to wait at the end until all peers have stopped listing the instance."""
+    peer: PeerConfig | PeerAt
+    """The settings of a new peer, or a running peer."""
+    proxy: ProxySpec | None = None
+    """The Envoy beside the command; it needs a new peer."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProxySpec:
+    """An Envoy to run."""
+
+    program: Path
+    folder: Path
+    """For its files; see `private_folder`."""
+    inbound: Address | None
+    """Where it receives requests for the command; port 0 means any free one, and None a free port
+    at the peer's own host."""
+    outbound: Address
+    """Where the command finds all other services."""
+    port: int | None
+    """The command's own port; None if it only calls others, so that nothing comes in."""
+    scheme: str | None = None
+    """What the command speaks at this port."""
+    named: Mapping[str, int] = field(default_factory=dict)
+    """The command's named ports."""
+    inbound_ports: Mapping[str, int] = field(default_factory=dict)
+    """Where Envoy listens for some of them; the others get a free port."""
+    upstreams: Sequence[Upstream] = ()
+    access: Credentials = field(default=Credentials(), repr=False)
+    """What Envoy shows to the peer, if that has tokens or TLS."""
+    tls: TlsSpec | None = None
+    """Mutual TLS with other sidecars."""
+    metrics: Address | None = None
+    access_log: str | None = None
+    """An absolute path, or `TERMINAL`."""
+    drain_timeout: float = 30.0
+    """The seconds that answers under way may take after the end of the command."""

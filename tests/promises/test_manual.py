@@ -1,4 +1,4 @@
-"""The programs in the manuals of f97a7a7 and b654ab5f, run with this version on loopback.
+"""The programs in the manuals of released versions, run with this version on loopback.
 
 `manuals/` has them as readers copied them; the tests replace only addresses and paths.
 """
@@ -18,6 +18,8 @@ from typing import Any
 import pytest
 import trio
 from real.http_services import http_services
+from virtual.whole_peers import until
+from virtual.whole_regions import open_regions
 
 from gossamer import (
     HttpCheck,
@@ -27,21 +29,25 @@ from gossamer import (
     open_peer,
     run_in_thread,
 )
+from gossamer.balance import Balancer
 from gossamer.peers import format_address, make_key, write_key_file
+from gossamer.testing import memory_mesh
 
 pytestmark = pytest.mark.sockets
 
-_PAGES = {
-    name: re.findall(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
-    for name, text in re.findall(
-        r"^## (\S+)\n(.*?)(?=^## |\Z)",
-        "".join(
-            (Path(__file__).parent / "manuals" / f"{version}.md").read_text()
-            for version in ("f97a7a7", "b654ab5f")
-        ),
-        re.DOTALL | re.MULTILINE,
-    )
-}
+
+def _programs(version: str) -> dict[str, list[str]]:
+    manual = (Path(__file__).parent / "manuals" / f"{version}.md").read_text()
+    return {
+        name: re.findall(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
+        for name, text in re.findall(
+            r"^## (\S+)\n(.*?)(?=^## |\Z)", manual, re.DOTALL | re.MULTILINE
+        )
+    }
+
+
+_PAGES = _programs("f97a7a7") | _programs("b654ab5f")
+_PAGES |= {f"6fc8d742/{page}": programs for page, programs in _programs("6fc8d742").items()}
 
 
 @pytest.fixture(scope="module")
@@ -61,7 +67,7 @@ def _run(program: str, seed: ThreadedPeer) -> dict[str, Any]:
     here = program.replace("PeerConfig(", 'PeerConfig(bind="127.0.0.1:0", profile="local", ')
     for address in ("10.0.0.7:7940", "127.0.0.1:7940"):
         here = here.replace(address, f"127.0.0.1:{seed.address[1]}")
-    for address in ("10.0.0.5:8761", "10.0.0.6:8761"):
+    for address in ("127.0.0.1:8761", "10.0.0.5:8761", "10.0.0.6:8761"):
         here = here.replace(address, format_address(seed.http_address))
     # Later programs on a page rely on the imports of earlier ones.
     found = {"__name__": "program", "PeerConfig": PeerConfig, "run_in_thread": run_in_thread}
@@ -86,6 +92,8 @@ async def _go(fragment: str, **names: Any) -> None:
         ("remote.md", 0, "http://10.0.0.9:8080"),
         ("remote.md", 1, "1 instances"),
         ("using.md", 2, "port=9000"),
+        ("6fc8d742/attach.md", 0, "http://127.0.0.1:9000"),
+        ("6fc8d742/clients.md", 0, '"path": "/health"'),
     ],
 )
 def test_whole_programs(
@@ -184,6 +192,44 @@ async def test_the_program_on_trio_of_the_page_on_using(seed: ThreadedPeer) -> N
     program = program.replace("PeerConfig(", 'PeerConfig(bind="127.0.0.1:0", ')
     with trio.fail_after(60):
         await _go(program, open_peer=open_peer, PeerConfig=PeerConfig)
+
+
+def test_the_service_of_the_readme(seed: ThreadedPeer) -> None:
+    service = _run(_PAGES["6fc8d742/README.md"][0], seed)
+    app = service["app"]
+
+    async def serve() -> None:
+        async with app.router.lifespan_context(app):
+            await app.state.peer.wait_for("orders", timeout=60)
+            assert seed.choose("orders").url() in await service["orders"]()
+
+    asyncio.run(serve())
+
+
+async def test_balancers_by_distance_and_region(autojump_clock) -> None:
+    async with open_regions(eu=1, us=1) as world:
+        (peer,), (abroad,) = world["eu"], world["us"]
+        peer.register("orders", port=1)
+        abroad.register("orders", port=2)
+        await until(lambda: peer.lookup("orders", region="us"), 10)
+        names: dict[str, Any] = {"peer": peer, "Balancer": Balancer}
+        exec("".join(_PAGES["6fc8d742/balance.md"]), names)
+        with names["close"].call() as local, names["abroad"].call() as remote:
+            assert (local.port, remote.port) == (1, 2)
+
+
+async def test_broadcasts_and_queries(autojump_clock, capsys) -> None:
+    listen, query = _PAGES["6fc8d742/broadcasts.md"]
+    cache = {"user:1": "kept", "user:42": "stale"}
+    async with memory_mesh(1, zone="eu-1") as mesh, trio.open_nursery() as nursery:
+        (peer,) = mesh.peers
+        nursery.start_soon(lambda: _go(listen, peer=peer, cache=cache))
+        await trio.sleep(1)
+        peer.broadcast("flush", "user:42")
+        await until(lambda: cache == {"user:1": "kept"}, 10)
+        await _go(query, peer=peer, os=SimpleNamespace(getloadavg=lambda: [0.25]))
+        assert "0.25" in capsys.readouterr().out
+        nursery.cancel_scope.cancel()
 
 
 @pytest.mark.processes

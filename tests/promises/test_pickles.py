@@ -1,4 +1,4 @@
-"""The pickles of b654ab5f load, and new pickles and tracebacks name public modules only."""
+"""The pickles of released versions load, and new pickles and tracebacks name public modules."""
 
 import inspect
 import pickle
@@ -14,10 +14,14 @@ from releases.pickles import contents
 import gossamer
 from gossamer._moved import _PATHS
 
-# tests/support/releases/pickles.py wrote it.
-_STORED = pickle.loads((Path(__file__).parent / "stored" / "b654ab5f.pickle").read_bytes())
 _PUBLIC = ["gossamer", "gossamer.asyncio", "gossamer.balance", "gossamer.client"]
 _PUBLIC += ["gossamer.testing"]
+
+
+@pytest.fixture(params=["b654ab5f", "6fc8d742"])
+def stored(request):
+    """Return what tests/support/releases/pickles.py wrote for a version."""
+    return pickle.loads((Path(__file__).parent / "stored" / f"{request.param}.pickle").read_bytes())
 
 
 def _without_new_fields(now: Any, then: Any) -> Any:
@@ -28,19 +32,19 @@ def _without_new_fields(now: Any, then: Any) -> Any:
     return now
 
 
-def test_stored_values_load_whole() -> None:
+def test_stored_values_load_whole(stored) -> None:
     """Each has its class and its earlier values; `contents` also reads the fields added since."""
-    for name, data, then in _STORED:
+    for name, data, then in stored:
         value = pickle.loads(data)
         assert type(value).__name__ == name
         assert _without_new_fields(contents(value), then) == then, name
         assert contents(pickle.loads(pickle.dumps(value))) == contents(value), name
 
 
-def test_stored_values_equal_those_made_today() -> None:
+def test_stored_values_equal_those_made_today(stored) -> None:
     from gossamer.simulations import load_scenario
 
-    values = [pickle.loads(data) for _, data, _ in _STORED]
+    values = [pickle.loads(data) for _, data, _ in stored]
     assert gossamer.HttpCheck("/health", headers={"X-A": "b"}) in values
     assert load_scenario(Path(__file__).parent / "stored" / "calls.toml") in values
 

@@ -90,8 +90,7 @@ LOWEST := tests/gossip/messages tests/gossip/envelope tests/peers/system/http \
 lowest: $(VENV)-lowest/.installed
 	$(VENV)-lowest/bin/pytest -n auto $(BY_FILE) -m "not processes" $(or $(TESTS),$(LOWEST))
 
-# Made anew each time, since conda-forge may have a later Python. The wheel is built from a copy, so
-# that no file of an earlier build gets into it, and the tests do not see src/.
+# Made anew each time, since conda-forge may have a later Python. The tests do not see src/.
 NEWEST := $(CURDIR)/build/newest
 
 newest:
@@ -99,10 +98,7 @@ newest:
 		echo "make: there is no 'micromamba'; install it, since it fetches the newest Python." >&2; exit 1; }
 	rm -rf "$(NEWEST)"
 	micromamba create --yes --quiet --prefix "$(NEWEST)/env" --override-channels --channel conda-forge python pip
-	mkdir "$(NEWEST)/copy"
-	cp -RL pyproject.toml README.md LICENSE src "$(NEWEST)/copy"
-	"$(NEWEST)/env/bin/python" -m pip wheel --quiet --no-deps --wheel-dir "$(NEWEST)" "$(NEWEST)/copy"
-	"$(NEWEST)/env/bin/python" -m pip install --quiet --root-user-action ignore "$$(ls "$(NEWEST)"/*.whl)[test]"
+	"$(NEWEST)/env/bin/python" -m pip install --quiet --root-user-action ignore '.[test]'
 	env -u PYTHONPATH "$(NEWEST)/env/bin/pytest" -o pythonpath=tests/support -m smoke
 
 pictures: $(VENV)/.installed-test-all

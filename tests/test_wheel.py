@@ -1,15 +1,17 @@
-"""The package as users install it: built from a copy, and installed in an empty environment."""
+"""The package as users install it: built from each form of the source, and installed alone."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
 import sysconfig
+import tarfile
 import zipfile
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from releases.versions import extract
 
 pytestmark = [pytest.mark.extras, pytest.mark.long, pytest.mark.processes]
 
@@ -37,40 +39,66 @@ def run(*command: str | Path, cwd: Path) -> str:
     return done.stdout
 
 
-@dataclass(frozen=True, slots=True)
-class Built:
-    sdist: Path
-    wheel: Path  # from the checkout, as `pip install .` does
-    rebuilt: Path  # from the sdist
+def build(kind: str, source: Path, output: Path) -> Path:
+    """Build a wheel or an sdist, and return its path."""
+    run(sys.executable, "-m", "build", "--no-isolation", f"--{kind}", "-o", output, cwd=source)
+    (distribution,) = output.iterdir()
+    return distribution
 
 
 @pytest.fixture(scope="session")
-def built(tmp_path_factory: pytest.TempPathFactory) -> Built:
-    """Build the distributions from a copy, since builds leave build/ and *.egg-info behind."""
-    base = tmp_path_factory.mktemp("built")
-    copy = base / "copy"
-    litter = shutil.ignore_patterns("__pycache__", "*.egg-info", ".*_cache")
-    for folder in ("src", *FOLDERS):
-        shutil.copytree(ROOT / folder, copy / folder, symlinks=True, ignore=litter)
-    for path in ("pyproject.toml", "LICENSE", "README.md"):
-        if (ROOT / path).exists():
-            shutil.copy(ROOT / path, copy)
-    run(sys.executable, "-m", "build", "--outdir", base / "both", copy, cwd=base)
-    run(sys.executable, "-m", "build", "--wheel", "--outdir", base / "wheel", copy, cwd=base)
-    (sdist,) = (base / "both").glob("*.tar.gz")
-    (rebuilt,) = (base / "both").glob("*.whl")
-    (wheel,) = (base / "wheel").glob("*.whl")
-    return Built(sdist, wheel, rebuilt)
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return build("wheel", ROOT, tmp_path_factory.mktemp("wheel"))
 
 
 @pytest.fixture(scope="session")
-def bin_folder(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def sdist(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return the unpacked sdist."""
+    base = tmp_path_factory.mktemp("sdist")
+    with tarfile.open(build("sdist", ROOT, base / "dist")) as archive:
+        extract(archive, base)
+    (tree,) = base.glob("gossamer-*")
+    return tree
+
+
+@pytest.fixture
+def container_context(tmp_path: Path) -> Path:
+    """Return the files that deploy/Containerfile copies before it installs."""
+    tree = tmp_path / "source"
+    tree.mkdir()
+    recipe = (ROOT / "deploy" / "Containerfile").read_text()
+    for name in " ".join(re.findall(r"^COPY (\w.*) \S+$", recipe, re.MULTILINE)).split():
+        run("cp", "-RP", ROOT / name, tree, cwd=tree)
+    return tree
+
+
+@pytest.fixture
+def without_symlinks(container_context: Path) -> Path:
+    """Return a tree as pip unpacks a zip, and as git writes it with `core.symlinks=false`."""
+    for folder in FOLDERS:
+        link = container_context / "src" / "gossamer" / folder
+        link.unlink(missing_ok=True)
+        link.write_text(f"../../{folder}")
+    return container_context
+
+
+@pytest.fixture
+def updated_checkout(container_context: Path) -> Path:
+    """Return a tree with what an earlier build and a merge left behind."""
+    for name in ("build/lib/gossamer/gone.py", "peers/gone/__pycache__/a.pyc", "cli/a.py.orig"):
+        (container_context / name).parent.mkdir(parents=True, exist_ok=True)
+        (container_context / name).touch()
+    return container_context
+
+
+@pytest.fixture(scope="session")
+def bin_folder(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the scripts of an environment with only the wheel and its dependencies."""
     base = tmp_path_factory.mktemp("installed")
     run(sys.executable, "-m", "venv", base / "venv", cwd=base)
     folder = base / "venv" / "bin"
     pip = (folder / "python", "-m", "pip", "--quiet", "--disable-pip-version-check")
-    run(*pip, "install", built.wheel, cwd=base)
+    run(*pip, "install", wheel, cwd=base)
     return folder
 
 
@@ -88,12 +116,12 @@ def examples(bin_folder: Path, tmp_path: Path) -> Path:
     return copy
 
 
-def contents(wheel: Path) -> set[str]:
+def checksums(wheel: Path) -> dict[str, int]:
     with zipfile.ZipFile(wheel) as archive:
-        return {name for name in archive.namelist() if ".dist-info/" not in name}
+        return {member.filename: member.CRC for member in archive.infolist()}
 
 
-def test_the_wheel_holds_every_module_and_nothing_else(built: Built) -> None:
+def test_the_wheel_holds_every_module_and_nothing_else(wheel: Path) -> None:
     """The linked folders become real packages, with type marker, tables and web pages."""
     public = (ROOT / "src" / "gossamer").rglob("*.py")  # does not follow links
     expected = {"gossamer/py.typed", *(str(path.relative_to(ROOT / "src")) for path in public)}
@@ -105,12 +133,35 @@ def test_the_wheel_holds_every_module_and_nothing_else(built: Built) -> None:
     for path in (ROOT / "peers" / "fronts" / "dashboard" / "pages").rglob("*"):
         if path.is_file():
             expected.add(f"gossamer/{path.relative_to(ROOT)}")
-    assert contents(built.wheel) == expected
+    assert {name for name in checksums(wheel) if ".dist-info/" not in name} == expected
 
 
-def test_the_wheel_made_from_the_sdist_is_the_same(built: Built) -> None:
-    """A build from the published source gives the same wheel as a build from the checkout."""
-    assert contents(built.rebuilt) == contents(built.wheel)
+@pytest.mark.parametrize(
+    "form", ["sdist", "container_context", "without_symlinks", "updated_checkout"]
+)
+def test_every_form_of_the_source_builds_the_same_wheel(form, wheel, request, tmp_path) -> None:
+    rebuilt = build("wheel", request.getfixturevalue(form), tmp_path / "dist")
+    assert checksums(rebuilt) == checksums(wheel)
+
+
+@pytest.mark.parametrize("form", ["sdist", "without_symlinks"])
+def test_an_editable_install_works_without_symlinks(form, request, tmp_path) -> None:
+    """`make demo` installs this way."""
+    tree, site = request.getfixturevalue(form), tmp_path / "site"
+    pip = (sys.executable, "-m", "pip", "install", "--no-build-isolation", "--no-deps")
+    run(*pip, "--no-index", "--target", site, "--editable", tree, cwd=tmp_path)
+    (path_file,) = site.glob("*.pth")
+    python = ("env", f"PYTHONPATH={path_file.read_text().strip()}", sys.executable)
+    program = "; ".join(f"import gossamer.{name} as m; print(*m.__path__)" for name in FOLDERS)
+    loaded = run(*python, "-c", program, cwd=tmp_path).splitlines()
+    assert loaded == [str(tree / folder) for folder in FOLDERS]
+
+
+@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="needs a git checkout")
+def test_the_sdist_has_every_tracked_file(sdist: Path) -> None:
+    tracked = run("git", "ls-files", cwd=ROOT).splitlines()
+    missing = {name for name in tracked if not (sdist / name).exists()}
+    assert missing == {f"src/gossamer/{folder}" for folder in FOLDERS}
 
 
 def test_the_installed_command_tells_its_version(bin_folder: Path, tmp_path: Path) -> None:

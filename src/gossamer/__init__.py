@@ -94,17 +94,24 @@ else:
     def __dir__():
         return sorted({*globals(), *__all__})
 
-    class _EarlierPaths:
+    class _FallbackFinder:
         """The last finder: Python asks it only for modules that it has not found."""
 
         @staticmethod
         def find_spec(name, path=None, target=None):
-            if not name.startswith(
-                ("gossamer.peers.", "gossamer.gossip.", "gossamer.simulations.")
-            ):
+            package, _, module = name.partition(".")
+            if package != "gossamer":
                 return None
-            from gossamer._moved import earlier_spec
+            if module in {"gossip", "peers", "cli", "simulations"}:
+                # A source tree without symlinks, such as a zip or the sdist: look at its root.
+                from importlib.machinery import PathFinder
+                from pathlib import Path
 
-            return earlier_spec(name)
+                return PathFinder.find_spec(name, [str(Path(__file__).parents[2])])
+            if module.startswith(("peers.", "gossip.", "simulations.")):
+                from gossamer._moved import earlier_spec
 
-    sys.meta_path.append(_EarlierPaths)
+                return earlier_spec(name)
+            return None
+
+    sys.meta_path.append(_FallbackFinder)

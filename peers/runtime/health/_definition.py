@@ -6,9 +6,8 @@ One field names the kind of the check and its target; all others are optional.
 With `consul`, all times are allowed, and a wrong target gives a check that fails, as at an agent.
 """
 
-import json
 from base64 import b64encode
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 from urllib.parse import SplitResult, unquote, urlsplit
@@ -149,15 +148,6 @@ def read_checks(given: object) -> tuple[CheckPlan, ...]:
             ) from None
         plans[plan.name] = plan
     return tuple(plans.values())
-
-
-def write_checks(given: Sequence[CheckDefinition], plans: Sequence[CheckPlan]) -> bytes:
-    """Return the definitions of these checks as JSON, for `read_checks`."""
-    written: list[Mapping[str, object]] = []
-    for definition, plan in zip(given, plans, strict=True):
-        started = plan.check.started if isinstance(plan.check, ProcessCheck) else None
-        written.append({**definition, "started": started} if started else definition)
-    return json.dumps(written).encode()
 
 
 def read_check(given: object) -> CheckPlan:

@@ -1,6 +1,5 @@
 """All checks of the instances of one peer."""
 
-import json
 import random
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
@@ -37,11 +36,12 @@ from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import Supervisor
 
 from ._consul_alias import NODE_CHECKS
-from ._definition import read_checks, write_checks
+from ._definition import read_checks
 from ._function import FunctionCheck
 from ._kinds import CommandCheck, TtlCheck
 from ._portable_check_rules import Resolve, is_written_as, read_portable, write_portable
 from ._runner import CheckResult, CheckRunner, CheckStates, gravest
+from ._stored_definitions import read_stored, write_stored
 
 
 class KeptDefinitions(Protocol):
@@ -207,7 +207,7 @@ class CheckScheduler:
     def keep(self, instance: Instance, wanted: Registration, plans: Sequence[CheckPlan]) -> None:
         """Keep the checks that a registration defines, so that they run again after a restart."""
         if self._kept is not None and not wanted.is_change:
-            document = write_checks(wanted.checks, plans) if wanted.checks else None
+            document = write_stored(wanted.checks, plans) if wanted.checks else None
             self._kept.keep(instance.service, instance.id, document)
 
     def resume(self) -> None:
@@ -215,17 +215,12 @@ class CheckScheduler:
         found = {} if self._kept is None else self._kept.found
         for (service, name), document in found.items():
             try:
-                instance, definitions = self._owner.find(service, name), json.loads(document)
-                self.start_checks(instance, read_checks(definitions))
-                self._wards[instance.service, instance.id].resumed[:] = definitions
-            # A later version may have written the document.
-            except (GossamerError, ValueError) as error:
-                extra = {"peer": self._owner.name, "event": "Check", "about": (service, name)}
-                logger.warning(
-                    "instance %s of %s has no health checks until it registers again: %s",
-                    *(name, service, error),
-                    extra=extra,
-                )
+                instance = self._owner.find(service, name)
+            except NotFound:
+                continue
+            definitions, plans = read_stored(document, [check.name for check in instance.checks])
+            self.start_checks(instance, plans)
+            self._wards[instance.service, instance.id].resumed[:] = definitions
 
     def start_checks(self, instance: Instance, plans: Sequence[CheckPlan]) -> None:
         """Run these checks of an instance from now on, in place of the earlier ones.

@@ -1,0 +1,110 @@
+"""The on-disk format of check definitions: a JSON list that every release can run.
+
+A release that rejects a definition runs none of the instance's checks, and its status freezes.
+The oldest releases reject unknown fields, unless their value is null. So a definition with newer
+fields is stored as the closest check that they can run, and the exact definition travels in the
+name of a null field:
+
+    {"name": "db", "tcp": 5432, "exact={...}": null}
+
+A definition that this release cannot run becomes a failing check.
+"""
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from gossamer.peers.model import SECONDS_MOST, BadInput, CheckDefinition, CheckPlan
+
+from ._consul_kinds import BrokenCheck
+from ._definition import read_check
+from ._kinds import ProcessCheck
+
+_EXACT = "exact="
+_TIMES = {"interval", "timeout", "deregister_after"}
+# Frozen: the fields that the oldest release accepts.
+_ORIGINAL_FIELDS = {
+    *("http", "tcp", "udp", "grpc", "script", "ttl", "alias", "process"),
+    *("name", "rise", "fall", "warn", *_TIMES),
+    *("method", "headers", "body", "tls", "verify", "send", "started"),
+}
+
+
+def write_stored(definitions: Sequence[CheckDefinition], plans: Sequence[CheckPlan]) -> bytes:
+    """Return the document for the checks of one instance."""
+    return json.dumps([_stored(*pair) for pair in zip(definitions, plans, strict=True)]).encode()
+
+
+def read_stored(
+    document: bytes, names: Sequence[str]
+) -> tuple[list[CheckDefinition], list[CheckPlan]]:
+    """Return the usable definitions, and their checks.
+
+    If one is unusable, each of the instance's check `names` without a definition fails.
+    """
+    definitions: list[CheckDefinition] = []
+    plans: dict[str, CheckPlan] = {}
+    failure: Exception | None = None
+    try:
+        entries = [dict(entry) for entry in json.loads(document)]
+    except (ValueError, TypeError) as error:
+        entries, failure = [], error
+    for entry in entries:
+        try:
+            definition, plan = _read_entry(entry)
+        except BadInput as error:
+            failure = error
+        else:
+            definitions.append(definition)
+            plans[plan.name] = plan
+    if failure is not None:
+        broken = BrokenCheck(f"this peer cannot run the stored check ({failure}): register again")
+        for name in names:
+            plans.setdefault(name, CheckPlan(check=broken, name=name, every=1.0, fall=1))
+    return definitions, list(plans.values())
+
+
+def _read_entry(entry: Any) -> tuple[CheckDefinition, CheckPlan]:
+    for field in entry:
+        if field.startswith(_EXACT):
+            with suppress(BadInput, ValueError):  # a later release may have written it
+                exact = json.loads(field.removeprefix(_EXACT))
+                return exact, read_check(exact)
+    return entry, read_check(entry)
+
+
+def _stored(definition: Mapping[str, Any], plan: CheckPlan) -> dict[str, Any]:
+    exact = {key.replace("-", "_"): value for key, value in definition.items() if value is not None}
+    if isinstance(plan.check, ProcessCheck) and plan.check.started:
+        exact["started"] = plan.check.started
+    if exact.keys() <= _ORIGINAL_FIELDS:
+        return exact
+    fallback = next(filter(_is_valid, _fallbacks(exact)))
+    return {**fallback, "name": plan.name, _EXACT + json.dumps(exact): None}
+
+
+def _fallbacks(exact: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield checks with only the original fields, the closest first."""
+    check = {field: value for field, value in exact.items() if field in _ORIGINAL_FIELDS}
+    if "h2ping" in exact:
+        check["tcp"] = exact["h2ping"]
+    if "server_name" in exact and "http" in exact:
+        check["headers"] = {"Host": exact["server_name"], **exact.get("headers", {})}
+    elif "server_name" in exact:
+        check["verify"] = False  # the certificate is not for the address; no secret is sent
+    yield check
+    # Consul allows times outside our limits.
+    yield {field: value for field, value in check.items() if field not in _TIMES}
+    if "ttl" in exact:
+        yield {"ttl": min(max(read_check(exact).every, 1), SECONDS_MOST)}
+    # Nobody reports to it, so it fails.
+    yield {"ttl": 1}
+
+
+def _is_valid(definition: Mapping[str, Any]) -> bool:
+    try:
+        read_check(definition)
+    except BadInput:
+        return False
+    return True

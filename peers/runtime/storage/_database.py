@@ -218,6 +218,7 @@ class RegistryFile:
                 raise UnusableFile("is not a file of this program", "damaged")
             # On file systems without shared memory, SQLite keeps its older kind of log.
             run("PRAGMA journal_mode = WAL")
+            run("PRAGMA fullfsync = ON")  # on macOS, a plain fsync leaves data in the drive's cache
             run(f"PRAGMA wal_autocheckpoint = {_LOG_PAGES}")
             run(f"PRAGMA journal_size_limit = {_LOG_PAGES * 4096}")
             for number, steps in enumerate(_MIGRATIONS[version:], version + 1):

@@ -84,6 +84,9 @@ SECTIONS: dict[str, dict[str, str]] = {
         "forget": "gossamer.cli.commands.mesh:forget",
         "maintenance": "gossamer.cli.commands.mesh:maintenance",
     },
+    "Operate": {
+        "snapshot": "gossamer.cli.commands.snapshot:snapshot",
+    },
     "Encryption": {
         "keygen": "gossamer.cli.commands.encryption_keys:keygen",
         "keys": "gossamer.cli.commands.encryption_keys:keys",
@@ -118,12 +121,12 @@ OTHER_WORDS = {
     "force-leave": "forget",
     "evict": "forget",
     "prune": "forget",
+    "backup": "snapshot",
     "keyring": "keys",
 }
 # Commands of other tools for which Gossamer has another way.
 OTHER_WAYS = {
     "reload": "A peer reads its files again when it gets SIGHUP",
-    "snapshot": "A copy of the peer's data directory is a backup (docs/guides/run/operations.md)",
     "ui": "The dashboard of a peer is at its HTTP address, such as http://127.0.0.1:8761/",
 }
 

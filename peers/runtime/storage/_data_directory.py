@@ -34,11 +34,13 @@ from gossamer.peers.system.process import when_forked
 
 _log = logging.getLogger("gossamer")
 
-_STATE = "peer.json"
+STATE = "peer.json"
 # The version of its format. Every release opens every version, and those since 0.1.0 keep the
 # fields that they do not know. So a later version may only add fields.
 _VERSION = 1
-_LOCK = "lock"
+LOCK = "lock"
+# A backup creates this file; the peer removes it when all its records are on disk.
+FLUSH_REQUEST = "flush"
 # A peer's name and the ids of its mesh take less than a thousand bytes.
 _SIZE_LIMIT = 65_536
 # 2025-01-01, before the first release: a clock that shows less has not been set yet.
@@ -66,7 +68,7 @@ class DataDirectory:
         self.is_behind = False
         """Whether the last changes are not in the file yet."""
         when_forked(self, type(self).close)
-        remove_leftovers(directory / _STATE)
+        remove_leftovers(directory / STATE)
         self.mesh: tuple[int, ...] = ()
         """The ids of the mesh in which the peer was last; empty if unknown."""
         self.seeds: tuple[str, ...] | None = None
@@ -105,7 +107,7 @@ class DataDirectory:
         path = Path(directory)
         try:
             path.mkdir(parents=True, exist_ok=True)
-            lock = _open_lock(path / _LOCK)
+            lock = _open_lock(path / LOCK)
         except OSError as error:
             raise _unusable(path, error) from error
         try:
@@ -145,7 +147,7 @@ class DataDirectory:
         return self.epoch
 
     def _set_aside(self, ahead: float) -> None:
-        path = self._directory / _STATE
+        path = self._directory / STATE
         aside = path.with_suffix(".ahead")
         try:
             write_whole(aside, read_file(path, _SIZE_LIMIT).decode(), mode=0o644)
@@ -184,7 +186,7 @@ class DataDirectory:
         state["parted"] = _show_parted(self.parted)
         state["cluster"] = self._cluster or state.get("cluster")
         state = {key: value for key, value in state.items() if value is not None}
-        write_whole(self._directory / _STATE, json.dumps(state), mode=0o644)
+        write_whole(self._directory / STATE, json.dumps(state), mode=0o644)
         self.is_behind = False
 
     def save_mesh(self, ids: tuple[int, ...], seeds: Iterable[str] | None = None) -> None:
@@ -216,15 +218,15 @@ class DataDirectory:
         """
         least = {"name": self.name, "epoch": self.epoch, "version": _VERSION}
         try:
-            text = read_file(self._directory / _STATE, _SIZE_LIMIT).decode()
+            text = read_file(self._directory / STATE, _SIZE_LIMIT).decode()
         except FileNotFoundError:
             text = json.dumps(least)
         if mesh:
             ids = [format_mesh_id(each) for each in mesh]
             text = json.dumps({**least, "mesh": ids})
-        write_whole(place / _STATE, text, mode=0o644)
+        write_whole(place / STATE, text, mode=0o644)
         if self.signed is not None:
-            write_whole(place / _LOCK, _format_sign(self.signed), mode=0o600)
+            write_whole(place / LOCK, _format_sign(self.signed), mode=0o600)
         state = json.loads(text)
         command = ["gossamer", "run", "--name", self.name, "--data-dir", str(place)]
         if state.get("cluster") not in (None, "default"):
@@ -242,7 +244,7 @@ class DataDirectory:
             # All signs have the same length, so that each one replaces the whole earlier one.
             sign = _format_sign(wall).encode()
             if self._is_read_only:
-                with (self._directory / _LOCK).open("r+b") as file:
+                with (self._directory / LOCK).open("r+b") as file:
                     file.write(sign)
             else:
                 os.pwrite(self._lock, sign, 0)
@@ -254,7 +256,7 @@ class DataDirectory:
             self._lock = None
 
     def _read(self) -> int:
-        path = self._directory / _STATE
+        path = self._directory / STATE
         try:
             text = read_file(path, _SIZE_LIMIT).decode()
         except FileNotFoundError:
@@ -293,6 +295,18 @@ class DataDirectory:
         self.seeds = _read_seeds(state.get("join"))
         self.parted = _read_parted(state.get("parted"))
         return epoch
+
+
+def is_in_use(directory: Path) -> bool:
+    """Return whether a peer has locked a data directory."""
+    import fcntl
+
+    try:
+        with (directory / LOCK).open("rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except (BlockingIOError, FileNotFoundError) as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 def _open_lock(path: Path) -> int:
@@ -353,7 +367,7 @@ def _read_seeds(seeds: object) -> tuple[str, ...] | None:
 def kept_name(directory: str | os.PathLike[str]) -> str | None:
     """Return the name of the peer that used a data directory last; None if unreadable."""
     try:
-        name = json.loads(read_file(Path(directory) / _STATE, _SIZE_LIMIT))["name"]
+        name = json.loads(read_file(Path(directory) / STATE, _SIZE_LIMIT))["name"]
     except (OSError, ValueError, TypeError, KeyError, RecursionError):
         return None
     return name if type(name) is str else None
@@ -362,7 +376,7 @@ def kept_name(directory: str | os.PathLike[str]) -> str | None:
 def kept_mesh(directory: Path) -> tuple[int, ...]:
     """Return the ids of the mesh to which a data directory belongs; empty if unknown."""
     try:
-        return read_mesh_ids(json.loads(read_file(directory / _STATE, _SIZE_LIMIT))["mesh"])
+        return read_mesh_ids(json.loads(read_file(directory / STATE, _SIZE_LIMIT))["mesh"])
     except (OSError, ValueError, TypeError, KeyError, RecursionError):
         return ()
 
@@ -370,7 +384,7 @@ def kept_mesh(directory: Path) -> tuple[int, ...]:
 def kept_sign(directory: Path) -> float | None:
     """Return when a data directory was used last, in Unix seconds; None if unknown."""
     try:
-        return float(read_file(directory / _LOCK, _SIZE_LIMIT))
+        return float(read_file(directory / LOCK, _SIZE_LIMIT))
     except (OSError, ValueError):
         return None
 

@@ -1,7 +1,7 @@
 """Writes a peer's records to disk in the background.
 
 The peer's own part is written within 50 ms of a change, the parts of other members once a minute,
-and all of them when the peer ends. The peer only notes the changed keys; another thread writes.
+and all of them for a backup or when the peer ends. It only notes changed keys; a thread writes.
 A caller that must know that its change is on disk has the next batch written immediately, and
 synced; callers that come during this write share the batch after it.
 Lost members stay in the file while lookups show their instances, so a restart keeps these. Their
@@ -39,7 +39,7 @@ from gossamer.peers.state.records import BROADCASTS
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import Supervisor, when_forked
 
-from ._data_directory import DataDirectory
+from ._data_directory import FLUSH_REQUEST, DataDirectory
 from ._database import PartChange, WriteBatch
 from ._downgrade_copy import KeptFile, marked_parts, renew_offers
 from ._local_metadata import (
@@ -404,6 +404,16 @@ class DiskWriter:
                 await self._write_view()
             elif self._gossip.joined:
                 await self._write_members()
+                await self._flush_if_requested()
+
+    async def _flush_if_requested(self) -> None:
+        request = self._directory / FLUSH_REQUEST
+        with suppress(OSError, Unavailable):  # the request stays, and the backup reports that
+            if request.exists():
+                await self.secured()
+                await self._write_view()
+                if self.reason is None:
+                    request.unlink()
 
     def _drop_unplaced(self) -> None:
         """Drop the keys from the disk that no peer wants, unless peers only lack the room."""

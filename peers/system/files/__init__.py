@@ -4,5 +4,7 @@ from ._safe_files import (
     SecretFiles as SecretFiles,
     read_file as read_file,
     remove_leftovers as remove_leftovers,
+    sync_directory as sync_directory,
     write_whole as write_whole,
+    writing_whole as writing_whole,
 )

@@ -16,9 +16,10 @@ import os
 import re
 import secrets
 import stat
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 from gossamer.gossip import frozen
 from gossamer.peers.inputs import at_home
@@ -64,16 +65,25 @@ def write_whole(
     The file gets the user and the group of `owner` if this process may set them.
     Raises `OSError`, and then leaves an earlier file unchanged.
     """
+    with writing_whole(path, mode=mode, replace=replace, owner=owner) as (file, _):
+        file.write(text.encode())
+
+
+@contextmanager
+def writing_whole(
+    path: Path, *, mode: int = 0o600, replace: bool = True, owner: tuple[int, int] | None = None
+) -> Iterator[tuple[BinaryIO, Path]]:
+    """Yield a temporary file and its path; it becomes `path` if the block succeeds."""
     temporary, descriptor = _open_temporary(path, mode)
     try:
         # Rename the file before closing it, because the lock ends with the descriptor.
-        with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+        with os.fdopen(descriptor, "wb") as file:
             for user, group in ((-1, owner[1]), (owner[0], -1)) if owner else ():
                 with suppress(PermissionError):
                     os.fchown(descriptor, user, group)
             # The umask may have removed bits of the mode.
             os.fchmod(descriptor, mode)
-            file.write(text)
+            yield file, temporary
             file.flush()
             os.fsync(descriptor)
             if replace:
@@ -83,7 +93,7 @@ def write_whole(
                 os.link(temporary, path)
     finally:
         temporary.unlink(missing_ok=True)
-    _sync_directory(path.parent)
+    sync_directory(path.parent)
 
 
 def remove_leftovers(path: Path) -> None:
@@ -148,8 +158,8 @@ def _lock(descriptor: int, *, wait: bool) -> bool:
     return True
 
 
-# The file has its final name already. Some systems cannot sync that, and offer nothing better.
-def _sync_directory(directory: Path) -> None:
+def sync_directory(directory: Path) -> None:
+    """Make new file names durable, on systems that can."""
     try:
         descriptor = os.open(directory, os.O_RDONLY)
         try:

@@ -22,7 +22,7 @@ HERE = "127.0.0.1:1"
         (("kv", "histroy"), "Did you mean 'history'?"),
         (("maintenance", "of"), "Did you mean 'off'?"),
         (("evict", "db-3"), "Did you mean 'forget'?"),
-        (("snapshot", "save"), "data directory is a backup"),
+        (("ui",), "The dashboard"),
         (("status", "o-1", "down"), "gossamer status SERVICE o-1 down"),
         (("help", "lokup"), "Did you mean 'lookup'?"),
         (("--http", HERE, "run"), "after the command"),

@@ -1,0 +1,233 @@
+"""Saves a data directory to one file, and restores it.
+
+A snapshot is a `.tar.gz`. Its first member, `snapshot.json`, has the format version and the SHA-256
+of each other member: `peer.json`, a consistent copy of `registry.db`, and the key files.
+It omits `lock`, so a restored peer does not know the age of its data and drops leased instances.
+"""
+
+import hashlib
+import json
+import os
+import shutil
+import sqlite3
+import tarfile
+import time
+import zlib
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from gzip import BadGzipFile
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from gossamer.peers.model import BadInput, BadText, parse_toml
+from gossamer.peers.system.files import read_file, remove_leftovers, sync_directory, writing_whole
+
+from ._data_directory import FLUSH_REQUEST, LOCK, STATE, is_in_use, kept_name
+from ._database import NAME, RegistryFile, UnusableFile, companions, files_of
+
+_MANIFEST = "snapshot.json"
+_FORMAT = 1
+_MAX_TEXT_BYTES = 1 << 20
+_FLUSH_TIMEOUT = 10.0
+_TEMPORARY_PREFIX = ".snapshot-"
+
+
+class Snapshot(NamedTuple):
+    """The content of a verified snapshot."""
+
+    peer: str
+    records: int
+    key_files: list[str]
+    up_to_date: bool
+    """False if the peer ran, and did not write the latest records of other members first."""
+
+
+def save_snapshot(directory: Path, file: Path) -> Snapshot:
+    """Write and verify a snapshot; on `BadInput` or `OSError`, an earlier file stays unchanged."""
+    if not {NAME, STATE} <= {path.name for path in directory.iterdir()}:
+        raise BadInput("data_dir", f"{directory} is no data directory: it needs {NAME} and {STATE}")
+    file = file.resolve()
+    if file.is_relative_to(directory.resolve()):
+        raise BadInput("file", f"{file} is inside the data directory: save it elsewhere")
+    if file.exists() and not file.is_file():
+        raise BadInput("file", f"{file} is not a regular file")
+    if not file.parent.is_dir():
+        raise BadInput("file", f"the directory {file.parent} does not exist")
+    remove_leftovers(file)
+    with writing_whole(file) as (output, partial):
+        with _scratch(file.parent) as staging, tarfile.open(fileobj=output, mode="w:gz") as archive:
+            for name in _stage(directory, staging):
+                (staging / name).chmod(0o600)
+                archive.add(staging / name, name)
+        output.flush()
+        with _scratch(file.parent) as staging:
+            return _unpack(partial, staging, label=f"the data in {directory}")
+
+
+def restore_snapshot(file: Path, directory: Path) -> Snapshot:
+    """Restore into a directory without data; on `BadInput` or `OSError`, nothing is restored."""
+    with ExitStack() as rollback:
+        if not directory.exists():
+            directory.mkdir(mode=0o700, parents=True)
+            rollback.callback(directory.rmdir)
+        _require_unused(directory)
+        with _scratch(directory) as staging:
+            snapshot = _unpack(file, staging, label=str(file))
+            for name in (*snapshot.key_files, NAME, STATE):
+                _install(staging / name, directory, name, rollback)
+        # Its timestamp would pass for the age of the restored data.
+        (directory / LOCK).unlink(missing_ok=True)
+        rollback.pop_all()
+    return snapshot
+
+
+@contextmanager
+def _scratch(parent: Path) -> Iterator[Path]:
+    # Beside the target: /tmp may be small, and hard links need one file system.
+    with TemporaryDirectory(prefix=_TEMPORARY_PREFIX, dir=parent) as name:
+        yield Path(name)
+
+
+def _stage(directory: Path, staging: Path) -> list[str]:
+    """Copy the members of the snapshot to `staging`, and return their names."""
+    database, up_to_date = directory / NAME, True
+    if is_in_use(directory):
+        up_to_date = _request_flush(directory)
+    else:
+        # SQLite would create files beside the database, and the disk may be read-only.
+        for path in files_of(database):
+            shutil.copyfile(path, staging / f".{path.name}")
+        database = staging / f".{NAME}"
+    try:
+        with closing(sqlite3.connect(f"{database.resolve().as_uri()}?mode=ro", uri=True)) as source:
+            # Unlike SQLite's backup API, this does not start over after each write of the peer.
+            source.execute("VACUUM INTO ?", (str(staging / NAME),))
+    except sqlite3.Error as error:
+        raise BadInput("data_dir", f"{directory / NAME} cannot be copied: {error}") from None
+    # After the database, so that the epoch is not older than the records.
+    names = [STATE, *_key_files(directory)]
+    for name in names:
+        (staging / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(directory / name, staging / name)
+    checksums = {name: _sha256(staging / name) for name in (NAME, *names)}
+    manifest = {"format": _FORMAT, "up_to_date": up_to_date, "sha256": checksums}
+    (staging / _MANIFEST).write_text(json.dumps(manifest, indent=2))
+    return [_MANIFEST, *checksums]
+
+
+def _request_flush(directory: Path) -> bool:
+    """Ask the running peer to write all its records; return whether it did."""
+    request = directory / FLUSH_REQUEST
+    try:
+        with suppress(FileExistsError):
+            request.touch(exist_ok=False)
+    except OSError:
+        return False
+    deadline = time.monotonic() + _FLUSH_TIMEOUT
+    while request.exists() and time.monotonic() < deadline:
+        time.sleep(0.05)
+    return not request.exists()
+
+
+def _key_files(directory: Path) -> Iterator[str]:
+    for path in sorted(directory.rglob("*")):
+        name = path.relative_to(directory)
+        is_hidden = any(part.startswith(".") for part in name.parts)
+        if not is_hidden and path.is_file() and _is_key_file(path):
+            yield str(name)
+
+
+def _is_key_file(path: Path) -> bool:
+    if path.suffix == ".key":
+        return True
+    if path.name.startswith(NAME) or path.stat().st_size > _MAX_TEXT_BYTES:
+        return False
+    try:
+        return {"use", "keys"} <= parse_toml(path.read_bytes()).keys()
+    except BadText:
+        return False
+
+
+def _unpack(file: Path, staging: Path, *, label: str) -> Snapshot:
+    """Extract a snapshot, and verify its files and the checksum of each record."""
+    try:
+        names = _extract(file, staging)
+        manifest = json.loads(read_file(staging / _MANIFEST, _MAX_TEXT_BYTES))
+        if manifest["format"] > _FORMAT:
+            raise ValueError("a later release wrote it")
+        if manifest["sha256"] != {name: _sha256(staging / name) for name in names}:
+            raise ValueError("a checksum does not match")
+        peer = kept_name(staging)
+        if peer is None:
+            raise ValueError(f"{STATE} is damaged")
+        database, state = RegistryFile.open(staging / NAME)
+        database.close()
+        if not state.parts:
+            raise ValueError(f"{NAME} is empty")
+        records = sum(len(part.records) for part in state.parts.values())
+        return Snapshot(peer, records, sorted(names - {NAME, STATE}), manifest["up_to_date"])
+    except UnusableFile as error:
+        reason = f"{NAME} {error}"
+    except (tarfile.TarError, zlib.error, BadGzipFile, EOFError, KeyError, TypeError):
+        reason = "it is truncated, damaged or not a snapshot"
+    except (ValueError, sqlite3.Error) as error:
+        reason = str(error)
+    raise BadInput("file", f"{label} failed verification: {reason}")
+
+
+def _extract(file: Path, staging: Path) -> set[str]:
+    """Extract all members; return their names, without the manifest."""
+    with tarfile.open(file, "r:gz") as archive:
+        names = archive.getnames()
+        if not {_MANIFEST, NAME, STATE} <= set(names):
+            raise tarfile.ReadError
+        for member in archive:
+            target = (staging / member.name).resolve()
+            content = archive.extractfile(member) if member.isfile() else None
+            if content is None or not target.is_relative_to(staging.resolve()):
+                raise ValueError(f"it has the unsafe member {member.name!r}")
+            target.parent.mkdir(parents=True, exist_ok=True)
+            with target.open("wb") as output:
+                shutil.copyfileobj(content, output)
+    return set(names) - {_MANIFEST}
+
+
+def _sha256(path: Path) -> str:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def _require_unused(directory: Path) -> None:
+    if is_in_use(directory):
+        raise BadInput("data_dir", f"{directory} is in use: stop its peer first")
+    paths = (*companions(directory / NAME), directory / STATE)
+    if names := [path.name for path in paths if path.exists()]:
+        raise BadInput(
+            "data_dir",
+            f"{directory} has data ({', '.join(names)}): move it away, or use an empty directory",
+        )
+
+
+def _install(source: Path, directory: Path, name: str, rollback: ExitStack) -> None:
+    """Link a staged file into the directory, with the directory's owner."""
+    target, owner = directory / name, directory.stat()
+    if target.exists():
+        if _sha256(target) != _sha256(source):
+            raise BadInput("data_dir", f"{target} differs from the snapshot's copy: move it away")
+        return
+    if not target.resolve().is_relative_to(directory.resolve()):
+        raise BadInput("data_dir", f"{target} links out of the data directory: remove the link")
+    group = owner.st_gid if os.geteuid() == 0 else -1
+    for parent in reversed(target.parents):
+        if not parent.exists():
+            parent.mkdir(mode=0o700)
+            rollback.callback(parent.rmdir)
+            os.chown(parent, owner.st_uid, group, follow_symlinks=False)
+    with source.open("rb") as file:
+        os.fchmod(file.fileno(), 0o600)
+        os.fchown(file.fileno(), owner.st_uid, group)
+        os.fsync(file.fileno())
+    os.link(source, target)  # unlike a rename, it never overwrites
+    rollback.callback(target.unlink)
+    sync_directory(target.parent)

@@ -7,6 +7,7 @@ Some engines, such as Podman 4.3, send no event when the result of a health chec
 container has such a check, the source lists the healthy ones every few seconds.
 """
 
+import signal
 import socket
 from collections.abc import Mapping
 from typing import Any, cast
@@ -27,7 +28,13 @@ from gossamer.peers.runtime.sources import (
 )
 from gossamer.peers.system.log import logger
 
-from ._registrator_variables import Unclaimed, network_of, offers_of, share_ports
+from ._registrator_variables import (
+    Unclaimed,
+    network_of,
+    offers_of,
+    share_ports,
+    withheld_variables,
+)
 
 # The oldest version with the fields used here, as in Docker 19.03 and Podman 3.
 _VERSION = 1, 40
@@ -44,6 +51,8 @@ _ASK_HEALTH_EVERY = 5.0
 # The start of a container causes several events.
 _GATHER = 0.1
 _GATHER_MOST = 1.0
+# A container that still runs this long after its stop signal has ignored it.
+_STOP_TIMEOUT = 120.0
 # Events that do not change a container, such as those of each health check.
 _IDLE = ("exec", "top", "attach", "detach", "resize", "copy", "archive", "export", "commit")
 
@@ -86,6 +95,9 @@ class ContainerSource(RemoteSource):
         self._offers: dict[str, tuple[SourceInstance, ...]] = {}
         # Whether a container only keeps the network of others.
         self._keeps: dict[str, bool] = {}
+        # Until when each container counts as stopping; only an event reveals that.
+        self._stopping: dict[str, float] = {}
+        self._warned: set[str] = set()
 
     async def _follow(self, reconciler: Reconciler) -> None:
         """Follow the containers until there was no change for a minute."""
@@ -119,15 +131,39 @@ class ContainerSource(RemoteSource):
         owners = {owner for each in containers.values() if (owner := network_of(each))}
         keepers = [name for name in owners if await self._is_keeper(name)]
         ports, unclaimed = share_ports(containers, keepers)
+        now = trio.current_time()
+        self._stopping = {
+            name: end for name, end in self._stopping.items() if name in containers and now < end
+        }
         self._offers = {
             name: tuple(
-                offers_of(each, self._host, only=ports.get(name), explicit=self._is_explicit)
+                offers_of(
+                    each,
+                    self._host,
+                    only=ports.get(name),
+                    explicit=self._is_explicit,
+                    stopping=name in self._stopping,
+                )
             )
             for name, each in containers.items()
         }
         self._answered()
+        self._warn_of_secrets()
         offers = [offer for each in self._offers.values() for offer in each]
         reconciler.want([*offers, *map(_unclaimed, unclaimed)])
+
+    def _warn_of_secrets(self) -> None:
+        registered = {name for name, offers in self._offers.items() if offers}
+        for name in sorted(registered - self._warned):
+            if variables := withheld_variables(self._known[name]):
+                logger.warning(
+                    "container %s: not publishing variables named like secrets: %s; to publish one"
+                    " as metadata, make it a label",
+                    self._known[name]["Name"].removeprefix("/"),
+                    ", ".join(variables),
+                    extra={"peer": self._peer, "about": name, "topic": "secrets"},
+                )
+        self._warned = registered
 
     async def _list(self, path: str) -> list[str]:
         """Return the ids of the containers at a path of the API."""
@@ -218,8 +254,20 @@ class ContainerSource(RemoteSource):
             return False
         if action.startswith(_IDLE):
             return False
-        self._known.pop(name, None)
+        container = self._known.pop(name, {})
+        if action == "kill" and _is_stop_signal(event["Actor"].get("Attributes"), container):
+            self._stopping[name] = trio.current_time() + _STOP_TIMEOUT
+        elif action in ("start", "restart"):
+            self._stopping.pop(name, None)
         return True
+
+
+def _is_stop_signal(attributes: object, container: Mapping[str, Any]) -> bool:
+    """Whether a `kill` event stops a container; signals such as SIGHUP only reload it."""
+    configured = str(container.get("Config", {}).get("StopSignal") or "TERM").upper()
+    number = getattr(signal, f"SIG{configured.removeprefix('SIG')}", configured)
+    stop_signals = {str(signal.SIGTERM), str(signal.SIGKILL), str(number)}
+    return isinstance(attributes, dict) and str(attributes.get("signal")) in stop_signals
 
 
 def _unclaimed(found: Unclaimed) -> SourceInstance:

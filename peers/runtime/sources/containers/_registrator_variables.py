@@ -12,6 +12,7 @@ The variables stand in the environment or in the labels of the container, and la
 
 Each published port is one instance, and so is each port of a container in the host's network that
 its image exposes or its variables name.
+Metadata reaches every peer and disk, so environment variables named like secrets are withheld.
 """
 
 import re
@@ -42,6 +43,12 @@ _CHECKED = {
     "http_method", "https_method", "grpc_use_tls", "tls_skip_verify", "interval", "timeout",
     "deregister_after", "initial_status",
 }  # fmt: skip
+# `APIKEY` and `KEY_2` match; `KEYSPACE`, `BYPASS` and `AUTHOR` do not.
+_SECRET = re.compile(
+    r"secret|passw|passphrase|credential|base64|connection_?string"
+    r"|(key|token|pwd)s?(?![a-z])"
+    r"|(?<![a-z])((db)?pass|pw|psk|auth|authorization|bearer|jwt|dsn|salt|creds?)(?![a-z])"
+)
 _EVERYWHERE = {"", "0.0.0.0", "::"}
 # By the result of the engine's health check.
 _STATUSES: Mapping[str, KnownStatus] = {
@@ -66,15 +73,21 @@ def offers_of(
     *,
     only: frozenset[int] | None = None,
     explicit: bool = False,
+    stopping: bool = False,
 ) -> Iterator[SourceInstance]:
     """Yield the services of a container, as the engine describes it: all, or of these ports.
 
     With `explicit`, ports without a variable for the name are left out.
+    `stopping` says that the container has received its stop signal.
     Raises `KeyError`, `TypeError` or the like for a description of another shape.
     """
     variables = _variables(container["Config"])
     ports = [each for each in _ports(container, variables) if only is None or each.exposed in only]
     status, output = _status(container["State"])
+    if stopping:
+        status, output = "DOWN", "the container is stopping"
+    # A TCP check would pass: the kernel accepts connections for a frozen process.
+    skips_checks = stopping or container["State"].get("Paused")
     for port in ports:
         own = variables.get(port.exposed, {})
         said = {**variables.get(None, {}), **own}
@@ -103,8 +116,20 @@ def offers_of(
         except BadInput as error:
             yield SourceInstance(wanted, problem=error)
         else:
-            checked = replace(wanted, checks=checks)
-            yield SourceInstance(checked) if checks else SourceInstance(wanted, status, output)
+            if checks and not skips_checks:
+                yield SourceInstance(replace(wanted, checks=checks))
+            else:
+                yield SourceInstance(wanted, status, output)
+
+
+def withheld_variables(container: Mapping[str, Any]) -> list[str]:
+    """Return the names of the environment variables that are not published as metadata."""
+    names = (entry.partition("=")[0] for entry in container["Config"].get("Env") or ())
+    return sorted(filter(_is_secret, names))
+
+
+def _is_secret(name: str) -> bool:
+    return name.startswith(_PREFIX) and _SECRET.search(name.lower()) is not None
 
 
 def _is_field(key: str) -> bool:
@@ -164,6 +189,7 @@ def _first_status(said: Mapping[str, str]) -> InstanceStatus | None:
 def _variables(config: Mapping[str, Any]) -> dict[int | None, dict[str, str]]:
     """Return the variables of each port; the ones for all ports are under None."""
     pairs = [each.partition("=")[::2] for each in config.get("Env") or ()]
+    pairs = [(name, value) for name, value in pairs if not _is_secret(name)]
     pairs += (config.get("Labels") or {}).items()
     found: dict[int | None, dict[str, str]] = {}
     for name, value in pairs:

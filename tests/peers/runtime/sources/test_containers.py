@@ -494,3 +494,38 @@ async def test_a_label_that_no_request_can_have_is_named(
         (found,) = peer.info().failing
         assert (found.name, found.running) == ("container", True)
     assert "write /lager/gr%C3%B6%C3%9Fe" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "name", ["ROLE_KEY", "PASSWORD_DB", "80_APIKEY", "Token", "DB_PASS", "JWT_SECRET", "KEY2"]
+)
+def test_secrets_in_the_environment_are_withheld_but_labels_are_published(name):
+    env = (f"SERVICE_{name}=abc", "SERVICE_KEYSPACE=k", "SERVICE_AUTHOR=a")
+    [offer] = offers_of(container(env=env, labels={"SERVICE_SHARD_KEY": "s"}), "h")
+    assert offer.registration.metadata == {"keyspace": "k", "author": "a", "shard_key": "s"}
+
+
+@pytest.mark.sockets
+async def test_a_paused_or_stopping_container_gets_no_calls(engine, autojump_clock, caplog):
+    checks = ("SERVICE_CHECK_TTL=1h", "SERVICE_CHECK_INITIAL_STATUS=passing")
+    env = ("SERVICE_NAME=orders", "SERVICE_ROLE_KEY=hunter2", *checks)
+    engine.running["b1"] = container(env=env)
+    await engine.start()
+
+    async def status_after(action, signal=""):
+        actor = {"ID": "b1-id", "Attributes": {"signal": signal}}
+        engine.running["b1"] = container(env=env, Paused=action == "pause")
+        engine.events.tell({"Action": action, "Actor": actor})
+        await trio.sleep(3)
+        return peer.lookup("orders", all=True)[0].status
+
+    async with open_town() as town:
+        peer = await town.start(1, containers=f"unix://{engine.path}")
+        await until(lambda: ids(peer, "orders"), 5)
+        assert await status_after("kill", "1") == "UP"
+        assert await status_after("pause") == "DOWN"
+        assert await status_after("unpause") == "UP"
+        assert await status_after("kill", "15") == "DOWN"
+        assert await status_after("start") == "UP"
+    assert caplog.text.count("SERVICE_ROLE_KEY") == 1
+    assert "hunter2" not in caplog.text

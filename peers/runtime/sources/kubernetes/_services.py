@@ -118,9 +118,11 @@ def _read_endpoint(endpoint: Mapping[str, Any]) -> SliceEndpoint:
 def _status(conditions: Mapping[str, Any]) -> tuple[KnownStatus, str]:
     is_ready = conditions.get("ready") is not False
     is_serving = conditions.get("serving")
-    if is_ready:
+    is_terminating = conditions.get("terminating") is True
+    # With `publishNotReadyAddresses`, `ready` is always true.
+    if is_ready and not (is_terminating and is_serving is False):
         return "UP", ""
-    if conditions.get("terminating") is True:
+    if is_terminating:
         if is_serving is True:
             return "OUT_OF_SERVICE", "the pod is terminating, and still serves"
         return "DOWN", "the pod is terminating"
@@ -182,6 +184,20 @@ def assemble(slices: Sequence[Slice]) -> Service:
         f" the label {PORT_LABEL} can name another one"
     )
     return Service(offers, lacking, guess if len(likely) > 1 else "")
+
+
+def name_clashes(slices: Iterable[Slice]) -> set[str]:
+    """Return a warning for each name that Services of several namespaces share by default."""
+    namespaces: defaultdict[str, set[str]] = defaultdict(set)
+    for piece in slices:
+        if not piece.label:
+            namespaces[piece.service].add(piece.namespace)
+    return {
+        f"the Services {name} of the namespaces {', '.join(sorted(sharing))} are one service in the"
+        f" mesh; to keep them apart, give each its own name with the label {LABEL}=NAME"
+        for name, sharing in namespaces.items()
+        if len(sharing) > 1
+    }
 
 
 def find_unlabelled(listed: Any, known: Collection[tuple[str, str]]) -> dict[str, str]:

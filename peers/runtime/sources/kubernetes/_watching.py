@@ -23,7 +23,7 @@ from gossamer.peers.runtime.sources import (
 from gossamer.peers.system.log import logger
 
 from ._cluster import Cluster
-from ._services import LABEL, Slice, assemble_all, find_unlabelled, merge, read_slice
+from ._services import LABEL, Slice, assemble_all, find_unlabelled, merge, name_clashes, read_slice
 
 _SLICES = "/apis/discovery.k8s.io/v1{scope}/endpointslices"
 _SERVICES = "/api/v1{scope}/services"
@@ -194,6 +194,7 @@ class KubernetesSource(RemoteSource):
         self._lacking = {name: why for each in services for name, why in each.left_out.items()}
         reconciler.leave_out(self._unlabelled | self._lacking)
         guesses = {each.guess for each in services if each.guess}
+        guesses |= name_clashes(self._slices.values())
         for guess in sorted(guesses - self._guesses):
             logger.warning("%s", guess, extra={"peer": self._peer, "topic": self.name})
         self._guesses = guesses

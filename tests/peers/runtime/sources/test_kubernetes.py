@@ -1,6 +1,7 @@
 """Services of Kubernetes: a server in this process replays the lists and watches of its API."""
 
 import re
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from gossamer.peers.runtime.sources.kubernetes import (
     assemble,
     read_slice,
 )
+from gossamer.peers.runtime.sources.kubernetes._services import name_clashes
 
 
 def service(*pieces: dict[str, Any]) -> Service:
@@ -50,6 +52,7 @@ def test_an_endpoint_is_an_instance() -> None:
         (None, None, None, "UP"),
         (None, False, None, "UP"),
         (True, True, True, "UP"),  # publishNotReadyAddresses
+        (True, False, True, "DOWN"),
         (False, False, False, "DOWN"),
         (False, None, None, "DOWN"),
         (False, True, True, "OUT_OF_SERVICE"),
@@ -413,3 +416,10 @@ def test_a_peer_outside_of_a_cluster_does_not_start_with_it(tmp_path: Path) -> N
     (tmp_path / "token").write_text("x")
     around = Cluster.around({"KUBERNETES_SERVICE_HOST": "10.96.0.1"}, tmp_path)
     assert around.address == ("10.96.0.1", 443)
+
+
+def test_services_of_two_namespaces_with_one_name_are_reported():
+    shop = read_slice(piece("a", endpoint(1)))
+    [warning] = name_clashes([shop, replace(shop, namespace="staging")])
+    assert "orders of the namespaces shop, staging" in warning
+    assert not name_clashes([shop, shop, replace(shop, namespace="staging", label="other")])

@@ -104,4 +104,5 @@ def _check_count(name: str, value: object, most: int | None = None) -> None:
 
 def has_dns_name(service: str) -> bool:
     """Whether a service can be found by DNS: each part of its name may have at most 63 bytes."""
-    return all(0 < len(label.encode()) <= _LABEL_BYTES for label in service.split("."))
+    labels = service.replace("/", ".").split(".")  # a namespace has its own label
+    return all(0 < len(label.encode()) <= _LABEL_BYTES for label in labels)

@@ -121,7 +121,8 @@ _SECTIONS = {
     "--export",
     multiple=True,
     metavar="PATTERN",
-    help="Show other regions only these services, such as 'shop-*'; repeatable.  [default: all]",
+    help="Show other regions only these services, such as 'shop-*', or 'off'; repeatable."
+    "  [default: all]",
 )
 @click.option(
     "--export-keys",

@@ -9,14 +9,14 @@ from contextlib import contextmanager
 from functools import partial
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import cast
 from urllib.parse import unquote_to_bytes
 
 import trio
 
 from gossamer.peers.model import ConfigError, Registration
 from gossamer.peers.model.api import Catalog, KeyValueAccess, Operator
-from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.runtime.settings import PeerConfig, exposed_apis
 from gossamer.peers.system.http import (
     EVERYTHING,
     Caller,
@@ -30,16 +30,13 @@ from gossamer.peers.system.http import (
 from ._authorization import GuardedCatalog, GuardedKeyValues, GuardedOperator
 from ._token_file import WatchedFiles, read_certificates, read_tokens
 
-if TYPE_CHECKING:
-    from gossamer.peers.runtime.settings import PeerConfig
-
 _PEM = re.compile(rb"-----BEGIN [A-Z0-9 ]*CERTIFICATE-----([^-]*)-----END")
 
 
 class Authenticator:
     """The access control of one peer's HTTP interface."""
 
-    def __init__(self, config: "PeerConfig", *, token_parameter: str = "") -> None:
+    def __init__(self, config: PeerConfig, *, token_parameter: str = "") -> None:
         """Read the files of tokens and certificates; raises `ConfigError` for a damaged one.
 
         `token_parameter` is a parameter of queries that may have the token; it wins over headers.
@@ -48,7 +45,10 @@ class Authenticator:
         self._peer = peer = str(config.name)
         self._tokens = None
         if (tokens := _path(config.http_token_file)) is not None:
-            self._tokens = WatchedFiles([tokens], partial(read_tokens, tokens), peer=peer)
+            exposed = bool(config.on and exposed_apis(config))
+            self._tokens = WatchedFiles(
+                [tokens], partial(read_tokens, tokens, exposes_handlers=exposed), peer=peer
+            )
         self._needs_certificate = config.http_client_ca is not None
         self._encryption = None
         self._authorities = frozenset[bytes]()

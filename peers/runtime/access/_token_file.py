@@ -26,6 +26,7 @@ import trio
 from gossamer.gossip import frozen
 from gossamer.peers.inputs import suggest
 from gossamer.peers.model import BadInput, ConfigError, check_text, check_visible
+from gossamer.peers.runtime.settings import place_of
 from gossamer.peers.system.files import SecretFiles
 from gossamer.peers.system.http import Scopes
 from gossamer.peers.system.log import logger
@@ -103,8 +104,16 @@ _SCOPES = {
     "operate": False,
     "kv": True,
     "traffic": True,
-    # No other scope includes it, since a broadcast or a query may run commands on every member.
+    # Only `all` includes it, since a broadcast or a query may run commands on every member.
     "broadcast": True,
+    "all": False,
+}
+_INCLUDES = {
+    "operate": ("read",),
+    "all": (
+        *("operate", "read", "read:*/", "kv:read:*", "kv:write:*", "broadcast:*"),
+        *("register:*", "register:*/*", "traffic:*", "traffic:*/*"),
+    ),
 }
 _FILES = SecretFiles(
     "http_token_file",
@@ -152,8 +161,8 @@ class Tokens:
         return blake2b(secret, key=self._key).digest()
 
 
-def read_tokens(path: str | os.PathLike[str]) -> Tokens:
-    """Return the tokens in a file.
+def read_tokens(path: str | os.PathLike[str], *, exposes_handlers: bool = False) -> Tokens:
+    """Return the tokens in a file; `exposes_handlers` if other hosts could start commands.
 
     Raises `ConfigError` for `http_token_file`, which names the entry and quotes no token.
     """
@@ -161,8 +170,15 @@ def read_tokens(path: str | os.PathLike[str]) -> Tokens:
     try:
         tokens = [_read(name, entry) for name, entry in table.items()]
         _check_different(tokens)
+        if exposes_handlers and "all" in table.get(ANONYMOUS, {}).get("scopes", ()):
+            raise BadInput(
+                ANONYMOUS,
+                f"in [{ANONYMOUS}], the scope all lets any host start the commands of the setting"
+                " on: list the other scopes without broadcast, or serve HTTP on 127.0.0.1 only",
+            )
     except BadInput as error:
-        raise ConfigError(_FILES.field, f"{_FILES.name} {path}: {error}") from None
+        where = place_of(path, error.field)
+        raise ConfigError(_FILES.field, f"{_FILES.name} {path}: {error}{where}") from None
     return Tokens(tokens)
 
 
@@ -227,8 +243,7 @@ def _scopes(given: object) -> Iterator[str]:
         if colon and not _SCOPES[verb]:
             raise BadInput("scopes", f"the scope {verb} takes no name; write {verb!r} alone")
         yield each
-        if verb == "operate":
-            yield "read"
+        yield from _INCLUDES.get(verb, ())
 
 
 def _key_scope(name: str) -> str:

@@ -44,7 +44,7 @@ from gossamer.peers.runtime.network import (
     SeedAddresses,
     refuse_loopback,
 )
-from gossamer.peers.runtime.settings import PeerConfig, parse_seed
+from gossamer.peers.runtime.settings import PeerConfig, export_warnings, parse_seed
 from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
 from gossamer.peers.state.registry import Registry
 from gossamer.peers.state.wiring import LazyStore
@@ -173,6 +173,8 @@ class BridgePort:
         from gossamer import __version__
 
         config = self._config
+        for warning in export_warnings(config):
+            self._log.warning("%s", warning)
         host, port = parse_address(config.bridge, "bridge")
         try:
             self._endpoint = await network.bind(host, port)

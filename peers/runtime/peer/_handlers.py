@@ -29,13 +29,11 @@ from gossamer.peers.model import (
     GossamerError,
     Instance,
     format_address,
-    is_loopback,
     is_wildcard,
-    parse_address,
 )
 from gossamer.peers.model.broadcasts import Broadcast
 from gossamer.peers.model.queries import QUERY_BYTES, Query
-from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.runtime.settings import PeerConfig, exposed_apis, is_local
 from gossamer.peers.runtime.settings.handlers import Handler, read_handlers
 from gossamer.peers.system.log import logger
 from gossamer.peers.system.process.commands import describe_status, run_command
@@ -61,7 +59,7 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 
 async def check_handlers(config: PeerConfig) -> None:
     """Raise `ConfigError` if strangers could start the handlers, or if a command cannot run."""
-    if not _is_local(config.listens_at[0]):
+    if not is_local(config.listens_at[0]):
         remedy = "or keep gossip on this host with 127.0.0.1 in the setting bind"
         danger = "on lets each host that reaches the gossip port start commands here"
         if config.key_file is None:
@@ -75,21 +73,15 @@ async def check_handlers(config: PeerConfig) -> None:
                 f" plain', {remedy}",
             )
     if config.http_token_file is None and config.http_client_ca is None:
-        for front in ("http", "consul", "nacos"):
-            for text in config.fronts.get(front, ()):
-                if not _is_local(parse_address(text, front)[0]):
-                    raise ConfigError(
-                        "on",
-                        f"on lets each host that reaches {text} start commands here: give tokens"
-                        f" with the setting http_token_file, or 127.0.0.1 in the setting {front}",
-                    )
+        for front, address in exposed_apis(config):
+            raise ConfigError(
+                "on",
+                f"on lets each host that reaches {address} start commands here: give tokens"
+                f" with the setting http_token_file, or 127.0.0.1 in the setting {front}",
+            )
     for handler in read_handlers(config.on):
         if fault := await _find_fault(handler.command):
             raise ConfigError("on", f"on {handler.event}: {fault}")
-
-
-def _is_local(host: str) -> bool:
-    return host.lower() == "localhost" or is_loopback(host)
 
 
 async def _find_fault(command: str) -> str | None:
@@ -138,7 +130,7 @@ class Handlers:
     async def serve(self, *, task_status: trio.TaskStatus[None]) -> None:
         """Run the handlers until the peer begins to leave."""
         peer = self._peer
-        if peer._keys is not None and not _is_local(peer.config.listens_at[0]):
+        if peer._keys is not None and not is_local(peer.config.listens_at[0]):
             peer._keys.has_handlers = True
         async with trio.open_nursery() as nursery:
             peer._life.when_leaving(lambda _: nursery.cancel_scope.cancel())

@@ -10,6 +10,12 @@ from ._config import (
     read_toml as read_toml,
     read_variables as read_variables,
 )
+from ._exposure import (
+    export_warnings as export_warnings,
+    exposed_apis as exposed_apis,
+    is_local as is_local,
+)
+from ._toml import place_of as place_of
 from ._validation import (
     ADDRESS_LIMIT as ADDRESS_LIMIT,
     SEED_LIMIT as SEED_LIMIT,

@@ -37,7 +37,7 @@ def read_bridge(config: "PeerConfig") -> dict[str, object]:
     parse_address(config.bridge, "bridge")
     found: dict[str, object] = {
         "bridge_join": _read_seeds(config.bridge_join),
-        "export": tuple(map(one_name, _read_texts("export", config.export))),
+        "export": tuple(map(one_name, _read_texts("export", config.export))) or config.export,
         "export_keys": _read_texts("export_keys", config.export_keys),
     }
     if config.bridge_advertise is not None:

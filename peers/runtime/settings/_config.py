@@ -238,7 +238,7 @@ class PeerConfig:
 
     export: Sequence[str] = ()
     """The services that other regions see, as names or patterns such as `shop-*`; without any, they
-    see all. Give all bridges of a region the same."""
+    see all, and with "off" none. Give all bridges of a region the same."""
 
     export_keys: Sequence[str] = ()
     """The prefixes of the keys that other regions may read; without any, they read none."""

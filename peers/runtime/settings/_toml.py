@@ -15,6 +15,12 @@ _SIZE_LIMIT = 1 << 20
 _DEEPEST = 2
 
 
+class EmptyList(tuple[()]):
+    """`[]` in a file, as opposed to a setting that was omitted."""
+
+    __slots__ = ()
+
+
 def read_table(path: str | os.PathLike[str], known: Sequence[str]) -> dict[str, Any]:
     """Return the settings in a file, with their names and types checked.
 
@@ -64,6 +70,8 @@ def _check(
 
 def _typed(key: str, value: object, path: str | os.PathLike[str]) -> object:
     match key, value:
+        case "export", []:
+            return EmptyList()
         case ("join" | "bridge_join" | "export" | "export_keys" | "on", list()) if all(
             type(each) is str for each in value
         ):

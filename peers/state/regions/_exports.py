@@ -50,7 +50,7 @@ class BridgeSettings(NamedTuple):
 
     region: str
     exports: tuple[str, ...] = ()
-    """Patterns for the full names of services, such as `shop-*`; without any, all services."""
+    """Patterns for full service names, such as `shop-*`; empty means all, and "off" none."""
     key_prefixes: tuple[str, ...] = ()
     routed: bool = False
     """Whether other regions can call instances at their own addresses."""
@@ -85,7 +85,8 @@ class Exports:
         self._store = store
         self._wake = wake
         patterns = (one_name(each) for each in settings.exports or ("*",))
-        self._is_named = compile_pattern("|".join(map(translate, patterns))).match
+        expression = "(?!)" if settings.exports == ("off",) else "|".join(map(translate, patterns))
+        self._is_named = compile_pattern(expression).match
         self.packer = Packer(settings.region)
         self.siblings = Copies(settings.region)
         """What the other bridges of this region export."""

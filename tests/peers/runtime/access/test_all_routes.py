@@ -19,6 +19,8 @@ pytest.importorskip("envoy")
 from virtual.all_requests import Entry, Http, Request, all_clusters, entries
 from virtual.guarded_peer import MARKERS, NAMESPACES, OWNER, GuardedPeer, open_guarded_peer
 
+from gossamer.peers.system.http import Caller
+
 pytestmark = [pytest.mark.long, pytest.mark.extras]
 
 
@@ -204,3 +206,19 @@ async def test_all_scopes_reach_everything(peer: GuardedPeer, autojump_clock: Mo
             idle += [] if await has_effect(entry) else [entry.name]
     assert not idle
     assert read >= {each for each in MARKERS if "blue" not in each}  # no request names blue
+
+
+async def test_anonymous_with_the_scope_all_is_refused_nowhere(peer, autojump_clock, monkeypatch):
+    """The first step of turning on tokens must change nothing for clients without one."""
+    with peer.peer.config.http_token_file.open("a") as file:
+        file.write('[anonymous]\nscopes = ["all"]\n')
+    await trio.sleep(6)
+    refusals, read, refuse = set(), set(), Caller.refuse
+    monkeypatch.setattr(Caller, "refuse", lambda *args: refusals.add(args[1]) or refuse(*args))
+    for entry in sorted(
+        entries(peer), key=lambda entry: ("leave" in entry.name, "GET" not in entry.name)
+    ):
+        effects = await walk(peer, entry.requests(["red"]), None)
+        read.update(*(effect.read for effect in effects))
+    assert not refusals
+    assert read >= {"service red/orders", "rules red/orders", "key app/settings"}

@@ -122,3 +122,15 @@ async def test_a_changed_file_is_read_again(
     other.replace(path)  # as editors do
     await trio.sleep(6)
     assert (allows(gatekeeper, second), allows(gatekeeper, third)) == (False, True)
+
+
+@pytest.mark.parametrize("front", ["http", "consul", "nacos"])
+async def test_a_peer_with_exposed_handlers_refuses_all_for_anonymous(tmp_path, front):
+    path = tmp_path / "tokens.toml"
+    path.touch(0o600)
+    path.write_text('\n[anonymous]\nscopes = ["all"]\n')
+    exposed = PeerConfig(http_token_file=path, **{front: "0.0.0.0:8000"})
+    Authenticator(exposed)
+    Authenticator(exposed.merge(on="member=true", **{front: "127.0.0.1:8000"}))
+    with pytest.raises(ConfigError, match=r"the scope all lets any host.*line 2"):
+        Authenticator(exposed.merge(on="member=true"))

@@ -158,6 +158,8 @@ class Drains:
         self._checks = checks
         # The owner whose registration will end, by service and id; None for the owner at that time.
         self._leaving: dict[_Subject, str | None] = {}
+        # Those that this program drains for itself: a successor may register them meanwhile.
+        self._own_only: set[_Subject] = set()
         life.when_leaving(lambda now: self._end(list(self._leaving), now))
 
     async def drain(self, grace: float) -> None:
@@ -180,8 +182,15 @@ class Drains:
         for subject in subjects:
             with suppress(NotFound), self._logged(*subject):  # it may have ended meanwhile
                 instance = self._registry.get(*subject, me)
-                if not (instance.permanent or self._goes_on(instance)):
+                if instance.permanent or self._goes_on(instance):
+                    continue
+                if self._registry.readiness.joined:
                     self._take_out(instance, me, now)
+                    self._own_only.update({subject} & self._leaving.keys())
+                else:
+                    # It cannot know who shares the instance, and a removal would hit them too.
+                    self._checks.end(*subject)
+                    self._registry.withdraw(*subject, now)
 
     def start_drain(
         self, service: str, id: str, grace: float, *, owner: str | None, stamp: str | None
@@ -235,9 +244,13 @@ class Drains:
             if subject not in self._leaving:
                 continue
             owner = self._leaving.pop(subject)
+            has_successor = subject in self._own_only and self._registry.finding.goes_on(subject)
+            self._own_only.discard(subject)
             with suppress(NotFound), self._logged(*subject):  # it may have ended meanwhile
+                if has_successor:
+                    self._registry.withdraw(*subject, now)
                 # It stays if it was registered again, or is reported as UP.
-                if self._registry.get(*subject, owner).own_status == _OUT:
+                elif self._registry.get(*subject, owner).own_status == _OUT:
                     self._registry.deregister(*subject, now, owner=owner)
 
     # A full peer cannot publish a change. The error for one instance must not stop the others.

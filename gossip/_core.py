@@ -400,6 +400,11 @@ class Gossip:
         """A sentence about each of these seeds whose exchange has failed, or has no answer yet."""
         return self._components.join_diagnosis.unmet
 
+    @property
+    def seeds_respond(self) -> bool | None:
+        """Before the join: whether the registry is on its way; None if that is not known yet."""
+        return self._components.join_diagnosis.seeds_respond
+
     def acquaint(self, members: Iterable[bytes], now: float) -> None:
         """Start with these living members, given by their `own_update`, without any announcement.
 

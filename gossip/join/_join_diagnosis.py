@@ -56,6 +56,8 @@ class JoinDiagnosis(Component):
         self._pinged: dict[Address, bool] = {}
         # The problem with each seed that `try_unmet` tried last; empty if it has none.
         self._unmet: dict[Address, str] = {}
+        # Whether a seed was busy, and has told this peer when to retry.
+        self._was_deferred = False
         context.signals.contact_answered.listen(self._ping_answered)
         exchanges.ended.listen(self._exchange_ended)
 
@@ -138,6 +140,7 @@ class JoinDiagnosis(Component):
         self._plan(now)
 
     def _exchange_ended(self, exchange: SyncExchange, reason: str | None, _now: float) -> None:
+        self._was_deferred |= exchange.retry_after is not None
         if exchange.address in self._unmet:
             is_fine = reason is None or exchange.retry_after is not None
             self._unmet[exchange.address] = "" if is_fine else explain(exchange, reason or "")
@@ -167,6 +170,18 @@ class JoinDiagnosis(Component):
         if seeds.lead_nowhere and (seeds.are_certain or not joining.had_earlier_life):
             return None
         return Reason("alone", f"this peer is alone in its mesh: {why}")
+
+    @property
+    def seeds_respond(self) -> bool | None:
+        """Whether the registry is on its way; None while the first attempts are still open."""
+        copy = self._exchanges.first_copy
+        is_copying = copy.running is not None or copy.is_unfinished
+        if is_copying or self._was_deferred or self._joining.near_member.is_searching:
+            return True
+        if any(exchange.answered for exchange in self._exchanges.under_way.values()):
+            return True
+        is_open = any(not failure for _, _, failure in self._seeds.failures())
+        return None if is_open else False
 
     def _sentences(self, limit: int) -> tuple[str, ...]:
         copy = self._exchanges.first_copy.running

@@ -106,11 +106,14 @@ def missing(
     meant: str | None = None,
     owner: str | None = None,
     registered_at: str | None = None,
+    ids: Sequence[str] = (),
+    has_more: bool = False,
 ) -> NotFound:
     """Return the error for a service without instances, or one instance that it does not have.
 
     `reasons` say why the peer's records may be incomplete, and `meant` is a service with a similar
     name. The peer `owner` has not registered the instance, but the peer `registered_at` has.
+    `ids` are those that the service has, or the first of them.
     """
     if id is not None and owner is not None:
         return NotFound(
@@ -126,9 +129,11 @@ def missing(
         elif reasons:
             remedy = ", but " + "; ".join(dict.fromkeys(reason.text for reason in reasons))
         return NotFound(f"there is no service {shorten(service)!r} here{remedy}", field="service")
+    remedy = "look up all to see which there are"
+    if ids:
+        remedy = f"use one of its ids: {', '.join(ids)}{' and more' if has_more else ''}"
     return NotFound(
-        f"service {shorten(service)!r} has no instance {shorten(id)!r}: register it,"
-        " or look up all to see which there are",
+        f"service {shorten(service)!r} has no instance {shorten(id)!r}: register it, or {remedy}",
         field="id",
     )
 

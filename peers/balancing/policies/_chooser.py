@@ -9,11 +9,13 @@ from gossamer.peers.model import (
     ALL_REGIONS,
     FAILOVER,
     UNFILTERED,
+    Effect,
     Filter,
     Instance,
     Lookup,
     NoInstanceError,
     read_region,
+    with_effect,
 )
 
 from ._picker import Target
@@ -114,6 +116,8 @@ def nothing(found: Lookup, wished: Filter) -> NoInstanceError:
     remedy = "wait for one, or look up all"
     if found and not any(each.routed for each in found):
         remedy = "none is routed; give them a region address, or their bridges --routed"
+    elif unjoined := with_effect(found.reasons, Effect.NOT_JOINED | Effect.ALONE):
+        remedy = unjoined[0].text
     elif found.meant is not None:
         remedy = f"did you mean {found.meant}?"
     return NoInstanceError(

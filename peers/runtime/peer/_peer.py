@@ -354,8 +354,11 @@ class Peer(Lookups, Actions, Broadcasting):
         service: str | None = None,
     ) -> QueryResult:
         self._life.check_running()
-        owners = None if service is None else {it.owner for it in self.lookup(service, all=True)}
-        chosen = self._queries.choose(members, zone, owners)
+        serving = None
+        if service is not None:
+            owners = self._registry.finding.registrants(self.lookup(service, all=True))
+            serving = await self._queries.replace_keepers(owners, timeout)
+        chosen = self._queries.choose(members, zone, serving)
         return await self._queries.ask(name, payload, timeout, chosen)
 
     def answer(self, name: str, function: Callable[[Query], object]) -> Callable[[], None]:
@@ -414,6 +417,13 @@ class Peer(Lookups, Actions, Broadcasting):
             await self._life.changed()
         if self._life.bridge is not None:
             await self._life.bridge.started(self._life.check_running)
+
+    def _expects_registry(self) -> bool | None:
+        """Return whether its first copy is on its way; None while no seed has responded yet."""
+        readiness = self._registry.readiness
+        if readiness.joined or not self.is_running:
+            return False
+        return readiness.is_loading or self._gossip.seeds_respond
 
     async def settled(self) -> None:
         """Wait until this peer has joined, and no conflict over its name can follow from the start.

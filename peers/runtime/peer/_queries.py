@@ -27,6 +27,7 @@ from gossamer.peers.model import (
     read_duration,
 )
 from gossamer.peers.model.broadcasts import check_broadcast_name, check_payload
+from gossamer.peers.model.keepers import WORKERS_QUERY, decode_workers, server_of
 from gossamer.peers.model.queries import QUERY_BYTES, Query, QueryResult, check_answered_name
 from gossamer.peers.system.log import logger
 
@@ -59,6 +60,24 @@ class QueryRunner:
         self._handlers: dict[str, FunctionCheck] = {}
         self._running = Counter[str]()
         gossip.queries.starter = self._start
+
+    async def replace_keepers(self, owners: set[str], seconds: float) -> set[str]:
+        """Return the owners of instances, with the workers of each web server for its keeper.
+
+        A keeper that names no worker stays, so that the result shows its server as not responding.
+        """
+        rows = self._gossip.members
+        keepers = [name for name in sorted(owners) if server_of(name) and name in rows]
+        keepers = [name for name in keepers if rows[name].status.living]
+        if not keepers:
+            return owners
+        result = await self.ask(WORKERS_QUERY, b"", seconds, dict.fromkeys(keepers, ""))
+        serving = set(owners)
+        for keeper, response in result.answers.items():
+            if workers := decode_workers(response):
+                serving.remove(keeper)
+                serving.update(workers)
+        return serving
 
     def choose(
         self, patterns: str | Sequence[str] | None, zone: str | None, owners: Collection[str] | None

@@ -207,7 +207,9 @@ class Lookups(Reading):
     def find(
         self, service: str, id: str, *, owner: str | None = None, namespace: str | None = None
     ) -> Instance:
-        return self._registry.get(full_name(service, namespace), id, owner)
+        service = full_name(service, namespace)
+        current = id if owner else self._registry.current_id(service, id)
+        return self._registry.get(service, current, owner)
 
     def peek(
         self,

@@ -207,12 +207,13 @@ class Actions(Changing, Operator):
         check_arguments(fields, DeregisterFields.__annotations__)
         service = full_name(service, fields.get("namespace"))
         owner, stamp, drain = fields.get("owner"), fields.get("stamp"), fields.get("drain")
+        current = id if owner else self._registry.current_id(service, id)
         if drain is not None:
-            return self._drains.start_drain(service, id, drain, owner=owner, stamp=stamp)
+            return self._drains.start_drain(service, current, drain, owner=owner, stamp=stamp)
         with self._life.acting() as now:
-            ended = self._registry.deregister(service, id, now, owner=owner, stamp=stamp)
+            ended = self._registry.deregister(service, current, now, owner=owner, stamp=stamp)
         if self._checks.started is not None:
-            self._checks.started.end_if_gone(service, id)
+            self._checks.started.end_if_gone(service, current)
         return ended
 
     async def drain(self, *, grace: float = 10.0) -> None:
@@ -241,7 +242,8 @@ class Actions(Changing, Operator):
     ) -> Instance:
         service = full_name(service, namespace)
         with self._life.acting() as now:
-            return self._registry.report(service, id, status, output=output, now=now)
+            current = self._registry.current_id(service, id)
+            return self._registry.report(service, current, status, output=output, now=now)
 
     @spelled_out()
     def set_status(
@@ -252,7 +254,7 @@ class Actions(Changing, Operator):
         with self._life.acting() as now:
             return self._registry.set_status(
                 service,
-                id,
+                self._registry.current_id(service, id),
                 status,
                 reason=fields.get("reason"),
                 expires=fields.get("expires"),
@@ -263,7 +265,8 @@ class Actions(Changing, Operator):
     def clear_status(self, service: str, id: str, *, namespace: str | None = None) -> Instance:
         service = full_name(service, namespace)
         with self._life.acting() as now:
-            return self._registry.clear_status(service, id, now=now)
+            current = self._registry.current_id(service, id)
+            return self._registry.clear_status(service, current, now=now)
 
     def begin_maintenance(self, reason: str | None = None, *, by: str | None = None) -> None:
         with self._life.acting() as now:

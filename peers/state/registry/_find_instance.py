@@ -1,6 +1,7 @@
 """Resolves the names in a call to an instance, or raises an error with the nearest match."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import islice
 
 from gossamer.peers.model import Changed, IdTaken, Instance, format_address, missing, one_name
 from gossamer.peers.state.records import InstanceKey
@@ -9,6 +10,9 @@ from ._conflict_resolution import RegistryView
 from ._entry import OwnerStatus
 from ._reconcile import CompetingOwners
 from ._remote_op_format import RemoteOpKind
+
+# The most ids that an error lists.
+_LISTED_IDS = 5
 
 
 class InstanceFinder:
@@ -97,6 +101,44 @@ class InstanceFinder:
             for name, record in records.items()
         )
 
+    def registrants(self, instances: Iterable[Instance]) -> set[str]:
+        """Return the owners of instances, and all live programs that share one of them."""
+        names = set()
+        for instance in instances:
+            names.add(instance.owner)
+            if instance.source != "process":
+                continue
+            entry = self._view.entry(self._view.spelled((instance.service, instance.id)))
+            for name, record in ({} if entry is None else entry.records).items():
+                if record.place == (instance.address, instance.port) and self._view.is_here(name):
+                    names.add(name)
+        return names
+
+    def current_id(self, service: str, id: str, members: Iterable[str]) -> str:
+        """Return the id that `SERVICE-PEER` stands for, as 0.1.0 named a web server; else `id`.
+
+        It stands for the only instance with a default id that this program or its keeper has.
+        """
+        is_text = type(service) is type(id) is str  # the caller validates them later
+        if not is_text or self._view.find(self._view.spelled((service, id))) is not None:
+            return id
+        prefix = service.rpartition("/")[2] + "-"
+        if not id.startswith(prefix):
+            return id
+        from gossamer.peers.model.keepers import server_of
+
+        server = id.removeprefix(prefix)
+        keepers = [name for name in members if server in name and server_of(name) == server]
+        subjects = {key for owner in (server, *keepers) for key in self._view.instances_of(owner)}
+        instances = filter(None, (self._view.find(key) for key in subjects if key[0] == service))
+        ids = [
+            instance.id
+            for instance in instances
+            if instance.source == "process"
+            and instance.id == f"{prefix}{instance.address}-{instance.port}"
+        ]
+        return ids[0] if len(ids) == 1 else id
+
     def to_end(self, subject: InstanceKey, owner: str | None) -> tuple[Instance, bool]:
         """Return the instance that a deregistration ends, and whether it ends only this owner's.
 
@@ -129,8 +171,10 @@ class InstanceFinder:
         if instance is not None:
             return instance
         services = self._view.services
-        if one_name(subject[0]) in services.snapshots:
-            raise missing(*subject)
+        if (snapshot := services.snapshots.get(one_name(subject[0]))) is not None:
+            instances = (snapshot.with_portless or snapshot).peek()
+            ids = [instance.id for instance in islice(instances, _LISTED_IDS)]
+            raise missing(*subject, ids=ids, has_more=next(instances, None) is not None)
         raise missing(subject[0], meant=services.spellings.find(subject[0]))
 
 

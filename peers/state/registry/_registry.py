@@ -185,6 +185,10 @@ class Registry:
         found = self.finding.shown(subject) if owner is None else self.finding.at(subject, owner)
         return replace(found, verified=False) if self._services.is_frozen else found
 
+    def current_id(self, service: str, id: str) -> str:
+        """Return the id of the web server that `SERVICE-PEER` names; any other id is unchanged."""
+        return self.finding.current_id(service, id, self._mesh.members)
+
     def silence(self, service: str, id: str, now: float) -> float | None:
         """Return the seconds since the last heartbeat of an instance that this peer owns."""
         subject = self._view.spelled((service, id), self._mesh.name)

@@ -1,0 +1,73 @@
+"""What peers do for an instance that several processes serve, or that a keeper owns."""
+
+import pytest
+import trio
+
+from gossamer import NoInstanceError, NotFound
+from gossamer.peers.model.keepers import WORKERS_QUERY, encode_workers, keeper_name
+from gossamer.testing import memory_mesh
+
+pytestmark = pytest.mark.usefixtures("autojump_clock")
+
+_SERVER = {"port": 8000, "address": "10.1.1.1"}
+_ID = "orders-10.1.1.1-8000"
+
+
+async def test_a_drain_before_the_join_leaves_other_owners_alone():
+    async with memory_mesh(1) as mesh:
+        (first,) = mesh.peers
+        first.register("orders", **_SERVER)
+        await trio.sleep(1)
+        second = await mesh.start()
+        second.register("orders", status="STARTING", **_SERVER)
+        with pytest.raises(NoInstanceError, match="has not joined"):
+            second.choose("payments")
+        await second.drain()
+        await trio.sleep(5)
+        assert [instance.owner for instance in first.lookup("orders")] == [first.name]
+
+
+async def test_a_drain_spares_the_successor_that_registers_meanwhile():
+    async with memory_mesh(2) as mesh:
+        old, new = mesh.peers
+        old.register("orders", **_SERVER)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(old.drain)
+            await trio.sleep(0.1)
+            new.register("orders", **_SERVER)
+        await trio.sleep(5)
+        assert [instance.owner for instance in old.lookup("orders")] == [new.name]
+
+
+@pytest.mark.parametrize("has_keeper", [True, False])
+async def test_a_query_reaches_the_workers(has_keeper):
+    async def load(_query):
+        return "low"
+
+    async def name_workers(_query):
+        return encode_workers(worker.name for worker in workers)
+
+    async with memory_mesh(3) as mesh:
+        caller, *workers = mesh.peers
+        for peer in mesh.peers:
+            peer.answer("load", load)
+        owners = [await mesh.start(name=keeper_name("web", "orders"))] if has_keeper else workers
+        for owner in owners:
+            owner.answer(WORKERS_QUERY, name_workers)
+            owner.register("orders", **_SERVER)
+        await mesh.agreed()
+        result = await caller.query("load", service="orders")
+        assert (set(result.answers), result.silent) == ({worker.name for worker in workers}, ())
+
+
+@pytest.mark.parametrize("owner", ["web-1", "web-1-keeper-orders-3fa9c2"])
+async def test_the_name_of_a_server_stands_for_its_id(owner):
+    async with memory_mesh(1) as mesh:
+        (operator,) = mesh.peers
+        (await mesh.start(name=owner)).register("orders", **_SERVER)
+        await mesh.agreed()
+        assert operator.set_status("orders", "orders-web-1", "OUT_OF_SERVICE").id == _ID
+        assert not operator.lookup("orders")
+        assert operator.clear_status("orders", "orders-web-1").status == "UP"
+        with pytest.raises(NotFound, match=_ID):
+            operator.set_status("orders", "orders-web", "OUT_OF_SERVICE")

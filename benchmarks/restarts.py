@@ -24,7 +24,8 @@ from pathlib import Path
 
 from gossamer.gossip import Gossip, GossipConfig
 from gossamer.peers.model import Registration, RegistryConfig
-from gossamer.peers.runtime.storage import DataDirectory, PartChange, WriteBatch, open_file
+from gossamer.peers.runtime.storage import DataDirectory, open_file
+from gossamer.peers.state.disk import PartChange, WriteBatch
 from gossamer.peers.state.registry import Registry
 
 _OWNERS = 10

@@ -31,8 +31,7 @@ _LONGEST_REST = 5.0
 class Follower(Protocol):
     """Receives the events of a core: the registry, the key store, the log, or the disk.
 
-    To add a follower, put it into `followers` in peers/runtime/peer/_build.py, which explains their
-    order.
+    `PeerState.start` in peers/state/assembly.py lists a peer's followers, and explains their order.
     Followers may act on the core while they handle events.
     Catch errors that you expect, such as a full disk.
     After any other error, the event is logged and skipped, and the follower gets the remaining

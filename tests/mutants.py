@@ -148,7 +148,7 @@ MUTANTS = (
     ),
     Mutant(
         "the copies of other peers' keys on a disk are not used",
-        "peers/runtime/storage/_opening.py",
+        "peers/state/disk/_saved_state.py",
         "self.life(gossip.name, key_records(self.kept, others))",
         "self.life(gossip.name)",
     ),

@@ -148,7 +148,7 @@ def test_a_peer_imports_only_what_it_uses(front: str) -> None:
     """Each of these costs every peer processor time and memory."""
     packages = (
         "balancing", "fronts", "runtime.access", "runtime.encryption", "runtime.health",
-        "runtime.sources", "runtime.storage", "system.http",
+        "runtime.sources", "runtime.storage", "state.disk", "system.http",
     )  # fmt: skip
     assert all((ROOT / "peers" / each.replace(".", "/")).is_dir() for each in packages)
     spared = ["gossamer._moved", *(f"gossamer.peers.{each}" for each in packages)]

@@ -4,5 +4,7 @@ records    what all users of the gossip core share: formats, stamps, quotas
 registry   instances and lookups; the last-writer-wins rule is in _conflict_resolution.py
 kv         the key-value store; its last-writer-wins rule is in _last_writer_wins.py
 history    the log of events
-wiring     connects a registry and a store to a core
+disk       what a peer writes to its disk, and restores from it
+lazy       starts keys, regions and broadcasts when they are needed
+assembly   connects all of these to a core
 """

@@ -15,7 +15,6 @@ from typing import Final
 from gossamer.peers.balancing.policies import by_region
 from gossamer.peers.model import FAILOVER_KEYS, Lookup, Traffic
 from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
-from gossamer.peers.state.wiring import Stores
 from gossamer.simulations import (
     Carrier,
     Loss,
@@ -151,16 +150,16 @@ class RegionWorld(World):
                 if core.state is ProcessState.RUNNING:
                     core.drain()
 
-        stores = Stores(registry, self.stores[number])
+        start_store = self.stores[number].kv.start
         settings = BridgeSettings(region.name, region.export, routed=region.routed)
-        bridge = Bridge(peer.gossip, stores, outer.gossip, settings, flush=flush)
+        bridge = Bridge(peer.gossip, registry, start_store, outer.gossip, settings, flush=flush)
         peer.followers.append(bridge.inner_follower)
         outer.followers.append(bridge.outer_follower)
         self.mesh.clock.call_at(self.now, flush, None)
 
     def _write_rules(self, peer: int) -> None:
         if self.active[peer]:
-            store = self.stores[peer].start()
+            store = self.stores[peer].kv.start()
             for service, rule in self._rules.items():
                 store.put(FAILOVER_KEYS + service, str(Traffic(failover=rule)), now=self.now)
             self.peers[peer].drain()

@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 from gossamer.gossip import Event, GossipConfig, LeaveCompleted, Observer, SettingError
 from gossamer.peers.model import Lookup
+from gossamer.peers.state.assembly import SILENT, PeerState, StateSettings
 from gossamer.peers.state.registry import Registry
-from gossamer.peers.state.wiring import LazyStore, wire_stores
 from gossamer.simulations import Address, Mesh, Rule, SimulatedPeer
 from gossamer.simulations.report import RegionTotals
 from gossamer.simulations.scenario import (
@@ -72,7 +72,7 @@ class World:
         """Whether each peer runs and has not begun to leave."""
         self.active = [False] * capacity
         """Whether each peer is present and not paused."""
-        self.stores: dict[int, LazyStore] = {}
+        self.stores: dict[int, PeerState] = {}
         """The key-value store of each running peer."""
         self.touched = [False] * capacity
         self.groups = region_groups(scenario.peers, scenario.zones, scenario.regions)
@@ -254,14 +254,15 @@ class World:
         if number is None:
             number = self.number[peer.name] = len(self.peers)
             self.peers.append(peer)
-        registry, kv = wire_stores(peer.gossip, wall=peer.wall, now=self.now, zone=peer.config.zone)
-        self.registries[number], self.stores[number] = registry, kv
+        settings = StateSettings(zone=peer.config.zone)
+        state = PeerState(peer.gossip, settings, SILENT, wall=peer.wall, now=self.now, disk=None)
+        registry = state.registry
+        self.registries[number], self.stores[number] = registry, state
         self.present[number] = self.active[number] = True
         registry.subscribe(None, partial(self._view_changed, number))
         peer.followers += [
             Observer(partial(self._on_events, number)),
-            registry,
-            kv,
+            *state.start(self.now),
             Observer(partial(self._on_leave, number)),
         ]
         if self.measures is not None:

@@ -19,12 +19,13 @@ from campaigns.plans import all_plans, sixes
 from campaigns.small_world import KINDS, SmallWorld
 from manual import manual_page
 from virtual import promises
-from virtual.disks import MemoryFile
 from virtual.promises import ALL, LIMITS, LIVES
 
 from gossamer.gossip.membership import LocalMember
 from gossamer.gossip.membership._suspicions import Suspicions
-from gossamer.peers.runtime.storage import PartChange, RegistryFile, StoredState, WriteBatch
+from gossamer.peers.runtime.storage import RegistryFile
+from gossamer.peers.state.disk import PartChange, WriteBatch
+from gossamer.peers.state.disk.memory import MemoryDirectory
 
 _PLANS = [
     Plan(read_trace("register 0, namesake 0, crash 0, wait"), peers=2),
@@ -116,7 +117,7 @@ def test_a_disk_in_memory_has_the_content_of_a_real_one(tmp_path: Path) -> None:
         WriteBatch([PartChange("a", 7, 4, [("x", None), ("z", b"3")])]),
         WriteBatch([PartChange("a", 9, 1, [("w", b"4")], whole=True)], dropped=("b",)),
     ]
-    real, memory = RegistryFile(tmp_path / "registry.db"), MemoryFile(StoredState())
+    real, memory = RegistryFile(tmp_path / "registry.db"), MemoryDirectory()
     for batch in batches:
         real.write(batch)
         memory.write(batch)
@@ -138,7 +139,7 @@ _EXCUSED = {
     promises.BACKUP: ("register 0, backup 0, cut 0, deregister 0, recover 0", 2, 0),
     promises.LATER_PROCESS: ("cut 0, register 1, namesake 1, restart 1", 2, 0),
     promises.TWO_PROCESSES: ("namesake 0, cut 1, wait", 2, 0),
-    promises.NOOPS: ("cut 0, put 0, delete 1, restart 1", 2, 0),
+    promises.NOOPS: ("lose 0, put 0, delete 1", 2, 0),
     promises.CLOCKS: ("cut 0, ahead 0, restart 0, put 0, put 1", 3, 0),
     promises.ADDRESSES: ("mute 0, stray 0, relocate 2", 3, 1),
     promises.UNKNOWN: ("crash 1, crash 2, wait, cut 0, restart 1, restart 2, wait", 3, 0),
@@ -166,6 +167,7 @@ def test_each_limit_is_needed(limit: str, monkeypatch: pytest.MonkeyPatch) -> No
         ("register 0, cut 0, override 0, clear 1", 2),
         ("register 0, cut 0, down 0, up 1", 2),
         ("cut 0, put 0, delete 1", 2),
+        ("cut 0, put 0, delete 1, restart 1", 2),
         ("share 0, share 1, change 0, crash 0", 2),
         ("cut 0, sleep 0, put 1, put 0", 2),
         ("register 0, cut 0, wait, deregister 0", 3),

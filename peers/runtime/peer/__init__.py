@@ -13,9 +13,7 @@ from ._key_values import KeyValues as KeyValues
 from ._lifecycle import Lifecycle as Lifecycle
 from ._observers import (
     WithdrawalLog as WithdrawalLog,
-    epoch_file as epoch_file,
     event_log as event_log,
-    mesh_file as mesh_file,
 )
 from ._open import (
     open_peer as open_peer,

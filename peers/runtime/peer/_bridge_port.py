@@ -45,9 +45,8 @@ from gossamer.peers.runtime.network import (
     refuse_loopback,
 )
 from gossamer.peers.runtime.settings import PeerConfig, export_warnings, parse_seed
+from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
-from gossamer.peers.state.registry import Registry
-from gossamer.peers.state.wiring import LazyStore
 from gossamer.peers.system.log import log_event, logger
 from gossamer.peers.system.process import Supervisor
 
@@ -200,9 +199,9 @@ class BridgePort:
         self._address_watch = AddressWatch(self.gossip, None, network, seeds, own, found, self._log)
         self._followers.append(self._address_watch)
 
-    def follow(self, inner: Gossip, stores: tuple[Registry, LazyStore]) -> Follower:
+    def follow(self, inner: Gossip, state: PeerState) -> Follower:
         """Tie the two cores together; return the follower for the first one."""
-        self._bridge = Bridge(inner, stores, self.gossip, self._settings)
+        self._bridge = Bridge(inner, state.registry, state.kv.start, self.gossip, self._settings)
         self._followers.append(self._bridge.outer_follower)
         return self._bridge.inner_follower
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from gossamer.gossip import Capability, Gossip, Metric, counter, measured
-from gossamer.peers.state.wiring import LazyBroadcasts
+from gossamer.peers.state.lazy import LazyBroadcasts
 from gossamer.peers.system.log import logger
 
 from ._lifecycle import Lifecycle

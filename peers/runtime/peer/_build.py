@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 import trio
 
-from gossamer.gossip import ConditionChanged, EarlierMesh, Follower, Gossip, Observer, Quarantine
+from gossamer.gossip import EarlierMesh, Follower, Gossip, Observer, Quarantine
 from gossamer.peers.model import ConfigError, RegistryConfig
 from gossamer.peers.runtime.network import (
     Endpoint,
@@ -31,6 +31,7 @@ from gossamer.peers.runtime.network import (
     refuse_loopback,
 )
 from gossamer.peers.runtime.settings import PeerConfig, parse_bind, ports_to_try
+from gossamer.peers.state.assembly import Hooks, PeerState, StateSettings
 from gossamer.peers.state.history import (
     ConvergenceHistory,
     EventLog,
@@ -38,8 +39,6 @@ from gossamer.peers.state.history import (
     ServiceCounts,
 )
 from gossamer.peers.state.records import KEYS_RECORD
-from gossamer.peers.state.registry import Registry
-from gossamer.peers.state.wiring import LazyStore, wire_stores
 from gossamer.peers.system.log import describe_event, logger
 from gossamer.peers.system.process import Supervisor
 
@@ -55,11 +54,8 @@ from ._observers import (
     WithdrawalLog,
     dropped_conflicts,
     earlier_members_log,
-    epoch_file,
     event_log,
-    mesh_file,
     report_region,
-    warner,
 )
 from ._peer import Fronts, Peer
 from ._split import parting_orders
@@ -69,7 +65,7 @@ if TYPE_CHECKING:
     from gossamer.gossip.envelope.keyed_seal import KeyedSeal
     from gossamer.peers.runtime.encryption import KeyFile, Keys
     from gossamer.peers.runtime.health import CheckScheduler
-    from gossamer.peers.runtime.storage import DataDirectory, DiskWriter, EarlierLife, RestoredMesh
+    from gossamer.peers.runtime.storage import DataDirectory, DiskWriter, EarlierLife
     from gossamer.peers.state.kv import KeyValueStore
 
     from ._bridge_port import BridgePort
@@ -78,9 +74,6 @@ if TYPE_CHECKING:
 _NONCE_BITS = 64
 # The part of the nonce that identifies this life in the ids of events.
 _LIFE = 0xFFFF_FFFF
-# In seconds: until the members of its mesh have pinged a restarted peer, and until they may have
-# restarted too.
-_PINGED, _RESTARTED = 2.0, 30.0
 
 
 class PeerComponents(NamedTuple):
@@ -133,11 +126,6 @@ async def build_peer(
     async with AsyncExitStack() as on_failure:
         resources = await _open_resources(config, network, wall, on_failure)
         gossip, life_id = _begin_life(config, resources, wall, rng, seal)
-        # The stores read the mesh through this object, which adds the records from disk.
-        restored: RestoredMesh | None = None
-        if resources.earlier is not None:
-            restore = partial(resources.earlier.restore_mesh, gossip, registry_config)
-            restored = await _off_the_loop(resources, restore)
         # Before anything can ask whether the peer has joined.
         gossip.join(resources.seeds.resolved, trio.current_time())
 
@@ -146,7 +134,6 @@ async def build_peer(
         keys: Keys | None = None
         if key_file is not None and seal is not None:
             keys = _keys(key_file, gossip, seal, wall=wall, quarantine=quarantine)
-        mesh = restored or gossip
         rules = TrafficRules(gossip.name)
         withdrawals = WithdrawalLog(config.name)
 
@@ -154,47 +141,52 @@ async def build_peer(
             historian.follow_keys(store)
             rules.follow(store)
 
-        registry, kv = wire_stores(
-            gossip,
-            wall=wall,
-            now=trio.current_time(),
-            mesh=mesh,
-            config=registry_config,
+        def disk_changed() -> None:
+            life.disk_changed()
+
+        settings = StateSettings(
+            registry_config,
             zone=config.zone,
-            families=None if keys is None else {KEYS_RECORD: keys},
-            quarantine=quarantine,
-            notify=withdrawals,
-            readiness_changed=lambda: gossip.add_event(ConditionChanged()),
-            conflicts_dropped=dropped_conflicts(config.name),
-            warn=warner(config.name),
-            kv_started=follow_keys,
-            kv_lock=Lock(),
-            may_be_found=_may_be_found(config, resources.earlier),
             region=config.region,
-            region_changed=lambda *change: report_region(config.name, historian, *change),
+            has_fixed_port=bool(config.listens_at[1]),
+            families={} if keys is None else {KEYS_RECORD: keys},
         )
+        hooks = Hooks(
+            quarantine=quarantine,
+            new_lock=Lock,
+            own_instance_changed=withdrawals,
+            conflicts_dropped=dropped_conflicts(config.name),
+            store_started=follow_keys,
+            region_changed=lambda *change: report_region(config.name, historian, *change),
+            warn=partial(logger.warning, "%s", extra={"peer": config.name}),
+            error=partial(logger.error, "%s", extra={"peer": config.name}),
+        )
+        disk = _disk_writer(gossip, resources, wall, disk_changed)
+        state = await _off_the_loop(
+            resources, lambda now: PeerState(gossip, settings, hooks, wall=wall, now=now, disk=disk)
+        )
+        registry = state.registry
         history = EventLog(life_id, wall())
         historian = HistoryRecorder(
-            history, mesh=mesh, registry=registry, describe=partial(describe_event, config.name)
+            history,
+            mesh=state.mesh,
+            registry=registry,
+            describe=partial(describe_event, config.name),
         )
         course = ConvergenceHistory(gossip, registry, trio.current_time())
         counts = ServiceCounts()
         registry.follow_counts(counts.note)
-        # Followers receive events in this order: the stores that users read, then the log, so that
-        # the lines of the other followers about an event stand below the event.
-        followers: list[Follower] = [registry, kv, event_log(gossip), historian, course]
+        # The log is first, so that the lines of the others about an event stand below the event.
+        observers: list[Follower] = [event_log(gossip), historian, course]
         if keys is not None:
-            followers.append(Observer(keys.handle_all))
-        followers.append(earlier_members_log(gossip))
-        followers.append(parting_orders(gossip, resources.storage))
+            observers.append(Observer(keys.handle_all))
+        observers.append(earlier_members_log(gossip))
+        observers.append(parting_orders(gossip, resources.storage))
         if bridge is not None:
             await bridge.open(network, on_failure, gossip, wall=wall, rng=rng)
-            followers.append(bridge.follow(gossip, (registry, kv)))
-        disk: DiskWriter | None = None
-        if restored is not None:
-            use = partial(_use_disk, gossip, resources, restored, kv, registry, followers, wall)
-            async with withdrawals.held():
-                disk = await _off_the_loop(resources, use)
+            observers.append(bridge.follow(gossip, state))
+        async with withdrawals.held():
+            followers = await _off_the_loop(resources, partial(state.start, observers=observers))
 
         life = Lifecycle(
             gossip,
@@ -228,7 +220,7 @@ async def build_peer(
                 rng,
                 nursery,
                 allow_scripts=config.allow_scripts,
-                kept=None if disk is None else disk.definitions,
+                kept=None if disk is None else disk.journal.definitions,
                 supervisor=supervisor,
             )
 
@@ -237,18 +229,16 @@ async def build_peer(
         peer = Peer(
             config,
             gossip=gossip,
-            registry=registry,
+            state=state,
             life=life,
             seeds=resources.seeds,
             fronts=fronts,
             checks=checks,
             rng=random.Random(rng.getrandbits(64)),
-            kv=kv,
             rules=rules,
             history=history,
             course=course,
             counts=counts,
-            restored=restored,
             keys=keys,
         )
         host_names = HostNameWatch(gossip, registry, life, resolve)
@@ -284,13 +274,6 @@ async def _open_resources(
     return _Resources(endpoint, seeds, own_address, addresses, storage, earlier)
 
 
-def _may_be_found(config: PeerConfig, earlier: EarlierLife | None) -> float:
-    """Return for how many seconds a peer that starts alone may belong to a mesh with later keys."""
-    if earlier is not None and earlier.others(config.name):
-        return _RESTARTED
-    return _PINGED if config.listens_at[1] else 0.0  # no member knows a port that the system chose
-
-
 async def _close(endpoint: Endpoint) -> None:
     with trio.CancelScope(shield=True):
         await endpoint.aclose()
@@ -301,46 +284,25 @@ async def _off_the_loop(resources: _Resources, work: Callable[[float], T]) -> T:
 
     No task uses the peer's objects yet. `work` must not call trio.
     """
-    assert resources.earlier is not None
+    if resources.earlier is None:
+        return work(trio.current_time())
     # Shielded, since a cancelled start closes the files that the thread uses.
     with trio.CancelScope(shield=True):
         return await resources.earlier.worker.do(partial(work, trio.current_time()))
     raise AssertionError("nothing cancels this scope")
 
 
-def _use_disk(
-    gossip: Gossip,
-    resources: _Resources,
-    restored: RestoredMesh,
-    kv: LazyStore,
-    registry: Registry,
-    followers: list[Follower],
-    wall: Callable[[], float],
-    now: float,
-) -> DiskWriter:
-    """Give the followers the records of the earlier life, and add followers that write to disk."""
+def _disk_writer(
+    gossip: Gossip, resources: _Resources, wall: Callable[[], float], changed: Callable[[], object]
+) -> DiskWriter | None:
     storage, earlier, seeds = resources.storage, resources.earlier, resources.seeds
-    assert storage is not None
-    assert earlier is not None
+    if storage is None or earlier is None:
+        return None
     from gossamer.peers.runtime.storage import DiskWriter
 
-    followers += [
-        epoch_file(gossip.name, storage),
-        mesh_file(gossip, storage, lambda: seeds.given),
-    ]
-    earlier.resume(gossip, followers, now)
-    kv.restore_from_disk(now)
-    disk = DiskWriter(gossip, storage, earlier, wall=wall)
-    disk.noops.follow(registry.noops, earlier.kept, now)
-    disk.last_mark = kv.broadcasts.last_mark
-    restored.doubt = disk.doubt
-    disk.preserved, disk.awaited = registry.preserved_owners, lambda: restored.awaited
-    registry.drop_restored = restored.drop
-    parts = {owner: part.records for owner, part in earlier.kept.parts.items()}
-    registry.permanents.recover(parts, earlier.age, now)
-    restored.show(registry, now)
-    followers += [disk, restored]
-    return disk
+    return DiskWriter(
+        gossip, storage, earlier, wall=wall, seeds=lambda: seeds.given, changed=changed
+    )
 
 
 def _begin_life(
@@ -356,12 +318,8 @@ def _begin_life(
     storage, earlier, addresses = resources.storage, resources.earlier, resources.addresses
     epoch = int(wall() * 1000)
     earlier_mesh: EarlierMesh | None = None
-    if storage is not None:
-        members = {} if earlier is None else earlier.others(config.name)
-        ids = storage.mesh or (() if earlier is None else earlier.mesh)
-        if storage.was_here or ids:
-            departed = () if earlier is None else earlier.departed
-            earlier_mesh = EarlierMesh(ids, members, storage.seeds, storage.parted, departed)
+    if storage is not None and earlier is not None:
+        earlier_mesh = earlier.saved.earlier_mesh(config.name, storage)
         epoch = storage.begin_epoch(epoch)
     nonce = rng.getrandbits(_NONCE_BITS)
     gossip = Gossip(

@@ -30,7 +30,7 @@ from gossamer.peers.model.api import (
     PutFields,
     expect_stamp,
 )
-from gossamer.peers.state.wiring import LazyStore
+from gossamer.peers.state.assembly import PeerState
 
 from ._lifecycle import Lifecycle
 from ._watches import KeyWatch, Watches
@@ -49,12 +49,12 @@ class KeyValues(KeyValueAccess):
 
     def __init__(
         self,
-        store: LazyStore,
+        store: PeerState,
         life: Lifecycle,
         watches: Watches,
         doubts: Callable[[], tuple[Reason, ...]] = tuple,
     ) -> None:
-        self._lazy = store
+        self._lazy, self._regions = store.kv, store.regions
         self._life = life
         self._watches = watches
         self._doubts = doubts
@@ -105,9 +105,9 @@ class KeyValues(KeyValueAccess):
     def _exported(self, region: str) -> tuple[bool, list[Mapping[str, KeyValue]]]:
         """Return whether `region=` includes the own store, and the keys of the other regions."""
         name = read_region(region)
-        if name is None or name in (FAILOVER, self._lazy.regions.name):
+        if name is None or name in (FAILOVER, self._regions.name):
             return True, []
-        directory = self._lazy.regions.start()
+        directory = self._regions.start()
         if name == ALL_REGIONS:
             return True, [each.values for each in directory.others]
         return False, [directory.other(name).values]

@@ -122,8 +122,6 @@ class Lifecycle:
         """Whether the event loop runs this peer's tasks in time; any thread may read it."""
         if brake is not None:
             brake.note = self._note_stop
-        if disk is not None:
-            disk.changed = self._note_disk
 
     # State
 
@@ -366,7 +364,8 @@ class Lifecycle:
     async def _look_up_seeds(self) -> None:
         await self._seeds.serve(lambda: self._gossip.is_alone, self.join_seeds)
 
-    def _note_disk(self) -> None:
+    def disk_changed(self) -> None:
+        """Tell the followers that the disk fails, works again, or has restored records."""
         self._gossip.add_event(ConditionChanged())
         self._driver.drain()
 

@@ -1,4 +1,4 @@
-"""Followers of a core that log its events or write them to disk."""
+"""Followers of a core that log its events."""
 
 from __future__ import annotations
 
@@ -11,8 +11,6 @@ import trio
 
 from gossamer.gossip import (
     Capability,
-    EpochLowered,
-    EpochRaised,
     Event,
     Gossip,
     MemberFailed,
@@ -26,7 +24,7 @@ from gossamer.gossip import (
     Quarantine,
     SetAside,
 )
-from gossamer.peers.model import BadInput, GossamerError
+from gossamer.peers.model import BadInput
 from gossamer.peers.state.records import INSTANCES, LARGE, VALUES, family_of, names_in
 from gossamer.peers.state.registry import (
     Contested,
@@ -40,7 +38,6 @@ from gossamer.peers.system.log import log_event, logger
 from gossamer.peers.system.process import Supervisor
 
 if TYPE_CHECKING:
-    from gossamer.peers.runtime.storage import DataDirectory
     from gossamer.peers.state.history import HistoryRecorder
 
 # The most names that one line of the log lists.
@@ -135,45 +132,6 @@ def earlier_members_log(gossip: Gossip) -> Observer:
     return Observer(handle)
 
 
-def epoch_file(name: str, storage: DataDirectory) -> Observer:
-    """Return a follower that writes the peer's epoch to disk when it changes."""
-
-    def handle(events: Sequence[Event], _: float) -> None:
-        for event in events:
-            if isinstance(event, EpochRaised | EpochLowered):
-                try:
-                    storage.save(event.epoch)
-                except GossamerError as error:
-                    # The peer goes on. The epoch only matters if the clock is set back before
-                    # the next start.
-                    logger.error("%s", error, extra={"peer": name})
-
-    return Observer(handle)
-
-
-def mesh_file(
-    gossip: Gossip, storage: DataDirectory, seeds: Callable[[], Sequence[str]] = lambda: ()
-) -> Observer:
-    """Return a follower that writes the ids of the peer's mesh and its `seeds` to disk."""
-
-    def handle(_events: Sequence[Event], _: float) -> None:
-        if not gossip.knows_mesh:
-            return  # the mesh of these seeds is not known yet, so keep the earlier one
-        given = tuple(seeds())
-        known = storage.mesh, storage.seeds, storage.parted
-        parted = gossip.splits.remembered
-        if (gossip.mesh_ids, given, parted) == known:
-            return
-        storage.parted = parted
-        try:
-            storage.save_mesh(gossip.mesh_ids, given)
-        except GossamerError as error:
-            # The peer goes on. Its next life takes the ids of the first peer that it meets.
-            logger.error("%s", error, extra={"peer": gossip.name})
-
-    return Observer(handle)
-
-
 class WithdrawalLog:
     """Logs the changes that other peers make to instances of this one."""
 
@@ -222,11 +180,6 @@ def dropped_conflicts(peer: str) -> Callable[[int, str], None]:
         )
 
     return log
-
-
-def warner(peer: str) -> Callable[[str], object]:
-    """Return a function that logs a warning of the stores, such as that they are nearly full."""
-    return lambda sentence: logger.warning("%s", sentence, extra={"peer": peer})
 
 
 def _withdrawal(change: OwnChange) -> tuple[int, str]:

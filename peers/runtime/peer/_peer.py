@@ -22,9 +22,8 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import Condition, Front, Source
 from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
+from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.history import ConvergenceHistory, CountPoint, EventLog, ServiceCounts
-from gossamer.peers.state.registry import Registry
-from gossamer.peers.state.wiring import LazyStore
 from gossamer.peers.system.process import when_forked
 
 from ._broadcasts import Broadcasting
@@ -42,7 +41,6 @@ if TYPE_CHECKING:
     from gossamer.peers.model.queries import Query, QueryResult
     from gossamer.peers.model.regions import RegionInfo
     from gossamer.peers.runtime.encryption import KeyActions, Keys
-    from gossamer.peers.runtime.storage import RestoredMesh
 
     from ._queries import QueryRunner
 
@@ -107,22 +105,22 @@ class Peer(Lookups, Actions, Broadcasting):
         config: PeerConfig,
         *,
         gossip: Gossip,
-        registry: Registry,
+        state: PeerState,
         life: Lifecycle,
         seeds: SeedAddresses,
         fronts: Fronts,
         checks: LazyChecks,
         rng: random.Random,
-        kv: LazyStore,
         rules: TrafficRules,
         history: EventLog,
         course: ConvergenceHistory,
         counts: ServiceCounts,
-        restored: RestoredMesh | None = None,
         keys: Keys | None = None,
     ) -> None:
-        Lookups.__init__(self, registry, life, rng, history, rules, gossip.name, kv.regions)
-        Actions.__init__(self, gossip, registry, life, checks, kv.regions)
+        Lookups.__init__(
+            self, state.registry, life, rng, history, rules, gossip.name, state.regions
+        )
+        Actions.__init__(self, gossip, state.registry, life, checks, state.regions)
         self.config = config
         self.supervisor = life.supervisor
         """Runs its fronts, its sources and its own tasks."""
@@ -130,11 +128,11 @@ class Peer(Lookups, Actions, Broadcasting):
         self._keys = keys
         self._course = course
         self._counts = counts
-        self._kv = kv
-        self._restored = restored
+        self._state, self._kv = state, state.kv
+        self._restored = state.restored
         self._fronts = fronts
         self._distances: tuple[float, Distances] | None = None
-        self._broadcasts = kv.broadcasts
+        self._broadcasts = state.broadcasts
         life.before_leaving(self._hand_over)
         life.when_leaving(self._hurry_broadcasts)
         life.before_leaving(self._hand_over_broadcasts)
@@ -304,7 +302,7 @@ class Peer(Lookups, Actions, Broadcasting):
     @property
     def kv(self) -> KeyValues:
         """The key-value store, which all peers of the mesh share."""
-        return KeyValues(self._kv, self._life, self._watches, lambda: self._reasons)
+        return KeyValues(self._state, self._life, self._watches, lambda: self._reasons)
 
     def reload(self) -> None:
         """Read the files with tokens and certificates for HTTP, and a bridge's keys, again.

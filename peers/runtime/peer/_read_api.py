@@ -40,6 +40,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import InstanceOutline, NameWatch, Reading, RegionWatch
 from gossamer.peers.state.history import EventLog, Reader
+from gossamer.peers.state.lazy import FailoverSubscription, LazyDirectory
 from gossamer.peers.state.registry import (
     DegradedAnswers,
     PackedInstance,
@@ -47,7 +48,6 @@ from gossamer.peers.state.registry import (
     Shown,
     Subscription,
 )
-from gossamer.peers.state.wiring import FailoverSubscription, LazyDirectory
 
 from ._info import DEGRADED, LOOKUPS
 from ._lifecycle import Lifecycle
@@ -144,7 +144,7 @@ class Lookups(Reading):
         return self._regions.name
 
     def regions(self) -> "list[RegionInfo]":
-        directory, name = self._regions.directory, self.region
+        directory, name = self._regions.started, self.region
         if directory is not None:
             return directory.regions(self._life.now)
         if name is None:

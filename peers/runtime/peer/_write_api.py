@@ -33,8 +33,8 @@ from gossamer.peers.model import (
     without_check,
 )
 from gossamer.peers.model.api import Changing, DeregisterFields, Operator, OverrideFields
+from gossamer.peers.state.lazy import LazyDirectory
 from gossamer.peers.state.registry import Registry, bare
-from gossamer.peers.state.wiring import LazyDirectory
 from gossamer.peers.system.log import logger
 
 from ._durability import Drains, wait_for_holders

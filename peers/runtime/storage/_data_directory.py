@@ -21,14 +21,14 @@ import errno
 import json
 import logging
 import os
-import re
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
 from gossamer.gossip import EPOCH_LIMIT, EPOCH_REACH, Parted, describe_time
 from gossamer.peers.model import ConfigError, format_mesh_id
+from gossamer.peers.state.disk import StoredIdentity, read_mesh_ids
 from gossamer.peers.system.files import read_file, remove_leftovers, write_whole
 from gossamer.peers.system.process import when_forked
 
@@ -45,15 +45,15 @@ FLUSH_REQUEST = "flush"
 _SIZE_LIMIT = 65_536
 # 2025-01-01, before the first release: a clock that shows less has not been set yet.
 _CLOCK_LEAST = 1_735_689_600_000
-_MESH_ID = re.compile("[0-9a-f]{16}")
 # Errors of the disk that may end, as opposed to a wrong setting.
 _FAULTS = (errno.ENOSPC, errno.EDQUOT, errno.EROFS)
 
 
-class DataDirectory:
+class DataDirectory(StoredIdentity):
     """The data directory of one peer, locked by one process at a time."""
 
     def __init__(self, directory: Path, name: str, lock: int, cluster: str | None) -> None:
+        super().__init__()
         self._directory = directory
         self.name = name
         """The name of the peer."""
@@ -69,22 +69,9 @@ class DataDirectory:
         """Whether the last changes are not in the file yet."""
         when_forked(self, type(self).close)
         remove_leftovers(directory / STATE)
-        self.mesh: tuple[int, ...] = ()
-        """The ids of the mesh in which the peer was last; empty if unknown."""
-        self.seeds: tuple[str, ...] | None = None
-        """The seeds that it had in that mesh, as given; None if unknown."""
-        self.parted = Parted()
-        """The meshes from which operators have parted the peer."""
-        self.is_of_another = False
-        """Whether the directory has the records of another mesh, which must be set aside first.
-
-        Until then, the file stays unchanged.
-        """
         self.epoch = self._read()
         self.was_here = bool(self.epoch) and not self.is_of_another
-        """Whether the peer had an earlier life in this mesh."""
         self.signed = _read_sign(lock)
-        """When a process used the directory last, in Unix seconds; None if unknown."""
 
     @classmethod
     def open(
@@ -132,7 +119,7 @@ class DataDirectory:
         if self.epoch > wall_ms + EPOCH_REACH and wall_ms >= _CLOCK_LEAST:
             self._set_aside((self.epoch - wall_ms) / 1000)
             self.epoch = 0
-        self.epoch = max(wall_ms, self.epoch + 1)
+        super().begin_epoch(wall_ms)
         try:
             self._write()
         except OSError as error:
@@ -189,12 +176,6 @@ class DataDirectory:
         write_whole(self._directory / STATE, json.dumps(state), mode=0o644)
         self.is_behind = False
 
-    def save_mesh(self, ids: tuple[int, ...], seeds: Iterable[str] | None = None) -> None:
-        """Write the ids of the peer's mesh and its seeds there, as `save` does."""
-        self.mesh = ids
-        self.seeds = None if seeds is None else tuple(seeds)
-        self.save(self.epoch)
-
     def save_parting(self, mesh_id: int, parted: Parted) -> None:
         """Write that the peer was parted into a new mesh, as `save` does."""
         before = self.mesh, self.parted
@@ -204,11 +185,6 @@ class DataDirectory:
         except ConfigError:
             self.mesh, self.parted = before
             raise
-
-    def leave_mesh(self) -> None:
-        """Note that the records in the directory belong to a mesh that the peer has left."""
-        self.is_of_another = True
-        self.mesh, self.seeds = (), None
 
     def set_aside(self, place: Path, mesh: Sequence[int] = ()) -> str:
         """Copy the file to another directory; return the command that starts a peer from there.
@@ -336,13 +312,6 @@ def _read_sign(lock: int) -> float | None:
         return float(os.pread(lock, 20, 0))
     except (OSError, ValueError):
         return None
-
-
-def read_mesh_ids(ids: object) -> tuple[int, ...]:
-    """Read ids of a mesh that `format_mesh_id` wrote; return none of them if one is damaged."""
-    if not isinstance(ids, list) or not all(_MESH_ID.fullmatch(str(each)) for each in ids):
-        return ()
-    return tuple(int(each, 16) for each in ids)
 
 
 def _show_parted(parted: Parted) -> dict[str, object] | None:

@@ -15,15 +15,15 @@ spread to other peers.
 """
 
 import sqlite3
-from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 from itertools import count
 from pathlib import Path
-from typing import NamedTuple, Self
+from typing import Self
 from zlib import crc32
 
-from gossamer.gossip import EPOCH_LIMIT, VERSION_LIMIT, Address, Operation
+from gossamer.gossip import EPOCH_LIMIT, VERSION_LIMIT, Address
+from gossamer.peers.state.disk import KeptPart, PartChange, StoredState, WriteBatch
 
 NAME = "registry.db"
 # "gsmr", which identifies the file to programs such as file(1).
@@ -59,48 +59,6 @@ class UnusableFile(Exception):
         super().__init__(why)
         self.suffix = suffix
         """The ending to append to the file's name."""
-
-
-class KeptPart(NamedTuple):
-    """An owner's part in the file."""
-
-    epoch: int
-    version: int
-    records: Mapping[str, bytes]
-
-
-class StoredState(NamedTuple):
-    """The content of a file."""
-
-    parts: Mapping[str, KeptPart] = {}
-    members: Mapping[str, Address] = {}
-    """The addresses of the living and preserved members by name, with the peer itself."""
-
-    def head(self, owner: str) -> tuple[int, int]:
-        """Return the epoch and version of a part; zeros if the file lacks it."""
-        return self.parts[owner][:2] if owner in self.parts else (0, 0)
-
-
-class PartChange(NamedTuple):
-    """The changes of a part since it was last written."""
-
-    owner: str
-    epoch: int
-    version: int
-    operations: Sequence[Operation]
-    whole: bool = False
-    """Whether `operations` are all records of the part, and replace the ones in the file."""
-
-
-class WriteBatch(NamedTuple):
-    """Changes to write in one transaction."""
-
-    changes: Sequence[PartChange] = ()
-    dropped: Sequence[str] = ()
-    """Owners whose parts are removed from the file."""
-    members: Sequence[tuple[str, str, int]] | None = None
-    """Name, host and port of all those members; None to leave them unchanged."""
-    synced: bool = False
 
 
 class RegistryFile:

@@ -23,6 +23,15 @@ from pathlib import Path
 
 from gossamer.gossip import Operation
 from gossamer.peers.model import shorten
+from gossamer.peers.state.disk import (
+    CHECKS,
+    NOOPS,
+    UNPLACED,
+    KeptPart,
+    PartChange,
+    StoredState,
+    WriteBatch,
+)
 from gossamer.peers.state.records import (
     INSTANCES,
     KEY_VALUES,
@@ -39,17 +48,12 @@ from gossamer.peers.system.log import logger
 
 from ._database import (
     NAME,
-    KeptPart,
-    PartChange,
     RegistryFile,
-    StoredState,
     UnusableFile,
-    WriteBatch,
     companions,
     numbered,
     set_aside,
 )
-from ._local_metadata import CHECKS, NOOPS, UNPLACED
 
 KEPT_NAME = f"{NAME}.kept"
 _MARK = "\nkept "

@@ -9,7 +9,7 @@ its own part from there when it is in that mesh again.
 
 import shutil
 import sqlite3
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from math import inf
@@ -20,15 +20,14 @@ from typing import NamedTuple, Self, TypeVar
 
 import trio
 
-from gossamer.gossip import Address, Follower, Gossip, PreviousLife
-from gossamer.peers.model import ConfigError, RegistryConfig
+from gossamer.peers.model import ConfigError
+from gossamer.peers.state.disk import SavedState, StoredState, disk_age, mesh_of
 from gossamer.peers.system.log import logger
 
 from ._data_directory import DataDirectory, kept_mesh, kept_sign
 from ._database import (
     NAME,
     RegistryFile,
-    StoredState,
     UnusableFile,
     companions,
     files_of,
@@ -36,8 +35,6 @@ from ._database import (
     set_aside,
 )
 from ._downgrade_copy import KEPT_NAME, KeptFile, renew_offers, with_dropped
-from ._local_metadata import DEPARTED, UNPLACED, key_records, mesh_of, unplaced_age
-from ._restored_mesh import RestoredMesh
 
 T = TypeVar("T")
 
@@ -186,6 +183,17 @@ def places_of(directory: Path, mesh: Sequence[int]) -> list[Path]:
     return [path for _, path in _places(directory) if not {*mesh}.isdisjoint(kept_mesh(path))]
 
 
+def read_set_aside(directory: Path, mesh: Sequence[int], wall: float) -> dict[Path, SavedState]:
+    """Return the records that a peer set aside each time it left the mesh with these ids."""
+    states = {}
+    for place in places_of(directory, mesh):
+        try:
+            states[place] = SavedState(read_copy(place), disk_age(kept_sign(place), wall))
+        except (sqlite3.Error, OSError, UnusableFile) as error:
+            logger.warning("%s cannot be read: %s; it stays unchanged", place / NAME, error)
+    return states
+
+
 def _places(directory: Path) -> list[tuple[int, Path]]:
     return sorted(
         (int(number), path)
@@ -202,12 +210,8 @@ class EarlierLife(NamedTuple):
     file: RegistryFile | None
     """None if it cannot be opened now."""
     is_read: bool
-    """Whether `kept` is the whole content of the file."""
-    kept: StoredState
-    age: float
-    """The seconds since that life ended; infinity if unknown."""
-    was_member: bool = False
-    """Whether the directory has been in a mesh, even if its records are lost."""
+    """Whether `saved` has the whole content of the file."""
+    saved: SavedState
     second: KeptFile | None = None
     """The copy of the records that an earlier version would drop, if it was opened."""
 
@@ -216,7 +220,7 @@ class EarlierLife(NamedTuple):
         cls, directory: Path, storage: DataDirectory, wall: float, worker: Worker
     ) -> Self:
         """Read the records with a worker, which then does all other work with the file."""
-        age = inf if storage.signed is None else wall - storage.signed
+        age = disk_age(storage.signed, wall)
         if storage.is_of_another:
             try:
                 await worker.do(partial(set_mesh_aside, directory, storage))
@@ -242,84 +246,13 @@ class EarlierLife(NamedTuple):
                 logger.warning(
                     "%s cannot be read: %s; this peer starts without it", directory / NAME, error
                 )
-                return cls(directory, worker, None, False, StoredState(), inf, bool(storage.mesh))
+                nothing = SavedState(StoredState(), inf, bool(storage.mesh))
+                return cls(directory, worker, None, False, nothing)
         await worker.do(partial(offer_newer, directory))
         kept = with_dropped(kept, storage.name)
         second = KeptFile(directory, storage.name, kept)
         await worker.do(partial(_offer_dropped, directory, storage.name, second, kept))
-        age = age if age >= 0 else inf
-        return cls(directory, worker, file, True, kept, age, bool(storage.mesh), second)
-
-    @classmethod
-    def of_earlier_mesh(
-        cls, directory: Path, name: str, mesh: Sequence[int], wall: float, worker: Worker
-    ) -> Self | None:
-        """Return the records that a peer set aside when it left the mesh with these ids.
-
-        If it left several times, return the records with the latest state of its own part.
-        """
-        found = []
-        for place in places_of(directory, mesh):
-            try:
-                kept = read_copy(place)
-            except (sqlite3.Error, OSError, UnusableFile) as error:
-                logger.warning("%s cannot be read: %s; it stays unchanged", place / NAME, error)
-                continue
-            signed = kept_sign(place)
-            age = inf if signed is None or signed > wall else wall - signed
-            found.append(cls(place, worker, None, True, kept, age))
-        return max(found, key=lambda each: each.kept.head(name), default=None)
-
-    def resume(self, gossip: Gossip, followers: Iterable[Follower], now: float) -> None:
-        """Give a core and its followers the records of the peer's earlier life."""
-        head = self.kept.head(gossip.name)
-        gossip.recall(*head, is_new=head == (0, 0) and not self.was_member)
-        others = (each for each in self.kept.members if each != gossip.name)
-        lives = [self.life(gossip.name, key_records(self.kept, others))]
-        # These keys are from a life before the last one. An own value may return as a conflict,
-        # but only if its age is known.
-        unplaced, age = key_records(self.kept, [UNPLACED]), unplaced_age(self.kept, self.age)
-        if unplaced:
-            own, copies = (unplaced, {}) if age < inf else ({}, unplaced)
-            lives.insert(0, PreviousLife(own, age, kept=True, copies=copies))
-        for follower in followers:
-            follower.handle_all(lives, now)
-
-    def life(self, name: str, copies: Mapping[str, bytes] | None = None) -> PreviousLife:
-        """Return the event that describes the earlier life of the peer with this name."""
-        own = self.kept.parts.get(name)
-        address = self.kept.members.get(name)
-        records = {**self._keys_of_the_gone(name), **({} if own is None else own.records)}
-        return PreviousLife(records, self.age, True, address and address[0], copies or {})
-
-    def _keys_of_the_gone(self, name: str) -> dict[str, bytes]:
-        """Return keys and values of members that ended shortly before the earlier life did.
-
-        If all peers end at the same time, no other peer may have taken these over.
-        """
-        parts, members = self.kept.parts, self.kept.members
-        own = {key for owner in (name, *members) if owner in parts for key in parts[owner].records}
-        gone = (owner for owner in parts if owner not in (name, UNPLACED) and owner not in members)
-        return {key: value for key, value in key_records(self.kept, gone).items() if key not in own}
-
-    def restore_mesh(self, gossip: Gossip, config: RegistryConfig, now: float) -> RestoredMesh:
-        """Return the mesh with these records behind it, as the registry reads it."""
-        return RestoredMesh(gossip, self.kept, config, self.age, now)
-
-    @property
-    def mesh(self) -> tuple[int, ...]:
-        """The ids of the mesh that the records are from; none if unknown."""
-        return mesh_of(self.kept)
-
-    @property
-    def departed(self) -> Collection[str]:
-        """The addresses of members that had died or left."""
-        part = self.kept.parts.get(DEPARTED)
-        return () if part is None else part.records.keys()
-
-    def others(self, name: str) -> dict[str, Address]:
-        """Return the addresses of the other members, without the peer with this name."""
-        return {member: address for member, address in self.kept.members.items() if member != name}
+        return cls(directory, worker, file, True, SavedState(kept, age, bool(storage.mesh)), second)
 
     def close(self) -> None:
         """Close the file, if there is one."""

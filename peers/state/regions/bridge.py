@@ -161,13 +161,14 @@ class Bridge:
 
     Add `inner_follower` to the followers of `inner`, behind its stores, and `outer_follower` to
     those of `outer`. The tick of either acts on both cores: `flush` must then drain both runners.
-    `stores` is the pair from `wire_stores`. `report` gets each new problem, for the log.
+    `start_store` returns the key-value store. `report` gets each new problem, for the log.
     """
 
     def __init__(
         self,
         inner: Gossip,
-        stores: tuple[Registry, Any],
+        registry: Registry,
+        start_store: Callable[[], KeyValueStore],
         outer: Gossip,
         settings: BridgeSettings,
         *,
@@ -175,7 +176,7 @@ class Bridge:
         report: Callable[[Reason], object] = lambda _: None,
     ) -> None:
         self._inner, self._outer, self._settings = inner, outer, settings
-        self._registry = stores[0]
+        self._registry = registry
         self._flush, self._report = flush, report
         self.inner_follower: Follower = _Side(self, self._on_inner)
         self.outer_follower: Follower = _Side(self, self._on_outer)
@@ -184,7 +185,7 @@ class Bridge:
         """Mistakes of the settings, here or at other bridges."""
         self.has_started = False
         """Whether it has once exported and imported all that there was, or was refused."""
-        store: KeyValueStore | None = stores[1].start() if settings.key_prefixes else None
+        store = start_store() if settings.key_prefixes else None
         self._exports = Exports(settings, inner, self._registry, store, self._wake)
         self._exports.packer.room = Capacity(*(x // 2 for x in outer.parts[outer.name].limit))
         self._is_complete = self._is_undecided = False

@@ -57,6 +57,7 @@ class Registry:
     an id.
     `families` read the records of other packages, by the first word of their keys.
     `readiness_changed` is called when `readiness` changes its reasons; the core has no event then.
+    `drop_restored` drops the records of lost owners that `mesh` has only from a disk.
 
     Any thread may call `lookup`, `peek`, `knows` and `services`, since they only read references
     that are replaced as a whole; all other methods belong to the thread that drives the core.
@@ -73,6 +74,7 @@ class Registry:
         families: Mapping[str, Family] = MappingProxyType({}),
         notify: Notify = lambda _, __: None,
         readiness_changed: Callable[[], object] = lambda: None,
+        drop_restored: Callable[[float], object] | None = None,
         quarantine: Quarantine = STRICT,
     ) -> None:
         self.config = config or RegistryConfig()
@@ -104,8 +106,7 @@ class Registry:
         self.follow = inside.changes.follow
         self.ended = inside.changes.ended
         self.noops = inside.tombstones.noops
-        self.drop_restored: Callable[[float], object] = lambda _: None
-        """Drops the records of lost owners that this peer has only from its disk."""
+        self._drop_restored = drop_restored
 
     # Lookups
 
@@ -429,8 +430,9 @@ class Registry:
         """
         self._advance_leases(now)
         before = self._view.staying(now)
-        if service is None and self._mesh.joined:  # before that, the disk makes the peer ready
-            self.drop_restored(now)
+        # Before the join, the disk makes the peer ready.
+        if service is None and self._mesh.joined and self._drop_restored is not None:
+            self._drop_restored(now)
         with raising_unavailable():
             for each in (None,) if service is None else self._view.variants.services(service):
                 owners = self._inside.losses.owners(each)

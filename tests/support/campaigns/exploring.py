@@ -14,11 +14,10 @@ from math import inf
 from time import monotonic, process_time
 from typing import Any, NamedTuple
 
-from virtual.disks import MemoryDirectory
-
 from campaigns.small_world import KINDS, SERVICE, SHARED, SmallWorld
 from campaigns.two_regions import REGION_KINDS, TwoRegions
 from gossamer.gossip import decode
+from gossamer.peers.state.disk.memory import MemoryDirectory
 from gossamer.simulations import SimulatedPeer
 
 ALL_KINDS = {**KINDS, **REGION_KINDS}
@@ -179,7 +178,9 @@ def _describe(world: SmallWorld, peer: SimulatedPeer) -> object:
 
 def _show_disk(disk: MemoryDirectory) -> object:
     parts = disk.content.parts.items()
-    return disk.epoch, [(owner, _show_records(part.records)) for owner, part in sorted(parts)]
+    return disk.identity.epoch, [
+        (owner, _show_records(part.records)) for owner, part in sorted(parts)
+    ]
 
 
 def _show_records(records: Mapping[str, bytes]) -> object:

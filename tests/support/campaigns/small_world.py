@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from virtual.answers import KEY, STOCK, Answers, Places, Topic, latest
-from virtual.disks import Disks, MemoryDirectory
+from virtual.disks import Disks
 from virtual.promises import (
     ADDRESSES,
     APART,
@@ -42,6 +42,7 @@ from gossamer.gossip import (
     Status,
 )
 from gossamer.peers import NotFound, Registration
+from gossamer.peers.state.disk.memory import MemoryDirectory
 from gossamer.peers.state.registry import Outdated, OwnChange
 from gossamer.peers.state.registry._record_reader import SLICE
 from gossamer.simulations import (
@@ -259,7 +260,7 @@ class SmallWorld(ModelledWorld):
         if strangers and (self._is_clear_move(peer, strangers) or not self.excuses(FOLLOWERS)):
             self.home[peer.name] = self.home[strangers[0].name]
             # A disk without a mesh moves along, and the first mesh returns what it has.
-            if not self.disks.of[peer].mesh or peer.name in self._strayed:
+            if not self.disks.of[peer].identity.mesh or peer.name in self._strayed:
                 self._overlook(peer)
             self._strayed.add(peer.name)
             self._unmoved.add(peer.name)
@@ -397,8 +398,7 @@ class SmallWorld(ModelledWorld):
     def _write_disks(self, peers: Sequence[SimulatedPeer], *, view: bool) -> None:
         """Write the changes of these peers; with `view` also what they have from others."""
         for peer in peers:
-            if peer.running:
-                self.disks._writers[peer].write(peer.wall(), view=view)
+            self.disks.write(peer, view=view)
             if peer.running and peer in self.peers:
                 disk, reader = self.disks.of[peer], self.answers.readers[peer.gossip]
                 rows = peer.gossip.members.values()
@@ -408,7 +408,7 @@ class SmallWorld(ModelledWorld):
                     reader.unshared -= reader.restored.items()
                 shown = reader.shown if view and peer.gossip.joined else {}
                 keys = {topic: place for topic, place in shown.items() if topic[0] == "key"}
-                kept = reader.shared(latest(reader.made, keys))
+                kept = latest(reader.made, reader.shared(keys))
                 self.on_disk[disk] = latest(self.on_disk.get(disk, {}), kept)
 
     def usurp(self, who: int, *, copied: bool) -> None:
@@ -439,7 +439,9 @@ class SmallWorld(ModelledWorld):
         if peer.running:
             peer.crash()
         self.disks.of[peer] = disk
-        peer.start(self.seeds(peer), epoch=disk.begin_epoch(int(peer.wall() * 1000)))
+        # On a copy: the process must still find the epoch of the previous run, or none.
+        epoch = disk.copy().identity.begin_epoch(int(peer.wall() * 1000))
+        peer.start(self.seeds(peer), epoch=epoch)
         restored = dict(self.on_disk.get(disk, {}))
         self.answers.follow(peer, restored)
         self.done["restarts"] += 1

@@ -11,8 +11,8 @@ from gossamer.gossip.envelope.keyed_seal import SALT_SIZE, KeyedSeal
 from gossamer.peers import GossamerError
 from gossamer.peers.runtime.encryption import Keys
 from gossamer.peers.runtime.encryption._signed_key_orders import KeyDecisions
+from gossamer.peers.state.assembly import SILENT, PeerState, StateSettings
 from gossamer.peers.state.records import KEYS_RECORD
-from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Mesh, SimulatedPeer
 
 T = TypeVar("T")
@@ -122,8 +122,9 @@ class KeyHolders:
             now=self._mesh.now,
         )
         self._of[peer.name] = keys
-        registry = Registry(peer.gossip, wall=peer.wall, families={KEYS_RECORD: keys})
-        peer.followers += [registry, Observer(keys.handle_all)]
+        settings = StateSettings(families={KEYS_RECORD: keys})
+        state = PeerState(peer.gossip, settings, SILENT, wall=peer.wall, now=peer.now, disk=None)
+        peer.followers += state.start(peer.now, [Observer(keys.handle_all)])
 
     def _save(self, name: str, ring: KeyRing, decisions: KeyDecisions) -> None:
         if name in self.full:

@@ -9,12 +9,12 @@ import random
 from collections.abc import Iterable, Mapping
 from functools import partial
 
-from gossamer.gossip import STRICT, Exchange, Follower, Gossip, GossipConfig, Quarantine, Runner
+from gossamer.gossip import STRICT, Exchange, Gossip, GossipConfig, Quarantine, Runner
 from gossamer.peers.model import Registration, RegistryConfig
+from gossamer.peers.state.assembly import SILENT, PeerState, StateSettings
 from gossamer.peers.state.kv import KeyValueStore
 from gossamer.peers.state.records import Family
 from gossamer.peers.state.registry import OwnChange
-from gossamer.peers.state.wiring import wire_stores
 
 UNIX = 1_700_000_000.0
 
@@ -42,18 +42,17 @@ class InstantPeer:
             now=mesh.now,
             wall_ms=round(self.wall() * 1000),
         )
-        self._stores = wire_stores(
-            self.gossip,
-            wall=self.wall,
-            now=mesh.now,
-            config=mesh.config,
-            families=mesh.families,
+        settings = StateSettings(mesh.config, families=mesh.families)
+        hooks = SILENT._replace(
             quarantine=mesh.quarantine,
-            notify=lambda told, _: self.told.append(told),
+            own_instance_changed=lambda told, _: self.told.append(told),
             warn=self.warned.append,
         )
-        self.registry = self._stores.registry
-        self.followers: list[Follower] = [*self._stores]
+        self.state = PeerState(
+            self.gossip, settings, hooks, wall=self.wall, now=mesh.now, disk=None
+        )
+        self.registry = self.state.registry
+        self.followers = self.state.start(mesh.now)
         self.runner = Runner(
             self.gossip,
             self.followers,
@@ -66,7 +65,7 @@ class InstantPeer:
 
     @property
     def kv(self) -> KeyValueStore:
-        return self._stores.kv.start()
+        return self.state.kv.start()
 
     def wall(self) -> float:
         """Return this host's wall clock, in Unix seconds."""

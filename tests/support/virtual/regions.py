@@ -59,7 +59,10 @@ class Regions(Registries):
                 if each.running:
                     each.drain()
 
-        bridge = Bridge(peer.gossip, self._of[peer], outer.gossip, settings, flush=flush)
+        state = self._of[peer]
+        bridge = Bridge(
+            peer.gossip, state.registry, state.kv.start, outer.gossip, settings, flush=flush
+        )
         self.bridges[peer] = bridge
         peer.followers.append(bridge.inner_follower)
         outer.followers.append(bridge.outer_follower)

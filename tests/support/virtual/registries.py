@@ -4,9 +4,9 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from gossamer.peers import Registration
+from gossamer.peers.state.assembly import SILENT, PeerState, StateSettings
 from gossamer.peers.state.kv import Core, KeyValueStore
 from gossamer.peers.state.registry import OwnChange, Registry
-from gossamer.peers.state.wiring import Stores, wire_stores
 from gossamer.simulations import Mesh, SimulatedPeer
 from virtual.disks import Disks
 
@@ -28,7 +28,7 @@ class Registries:
         disks: Disks | None = None,
     ) -> None:
         self._beneath = beneath
-        self._of: dict[SimulatedPeer, Stores] = {}
+        self._of: dict[SimulatedPeer, PeerState] = {}
         self.notify: Callable[[SimulatedPeer, OwnChange], object] = lambda *_: None
         """Receives what a real peer logs about its own instances."""
         self._disks = disks or Disks()
@@ -39,6 +39,10 @@ class Registries:
 
     def __getitem__(self, peer: SimulatedPeer) -> Registry:
         return self._of[peer].registry
+
+    def peer_state(self, peer: SimulatedPeer) -> PeerState:
+        """Return the state of a peer's current process."""
+        return self._of[peer]
 
     def store(self, peer: SimulatedPeer) -> KeyValueStore:
         """Return a peer's key-value store."""
@@ -71,17 +75,8 @@ class Registries:
         return {each.id: each.status for each in self[peer].lookup(service, all=True)}
 
     def _attend(self, peer: SimulatedPeer) -> None:
-        now = peer.now
-        restored = self._disks.restore(peer, now)
-        self._of[peer] = registry, store = wire_stores(
-            peer.gossip,
-            wall=peer.wall,
-            now=now,
-            mesh=restored or self._beneath(peer),
-            notify=lambda change, _: self.notify(peer, change),
-        )
-        peer.followers += [registry, store]
-        if restored is not None:
-            self._disks.attend(peer, restored, now)
-            store.restore_from_disk(now)
-            restored.show(registry, now)
+        hooks = SILENT._replace(own_instance_changed=lambda change, _: self.notify(peer, change))
+        core, disk = self._beneath(peer), self._disks.mount(peer)
+        state = PeerState(core, StateSettings(), hooks, wall=peer.wall, now=peer.now, disk=disk)
+        self._of[peer] = state
+        peer.followers += state.start(peer.now)

@@ -8,8 +8,9 @@ import pytest
 from virtual.cores import gossip
 
 from gossamer.gossip import EpochRaised, Joined, NameTaken
-from gossamer.peers.runtime.peer import epoch_file, event_log, mesh_file
+from gossamer.peers.runtime.peer import event_log
 from gossamer.peers.runtime.storage import DataDirectory
+from gossamer.peers.state.disk import epoch_file, mesh_file
 
 
 @pytest.fixture(autouse=True)
@@ -51,7 +52,7 @@ def test_a_peer_without_its_name_says_what_nobody_else_sees(log: pytest.LogCaptu
 def test_a_raised_epoch_is_kept_on_disk(tmp_path: Path) -> None:
     """The next start uses a higher epoch, whatever the clock says."""
     storage = DataDirectory.open(tmp_path, "a")
-    epoch_file("a", storage).handle_all([Joined(), EpochRaised(7), EpochRaised(9)], 0.0)
+    epoch_file(storage, pytest.fail).handle_all([Joined(), EpochRaised(7), EpochRaised(9)], 0.0)
     storage.close()
     assert DataDirectory.open(tmp_path, "a").epoch == 9
 
@@ -64,9 +65,9 @@ def test_the_ids_of_the_mesh_are_kept_on_disk(tmp_path: Path) -> None:
     storage = DataDirectory.open(tmp_path, "a")
     core = gossip("a")
     core.inside.mesh_ids.share((3, 2**64 - 1))
-    epoch_file("a", storage).handle_all([EpochRaised(7)], 0.0)
-    mesh_file(core, storage).handle_all([Joined()], 0.0)
-    epoch_file("a", storage).handle_all([EpochRaised(8)], 0.0)
+    epoch_file(storage, pytest.fail).handle_all([EpochRaised(7)], 0.0)
+    mesh_file(core, storage, tuple, pytest.fail).handle_all([Joined()], 0.0)
+    epoch_file(storage, pytest.fail).handle_all([EpochRaised(8)], 0.0)
     storage.close()
     kept = DataDirectory.open(tmp_path, "a")
     assert (kept.epoch, kept.mesh) == (8, (3, 2**64 - 1))
@@ -79,16 +80,14 @@ def test_the_ids_of_the_mesh_are_kept_on_disk(tmp_path: Path) -> None:
         kept.close()
 
 
-def test_an_epoch_that_cannot_be_kept_is_logged_and_the_peer_goes_on(
-    tmp_path: Path, log: pytest.LogCaptureFixture
-) -> None:
+def test_an_epoch_that_cannot_be_kept_is_reported_and_the_peer_goes_on(tmp_path: Path) -> None:
     """A full disk must not end a peer."""
     storage = DataDirectory.open(tmp_path / "gone", "a")
     for path in (tmp_path / "gone").iterdir():
         path.unlink()
     (tmp_path / "gone").rmdir()
-    epoch_file("a", storage).handle_all([EpochRaised(7)], 0.0)
-    [record] = log.records
-    assert record.levelno == logging.ERROR
-    assert str(tmp_path) in record.getMessage()
+    errors = []
+    epoch_file(storage, errors.append).handle_all([EpochRaised(7)], 0.0)
+    [error] = errors
+    assert str(tmp_path) in error
     storage.close()

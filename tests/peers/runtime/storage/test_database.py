@@ -6,13 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from gossamer.peers.runtime.storage import (
-    PartChange,
-    RegistryFile,
-    UnusableFile,
-    WriteBatch,
-    open_file,
-)
+from gossamer.peers.runtime.storage import RegistryFile, UnusableFile, open_file
+from gossamer.peers.state.disk import PartChange, WriteBatch
 
 _PART = PartChange("a", 7, 3, [("i\nx\n1", b"one"), ("i\nx\n2", b"two")])
 

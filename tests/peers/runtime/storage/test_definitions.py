@@ -10,14 +10,10 @@ from trio.testing import MockClock
 from virtual.cores import gossip
 
 from gossamer.gossip import Gossip
-from gossamer.peers.runtime.storage import (
-    DataDirectory,
-    Definitions,
-    DiskWriter,
-    EarlierLife,
-    Worker,
-)
+from gossamer.peers.runtime.storage import DataDirectory, DiskWriter, EarlierLife, Worker
+from gossamer.peers.state.disk import Definitions, Journal
 from gossamer.peers.state.records import instance_record_key
+from gossamer.peers.state.registry import Registry
 from gossamer.peers.system.process import Supervisor
 
 
@@ -31,7 +27,7 @@ class Life:
     @property
     def definitions(self) -> Definitions:
         """The definitions of its instances' checks."""
-        return self._disk.definitions
+        return self._disk.journal.definitions
 
     def begin(self, *ids: str) -> None:
         for each in ids:
@@ -48,7 +44,7 @@ class Life:
 
     def _hear(self) -> None:
         now = trio.current_time()
-        self._disk.handle_all(self._core.take_output(now).events, now)
+        self._disk.journal.handle_all(self._core.take_output(now).events, now)
 
 
 @asynccontextmanager
@@ -59,7 +55,9 @@ async def _life(directory: Path, *returned: str) -> AsyncIterator[Life]:
     core = gossip("a")
     for each in returned:
         core.publish(instance_record_key(("orders", each)), b"", trio.current_time())
-    disk = DiskWriter(core, storage, earlier, wall=trio.current_time)
+    disk = DiskWriter(core, storage, earlier, wall=trio.current_time, seeds=tuple, changed=tuple)
+    noops, now = Registry(core, wall=trio.current_time).noops, trio.current_time()
+    disk.attach(Journal(core, disk, noops, now, preserved=tuple, awaited=dict, last_mark=dict))
     async with trio.open_nursery() as nursery:
         await nursery.start(disk.serve, Supervisor())
         yield Life(core, disk)

@@ -13,15 +13,10 @@ from virtual.whole_peers import ids, open_town, until
 
 from gossamer.peers import Peer
 from gossamer.peers.model import Registration
-from gossamer.peers.runtime.storage import (
-    KeptPart,
-    PartChange,
-    RegistryFile,
-    StoredState,
-    WriteBatch,
-)
+from gossamer.peers.runtime.storage import RegistryFile
 from gossamer.peers.runtime.storage._downgrade_copy import KeptFile, with_dropped
-from gossamer.peers.runtime.storage._local_metadata import CHECKS, NOOPS, UNPLACED
+from gossamer.peers.state.disk import KeptPart, PartChange, StoredState, WriteBatch
+from gossamer.peers.state.disk._local_metadata import CHECKS, NOOPS, UNPLACED
 
 _LARGE = "x" * 10_000
 

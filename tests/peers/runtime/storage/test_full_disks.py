@@ -15,7 +15,8 @@ from virtual.whole_peers import open_town, schedule_by_seed, until
 
 from gossamer.peers import Peer, Unavailable
 from gossamer.peers.model import Registration
-from gossamer.peers.runtime.storage import RegistryFile, WriteBatch, open_file
+from gossamer.peers.runtime.storage import RegistryFile, open_file
+from gossamer.peers.state.disk import WriteBatch
 from gossamer.peers.system.files import write_whole
 
 

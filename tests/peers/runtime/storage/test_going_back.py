@@ -7,15 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from gossamer.peers.runtime.storage import (
-    DataDirectory,
-    PartChange,
-    RegistryFile,
-    WriteBatch,
-    open_file,
-)
+from gossamer.peers.runtime.storage import DataDirectory, RegistryFile, open_file
 from gossamer.peers.runtime.storage._database import NAME
 from gossamer.peers.runtime.storage._opening import offer_newer
+from gossamer.peers.state.disk import PartChange, WriteBatch
 
 
 def _write(path: Path, key: str) -> None:

@@ -14,7 +14,7 @@ from gossamer.gossip import Status
 from gossamer.peers import BadInput, ConfigError, Peer, Unavailable
 from gossamer.peers.model import Registration
 from gossamer.peers.runtime.storage import open_file
-from gossamer.peers.runtime.storage._local_metadata import departed
+from gossamer.peers.state.disk._local_metadata import departed
 
 _ORDERS = "/v1/services/orders/instances"
 

@@ -459,7 +459,7 @@ async def test_a_peer_has_joined_only_when_the_last_slice_of_its_disk_has_ended(
     autojump_clock: MockClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No answer without a reason has an instance that only the disk had."""
-    monkeypatch.setattr("gossamer.peers.runtime.storage._restored_mesh._SLICE", 1)
+    monkeypatch.setattr("gossamer.peers.state.disk._restored_mesh._SLICE", 1)
     async with open_town() as town:
         owners = [await town.start(each) for each in (1, 2, 3)]
         kept = await town.start(4, data_dir=tmp_path)

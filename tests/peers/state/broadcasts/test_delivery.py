@@ -20,7 +20,7 @@ class World:
         self.mesh.run_for(2)
 
     def of(self, peer):
-        return peer.followers[-1].broadcasts.start()
+        return self.stores.peer_state(peer).broadcasts.start()
 
     def send(self, peer, *payloads, name="x"):
         for each in payloads:

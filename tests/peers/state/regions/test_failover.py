@@ -6,7 +6,7 @@ import pytest
 from virtual.regions import Regions
 
 from gossamer.peers import Registration
-from gossamer.peers.state.wiring import FailoverSubscription
+from gossamer.peers.state.lazy import FailoverSubscription
 
 
 class Shop(Regions):
@@ -45,7 +45,7 @@ class Shop(Regions):
         return self.mesh.now - began
 
     def set_distances(self, **milliseconds: int) -> None:
-        directory = self._of[self.eu].regions.directory
+        directory = self._of[self.eu].regions.started
         directory.distance = milliseconds.get
 
 

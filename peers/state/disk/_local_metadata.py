@@ -29,8 +29,8 @@ from gossamer.peers.state.records import (
     parse_key,
 )
 
-from ._data_directory import read_mesh_ids
-from ._database import StoredState
+from ._content import StoredState
+from ._identity import read_mesh_ids
 
 # No name of a peer has a line feed.
 CHECKS = "\nchecks"
@@ -124,30 +124,22 @@ class UnplacedKeys:
 
 
 class KeptNoops:
-    """The records of this peer's repeats."""
+    """The records of this peer's no-ops."""
 
-    def __init__(self, save: Callable[[bool], object]) -> None:
-        """`save` is called after each change, with whether to write it soon."""
-        self._save = save
-        self._noops: NoopDecisions | None = None
+    def __init__(self, noops: NoopDecisions) -> None:
+        self._noops = noops
         self.part = OwnerState(NOOPS, 1)
         """The part as it is written."""
 
-    def follow(self, noops: NoopDecisions, kept: StoredState, now: float) -> None:
-        """Restore the repeats that a file has, and keep the later ones."""
-        self._noops = noops
-        noops.save_with(self._save)
-        self.restore(kept, now)
-
     def restore(self, kept: StoredState, now: float) -> None:
-        """Restore the repeats that a file has, unless they are too old."""
-        if self._noops is not None and NOOPS in kept.parts:
+        """Restore the no-ops that a file has, unless they are too old."""
+        if NOOPS in kept.parts:
             found = self._noops.restore(kept.parts[NOOPS].records, now)
             self.part.append(each for each in found.items() if each[0] not in self.part.records)
 
     def update(self) -> Sequence[Operation]:
         """Return the changes of the part since the last call."""
-        unsaved = () if self._noops is None else self._noops.take_unsaved()
+        unsaved = self._noops.take_unsaved()
         changes = [each for each in unsaved if self.part.records.get(each[0]) != each[1]]
         if changes:
             self.part.append(changes)

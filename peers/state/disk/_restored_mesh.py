@@ -12,10 +12,9 @@ The records of many owners end in slices, one in each turn. For the registry, th
 only with the last slice: until then, lookups may show instances that the mesh no longer has.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import islice
 from math import ceil, inf
-from typing import TypeVar
 
 from gossamer.gossip import (
     Address,
@@ -35,27 +34,9 @@ from gossamer.gossip import (
 from gossamer.peers.model import RegistryConfig
 from gossamer.peers.state.records import MemberFromDisk, SharedClock, StateFromDisk
 
-from ._database import KeptPart, StoredState
-
-V = TypeVar("V")
-
-
-class LayeredMapping(Mapping[str, V]):
-    """Two mappings as one; the first one wins."""
-
-    def __init__(self, first: Mapping[str, V], second: Mapping[str, V]) -> None:
-        self._first = first
-        self._second = second
-
-    def __getitem__(self, key: str) -> V:
-        return self._first[key] if key in self._first else self._second[key]
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(dict.fromkeys([*self._first, *self._second]))
-
-    def __len__(self) -> int:
-        return len(self._first.keys() | self._second.keys())
-
+from ._content import KeptPart
+from ._journal import Disk
+from ._layered_mapping import LayeredMapping
 
 # In seconds after this peer has joined: how long it waits for owners that start later.
 _FOR_LATE_ONES = 30.0
@@ -64,20 +45,16 @@ _SLICE = 128
 
 
 class RestoredMesh:
-    """The core as the registry reads it, with records of other members from disk.
+    """The core as the registry reads it, with records of other members from disk."""
 
-    `doubt` returns the reason why a restart would lose new changes.
-    """
-
-    def __init__(
-        self, gossip: Gossip, kept: StoredState, config: RegistryConfig, age: float, now: float
-    ) -> None:
-        """Take the parts of the members in `kept`, unless they are too old to show."""
+    def __init__(self, gossip: Gossip, disk: Disk, config: RegistryConfig, now: float) -> None:
+        """Take the parts of the members on the disk, unless they are too old to show."""
+        kept, age = disk.saved.kept, disk.saved.age
         self._gossip = gossip
         self._config = config
         # All members of the disk that the core does not know, also those without records.
         self._unmet = {name: at for name, at in kept.members.items() if name != gossip.name}
-        self.doubt: Callable[[], Reason | None] = lambda: None
+        self._disk = disk
         self._parts: dict[str, OwnerState] = {}
         self._members: dict[str, Member] = {}
         self._ends_at = now + gossip.config.part_for - age
@@ -210,7 +187,7 @@ class RestoredMesh:
     @property
     def reasons(self) -> tuple[Reason, ...]:
         """Why answers may be out of date, or new changes may be lost."""
-        own = (self._reason if self._members else None, self.doubt())
+        own = (self._reason if self._members else None, self._disk.reason)
         return (*self._gossip.reasons, *(each for each in own if each is not None))
 
     @property

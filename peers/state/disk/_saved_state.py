@@ -1,0 +1,71 @@
+"""What a starting peer finds on its disk, and which of it the peer takes back."""
+
+from collections.abc import Iterable, Mapping
+from math import inf
+from typing import NamedTuple
+
+from gossamer.gossip import Address, EarlierMesh, Follower, Gossip, PreviousLife
+
+from ._content import StoredState
+from ._identity import StoredIdentity
+from ._local_metadata import DEPARTED, UNPLACED, key_records, mesh_of, unplaced_age
+
+
+def disk_age(signed: float | None, wall: float) -> float:
+    """Return the seconds since a disk was last used; infinity if unknown."""
+    return inf if signed is None or signed > wall else wall - signed
+
+
+class SavedState(NamedTuple):
+    """The records of a peer's previous run."""
+
+    kept: StoredState
+    age: float
+    """The seconds since that run ended; infinity if unknown."""
+    was_member: bool = False
+    """Whether the disk has been in a mesh, even if its records are lost."""
+
+    def resume(self, gossip: Gossip, followers: Iterable[Follower], now: float) -> None:
+        """Give a core and its followers the records of the peer's earlier life."""
+        head = self.kept.head(gossip.name)
+        gossip.recall(*head, is_new=head == (0, 0) and not self.was_member)
+        others = (each for each in self.kept.members if each != gossip.name)
+        lives = [self.life(gossip.name, key_records(self.kept, others))]
+        # These keys are from a life before the last one. An own value may return as a conflict,
+        # but only if its age is known.
+        unplaced, age = key_records(self.kept, [UNPLACED]), unplaced_age(self.kept, self.age)
+        if unplaced:
+            own, copies = (unplaced, {}) if age < inf else ({}, unplaced)
+            lives.insert(0, PreviousLife(own, age, kept=True, copies=copies))
+        for follower in followers:
+            follower.handle_all(lives, now)
+
+    def life(self, name: str, copies: Mapping[str, bytes] | None = None) -> PreviousLife:
+        """Return the event that describes the earlier life of the peer with this name."""
+        own = self.kept.parts.get(name)
+        address = self.kept.members.get(name)
+        records = {**self._keys_of_the_gone(name), **({} if own is None else own.records)}
+        return PreviousLife(records, self.age, True, address and address[0], copies or {})
+
+    def _keys_of_the_gone(self, name: str) -> dict[str, bytes]:
+        """Return keys and values of members that ended shortly before the earlier life did.
+
+        If all peers end at the same time, no other peer may have taken these over.
+        """
+        parts, members = self.kept.parts, self.kept.members
+        own = {key for owner in (name, *members) if owner in parts for key in parts[owner].records}
+        gone = (owner for owner in parts if owner not in (name, UNPLACED) and owner not in members)
+        return {key: value for key, value in key_records(self.kept, gone).items() if key not in own}
+
+    def earlier_mesh(self, name: str, identity: StoredIdentity) -> EarlierMesh | None:
+        """Return what a new core must know of the previous run's mesh; None for a new disk."""
+        ids = identity.mesh or mesh_of(self.kept)
+        if not (identity.was_here or ids):
+            return None
+        part = self.kept.parts.get(DEPARTED)
+        departed = () if part is None else part.records.keys()
+        return EarlierMesh(ids, self.others(name), identity.seeds, identity.parted, departed)
+
+    def others(self, name: str) -> dict[str, Address]:
+        """Return the addresses of the other members, without the peer with this name."""
+        return {member: address for member, address in self.kept.members.items() if member != name}

@@ -43,7 +43,7 @@ _SECTIONS = {
     "Sources of services": ("services_dir", "containers", "kubernetes"),
     "Handlers": ("on", "on_timeout"),
     "DNS and other interfaces": ("dns", "dns_domain", "dns_recursor", "consul", "nacos", "xds"),
-    "Output": ("log_level", "log_format", "as_json"),
+    "Output": ("log_level", "log_format", "audit_log", "as_json"),
 }  # fmt: skip
 
 
@@ -283,6 +283,12 @@ _SECTIONS = {
     metavar="LEVEL",
     shell_complete=suggest_words(*LEVELS),
     help="Lowest level to log.  [default: info]",
+)
+@click.option(
+    "--audit-log",
+    metavar="FILE",
+    shell_complete=suggest_files,
+    help="Append a JSON line to this file for each change through an API; SIGHUP reopens it.",
 )
 @json_option
 def run(config: str | None, as_json: bool, **given: Any) -> None:

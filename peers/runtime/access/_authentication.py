@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from functools import partial
 from os import PathLike
 from pathlib import Path
-from typing import cast
+from typing import TYPE_CHECKING, cast
 from urllib.parse import unquote_to_bytes
 
 import trio
@@ -30,19 +30,25 @@ from gossamer.peers.system.http import (
 from ._authorization import GuardedCatalog, GuardedKeyValues, GuardedOperator
 from ._token_file import WatchedFiles, read_certificates, read_tokens
 
+if TYPE_CHECKING:
+    from gossamer.peers.system.log.audit import AuditLog
+
 _PEM = re.compile(rb"-----BEGIN [A-Z0-9 ]*CERTIFICATE-----([^-]*)-----END")
 
 
 class Authenticator:
     """The access control of one peer's HTTP interface."""
 
-    def __init__(self, config: PeerConfig, *, token_parameter: str = "") -> None:
+    def __init__(
+        self, config: PeerConfig, *, token_parameter: str = "", audit: "AuditLog | None" = None
+    ) -> None:
         """Read the files of tokens and certificates; raises `ConfigError` for a damaged one.
 
         `token_parameter` is a parameter of queries that may have the token; it wins over headers.
         """
         self._token_parameter = token_parameter
-        self._peer = peer = str(config.name)
+        peer = str(config.name)
+        self._caller = partial(Caller, peer=peer, audit=None if audit is None else audit.write)
         self._tokens = None
         if (tokens := _path(config.http_token_file)) is not None:
             exposed = bool(config.on and exposed_apis(config))
@@ -74,7 +80,7 @@ class Authenticator:
                     "This needs a client certificate that the peer trusts; connect with one.",
                     "certificate",
                 )
-            return Caller(certificate, EVERYTHING, client.address, self._peer)
+            return self._caller(certificate, EVERYTHING, client.address)
         tokens = self._tokens.get()
         authorization = request.header(b"authorization")
         if not authorization and (secret := request.header(b"x-consul-token")):
@@ -85,14 +91,14 @@ class Authenticator:
             given = _credentials(authorization)
             token = None if given is None else tokens.find(*given)
             if token is None:
-                raise Caller(None, Scopes(), client.address, self._peer).refuse(
+                raise self._caller(None, Scopes(), client.address).refuse(
                     "The peer does not know this token; look into its token file."
                 )
         else:
             token = tokens.certified(names)
         if token is None:
-            return Caller(certificate, tokens.anonymous, client.address, self._peer)
-        return Caller(token.name, token.scopes, client.address, self._peer)
+            return self._caller(certificate, tokens.anonymous, client.address)
+        return self._caller(token.name, token.scopes, client.address)
 
     def encryption(self, protocol: str = "http/1.1") -> ssl.SSLContext | None:
         """Return how the next connection is encrypted, for gRPC with `h2`; None for plain text."""
@@ -113,15 +119,15 @@ class Authenticator:
         self, catalog: Catalog, other_names: Callable[[Registration], Iterable[str]]
     ) -> Catalog:
         """Return a catalog that checks the caller's scopes, and logs changes."""
-        return cast(Catalog, GuardedCatalog(catalog, other_names, self._peer))
+        return cast(Catalog, GuardedCatalog(catalog, other_names))
 
     def guard_operator(self, operator: Operator) -> Operator:
         """Return the peer's operations for its operators, checked and logged in the same way."""
-        return cast(Operator, GuardedOperator(operator, self._peer))
+        return cast(Operator, GuardedOperator(operator))
 
     def guard_keys(self, kv: KeyValueAccess) -> KeyValueAccess:
         """Return the key-value store, checked and logged in the same way."""
-        return cast(KeyValueAccess, GuardedKeyValues(kv, self._peer))
+        return cast(KeyValueAccess, GuardedKeyValues(kv))
 
     def reload(self) -> None:
         """Read the files again; a damaged one changes nothing, and is named in the log."""

@@ -6,8 +6,8 @@ several namespaces has only those that the caller may read.
 """
 
 import inspect
-import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Generic, Protocol, Self, TypeVar, Unpack
@@ -16,11 +16,13 @@ from gossamer.peers.model import (
     ALL_NAMESPACES,
     RULE_KEYS,
     ByNamespace,
+    CheckStatus,
     EventFields,
     HistoryEvent,
     Instance,
     KeyValue,
     MemberInfo,
+    NotFound,
     PeerInfo,
     Registration,
     ServiceSummary,
@@ -56,8 +58,6 @@ from gossamer.peers.system.http import (
 if TYPE_CHECKING:
     from gossamer.peers.model.regions import RegionInfo
 
-_log = logging.getLogger("gossamer.http")
-
 
 class Guarded:
     """Stands for an object, and checks the caller's scopes before each operation.
@@ -65,10 +65,9 @@ class Guarded:
     An operation without a row in the table, or without a scope there, is refused.
     """
 
-    def __init__(self, target: Any, operations: Operations, peer: str) -> None:
+    def __init__(self, target: Any, operations: Operations) -> None:
         self._target = target
         self._operations = operations
-        self._peer = peer
 
     def __getattr__(self, name: str) -> Any:
         row = self._operations.get(name)
@@ -101,7 +100,7 @@ class Guarded:
 
         def leave(given: dict[str, Any], result: Any) -> None:
             if row.log:
-                self._note(name, row, {**given, "result": result})
+                _record(name, row, {**given, "result": result})
 
         if row.runs is Runs.WAITS:
 
@@ -127,24 +126,22 @@ class Guarded:
             verb, _, name = scope.partition(":")
             caller.require(verb, name.format_map(given))
 
-    def _note(self, name: str, row: Operation, given: Mapping[str, Any]) -> None:
-        said = row.log.format_map(given) if isinstance(row.log, str) else row.log(**given)
-        caller = current_caller()
-        who = f"{caller.name or 'a client'}{f' at {caller.address}' if caller.address else ''}"
-        for sentence in [said] if isinstance(said, str) else said:
-            extra = {
-                "peer": self._peer,
-                "event": "Change",
-                # The log limits lines of one kind: one token must not use up the lines of another.
-                "kind": ("Change", name, caller.name),
-                "about": "/".join(str(given[key]) for key in _SUBJECT if key in given) or sentence,
-                "topic": "change",
-            }
-            _log.info("%s %s", who, sentence, extra=extra)
+
+def _record(name: str, row: Operation, given: Mapping[str, Any]) -> None:
+    logged = row.log.format_map(given) if isinstance(row.log, str) else row.log(**given)
+    messages = [logged] if isinstance(logged, str) else logged
+    for message, subject in zip(messages, _subjects(given), strict=False):
+        current_caller().record(name, message, **subject)
 
 
-# The arguments that name the changed object.
-_SUBJECT = ("service", "id", "key")
+def _subjects(given: Mapping[str, Any]) -> list[dict[str, object]]:
+    """Return the names of what an operation has changed: one entry for each line of the log."""
+    match given:
+        case {"values": values}:
+            return [{"key": key} for key in values]
+        case {"result": (Instance() as instance, _) | (Instance() as instance)}:
+            return [{"service": instance.service, "id": instance.id}]
+    return [{name: given[name] for name in ("service", "key") if given.get(name)}]
 
 
 class GuardedCatalog(Guarded):
@@ -157,9 +154,8 @@ class GuardedCatalog(Guarded):
         self,
         catalog: Catalog,
         other_names: Callable[[Registration], Iterable[str]],
-        peer: str,
     ) -> None:
-        super().__init__(catalog, PEER, peer)
+        super().__init__(catalog, PEER)
         self.unguarded = catalog
         self._other_names = other_names
         self._register = self._guard(
@@ -230,6 +226,20 @@ class GuardedCatalog(Guarded):
         """As the catalog's."""
         done: tuple[Instance, bool] = self._register(wanted=wanted)
         return done
+
+    def report_check(
+        self, service: str, id: str, check: str, status: CheckStatus, *, output: str | None = None
+    ) -> None:
+        """As the catalog's; a repeated status is a heartbeat, and is not logged."""
+        caller = current_caller()
+        self._require(caller, PEER["report_check"].scope or "", {"service": service})
+        previous = {}
+        with suppress(NotFound):  # the report has the better error
+            previous = {run.name: run.status for run in self.unguarded.check_runs(service, id)}
+        self.unguarded.report_check(service, id, check, status, output=output)
+        if previous.get(check) != status:
+            message = f"reported the check {check} of {id} of {service} as {status}"
+            caller.record("report_check", message, service=service, id=id)
 
     def watch_events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
@@ -364,8 +374,8 @@ class GuardedKeyValues(Guarded):
     and one with `traffic:` alone only rules.
     """
 
-    def __init__(self, kv: KeyValueAccess, peer: str) -> None:
-        super().__init__(kv, KEY_VALUES, peer)
+    def __init__(self, kv: KeyValueAccess) -> None:
+        super().__init__(kv, KEY_VALUES)
 
     def _require(self, caller: Caller, scope: str, given: Mapping[str, Any]) -> None:
         if scope.startswith("kv:write:"):
@@ -466,8 +476,8 @@ _HIDDEN = "the reason needs the scopes read and read:*/, or operate"
 class GuardedOperator(Guarded):
     """The peer, for its operators."""
 
-    def __init__(self, operator: Operator, peer: str) -> None:
-        super().__init__(operator, _OPERATOR, peer)
+    def __init__(self, operator: Operator) -> None:
+        super().__init__(operator, _OPERATOR)
 
     def _require(self, caller: Caller, scope: str, given: Mapping[str, Any]) -> None:
         if scope.startswith("broadcast:") and not caller.scopes.allow("broadcast", given["name"]):
@@ -514,7 +524,7 @@ class GuardedOperator(Guarded):
     @property
     def keys(self) -> Guarded:
         """The encryption keys of the mesh."""
-        return Guarded(self._target.keys, MESH_KEYS, self._peer)
+        return Guarded(self._target.keys, MESH_KEYS)
 
     @property
     def request_leave(self) -> Callable[[], None]:

@@ -31,7 +31,14 @@ from ._bind_errors import bind_error
 from ._peer import Fronts, Peer
 
 if TYPE_CHECKING:
+    from gossamer.peers.runtime.access import Authenticator
     from gossamer.peers.system.http import HttpFront, Mount
+
+
+def _access(peer: Peer, *, token_parameter: str = "") -> "Authenticator":
+    from gossamer.peers.runtime.access import Authenticator
+
+    return Authenticator(peer.config, token_parameter=token_parameter, audit=peer._fronts.audit)
 
 
 def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
@@ -42,10 +49,9 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
     from gossamer.peers.fronts.native import FollowMount, NativeMount, ServicePageMount
     from gossamer.peers.fronts.prometheus import PrometheusMount
     from gossamer.peers.fronts.xds import XdsMount
-    from gossamer.peers.runtime.access import Authenticator
     from gossamer.peers.system.http import HttpFront
 
-    access = Authenticator(peer.config)
+    access = _access(peer)
     mounts: list[Mount] = [
         NativeMount(access.guard_operator(peer)),
         KeyValueMount(access.guard_keys(peer.kv)),
@@ -79,10 +85,9 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
 
 def _consul(peer: Peer) -> Front:
     from gossamer.peers.fronts.consul.server import ConsulMount
-    from gossamer.peers.runtime.access import Authenticator
     from gossamer.peers.system.http import HttpFront
 
-    access = Authenticator(peer.config, token_parameter="token")
+    access = _access(peer, token_parameter="token")
     mount = ConsulMount(
         access.guard_keys(peer.kv),
         access.guard_operator(peer),
@@ -96,9 +101,8 @@ def _consul(peer: Peer) -> Front:
 
 def _nacos(peer: Peer) -> Front:
     from gossamer.peers.fronts.nacos.server import NacosFront
-    from gossamer.peers.runtime.access import Authenticator
 
-    access = Authenticator(peer.config)
+    access = _access(peer)
     return NacosFront(
         peer,
         peer.kv,
@@ -110,9 +114,8 @@ def _nacos(peer: Peer) -> Front:
 
 def _xds(peer: Peer) -> Front:
     from gossamer.peers.fronts.xds import XdsFront
-    from gossamer.peers.runtime.access import Authenticator
 
-    return XdsFront(Authenticator(peer.config), peer.kv)
+    return XdsFront(_access(peer), peer.kv)
 
 
 def _dns(peer: Peer) -> Front:
@@ -228,6 +231,13 @@ async def serve_fronts(peer: Peer, fronts: Fronts, nursery: trio.Nursery) -> Non
 
     Raises `ConfigError` that names the front whose address cannot be used.
     """
+    if peer.config.audit_log is not None:
+        from gossamer.peers.system.log.audit import AuditLog
+
+        fronts.audit = AuditLog(peer.config.audit_log, peer.name)
+        fronts.audit.reopen()
+        peer.supervisor.ask(fronts.audit)
+        nursery.start_soon(fronts.audit.serve)
     for name, texts in peer.config.fronts.items():
         front = FRONTS[name](peer)
         fronts.add(front)

@@ -139,6 +139,9 @@ async def _serve(
                 logger.critical("this peer ends: %s", describe_fault(error), extra=extra)
                 logger.debug("why this peer ends", exc_info=error, extra=extra)
             raise
+        finally:
+            if fronts.audit is not None:
+                fronts.audit.close()
 
 
 def _log_addresses(peer: Peer) -> None:

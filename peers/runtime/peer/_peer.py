@@ -12,6 +12,7 @@ import trio
 from gossamer.gossip import Address, Coordinate, Gossip, Metric, Reason, by_key, measured
 from gossamer.peers.model import (
     BadInput,
+    ConfigError,
     Conflict,
     MemberInfo,
     MemberList,
@@ -24,6 +25,7 @@ from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
 from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.history import ConvergenceHistory, CountPoint, EventLog, ServiceCounts
+from gossamer.peers.system.log import logger
 from gossamer.peers.system.process import when_forked
 
 from ._broadcasts import Broadcasting
@@ -41,6 +43,7 @@ if TYPE_CHECKING:
     from gossamer.peers.model.queries import Query, QueryResult
     from gossamer.peers.model.regions import RegionInfo
     from gossamer.peers.runtime.encryption import KeyActions, Keys
+    from gossamer.peers.system.log.audit import AuditLog
 
     from ._queries import QueryRunner
 
@@ -59,6 +62,7 @@ class Fronts:
     def __init__(self) -> None:
         self._bound: dict[str, list[Address]] = {}
         self._all: list[Front | Source] = []
+        self.audit: AuditLog | None = None
 
     def add(self, front: Front) -> None:
         """Add a front before it serves."""
@@ -79,7 +83,12 @@ class Fronts:
         return {name: tuple(bound) for name, bound in self._bound.items()}
 
     def reload(self) -> None:
-        """Have all fronts and sources read their files again."""
+        """Have all fronts and sources read their files again, and reopen the audit log."""
+        if self.audit is not None:
+            try:
+                self.audit.reopen()
+            except ConfigError as error:
+                logger.error("%s; the open file stays in use", error)
         for each in self._all:
             each.reload()
 

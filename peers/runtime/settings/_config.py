@@ -255,6 +255,10 @@ class PeerConfig:
     on_timeout: float = 30.0
     """The time limit of one run of a handler, in seconds."""
 
+    audit_log: str | os.PathLike[str] | None = None
+    """The file to which the peer appends a JSON line for each change that it accepts through an
+    API; a reload reopens it."""
+
     if not TYPE_CHECKING:  # type checkers find a wrong name themselves
 
         def __new__(cls, *_, **given):

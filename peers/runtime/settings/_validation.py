@@ -136,6 +136,7 @@ PATHS = {
     "http_client_ca": "http_cert",
     "services_dir": None,
     "services_file": None,
+    "audit_log": None,
 }
 
 

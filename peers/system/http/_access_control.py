@@ -6,7 +6,7 @@ the rights of `current_caller`, so mounts need no code for access, and cannot om
 
 import logging
 import ssl
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from fnmatch import fnmatchcase
@@ -139,6 +139,27 @@ class Caller:
     address: str = ""
     peer: str = ""
     """The name of the peer that answers, for the log."""
+    audit: Callable[[Mapping[str, object]], None] | None = None
+    """Writes a line to the peer's audit log, if it has one."""
+
+    def record(self, operation: str, message: str, **subject: object) -> None:
+        """Log a change that this caller has made; `subject` names what changed.
+
+        The guards do this. A handler calls it only for changes that it makes without them.
+        """
+        if self.audit is not None:
+            caller = {"token": self.name, "address": self.address}
+            self.audit({**caller, "operation": operation, **subject, "message": message})
+        extra = {
+            "peer": self.peer or None,
+            "event": "Change",
+            # The log limits lines of one kind: one token must not use up the lines of another.
+            "kind": ("Change", operation, self.name),
+            "about": "/".join(map(str, subject.values())) or message,
+            "topic": "change",
+        }
+        where = f" at {self.address}" if self.address else ""
+        _log.info("%s%s %s", self.name or "a client", where, message, extra=extra)
 
     def require(self, verb: str, name: str = "") -> None:
         """Raise 401 or 403, which names the missing scope, if this caller lacks a right."""

@@ -277,7 +277,13 @@ async def open_guarded_peer(
     file.chmod(0o600)
     write_key_file(key_file := directory / "keys.toml", ring(key(1)))
     async with open_town() as town, trio.open_nursery() as nursery:
-        peer = await town.start(1, name="seen-peer", http_token_file=file, key_file=key_file)
+        peer = await town.start(
+            1,
+            name="seen-peer",
+            http_token_file=file,
+            key_file=key_file,
+            audit_log=directory / "audit.jsonl",
+        )
         guarded = GuardedPeer(peer, nursery)
         for name in sorted(FRONTS.keys() - {"dns"}):
             _without_sockets(monkeypatch, guarded, name)

@@ -101,11 +101,14 @@ class CatalogWrites:
         within = "" if is_peer else namespace
         if wanted is None or (has_node and has_record):
             register_lasting(self._registry, node_record(within, node))
+            current_caller().record("register_node", f"registered the node {name}")
         own_ids = set()
         for check in stated.pop(None, ()):
             said = read_stated(check, None)
             own_ids.add(said["id"])
             register_lasting(self._registry, check_record(within, name, said["id"], stated=[said]))
+            message = f"registered the check {said['id']} of the node {name}"
+            current_caller().record("register_node_check", message)
         if has_node:
             self._end_node_checks(namespace, name, taken - own_ids)
         self._nodes.refresh()
@@ -136,6 +139,8 @@ class CatalogWrites:
         """End the checks and the record of a node."""
         record = self._index.record(namespace, node)
         found = (*self._index.checks(namespace, node), *filter(None, [record]))
+        if found:
+            current_caller().record("deregister_node", f"deregistered the node {node}")
         return _end(self._registry, found)
 
     def _read_node(self, fields: Fields, namespace: str) -> Document:
@@ -219,6 +224,8 @@ class CatalogWrites:
         for each in ids:
             with suppress(NotFound):
                 self._registry.deregister(CHECKS, record_id(namespace, node, each))
+                message = f"deregistered the check {each} of the node {node}"
+                current_caller().record("deregister_node_check", message)
 
     def _apply_checks(self, namespace: str, node: str) -> Iterator[None]:
         """Apply the checks of a node here, since the owners may not serve Consul's clients."""

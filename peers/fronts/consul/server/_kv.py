@@ -249,6 +249,7 @@ class KvHandlers:
         covers = caller.scopes.allow_own_key(key, "write")  # also values that are no rules
         if self._delete_unseen and covers and caller.scopes.allow("kv", f"write:{key}"):
             self._delete_unseen(key, caller.name)
+            caller.record("delete_prefix", f"deleted the prefix {key}", key=key)
         return json_response(True)
 
 

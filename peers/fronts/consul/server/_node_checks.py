@@ -46,6 +46,7 @@ class NodeChecks:
             check.id, replace(fields, foreign=None), unpack(str(fields.foreign)), checks
         )
         instance, is_new = self._registry.register_or_replace(sent.registration)
+        current_caller().record("register_node_check", f"registered the node check {instance.id}")
         if is_new and "ttl" in definition and check.status is not None:
             self.report(instance, check.status, "")
 
@@ -53,12 +54,16 @@ class NodeChecks:
         """End a check of this peer."""
         current_caller().require("operate")
         self._registry.deregister(CHECKS, check.id)
+        current_caller().record("deregister_node_check", f"deregistered the node check {check.id}")
 
     def report(self, check: Instance, status: CheckStatus, output: str) -> None:
         """Renew a check of this peer that has a TTL."""
         current_caller().require("operate")
         name = check.checks[0].name if check.checks else ""
         self._registry.report_check(CHECKS, check.id, name, status, output=output)
+        if check.checks[0].status != status:
+            message = f"reported the node check {check.id} as {status}"
+            current_caller().record("report_node_check", message)
 
     def apply(self, instance: Instance) -> None:
         """Give an instance the status that the checks of its node ask for."""

@@ -19,6 +19,7 @@ from gossamer.peers.fronts.nacos.codec import (
 )
 from gossamer.peers.model import BadInput, Instance, NotFound, Registration, format_address
 from gossamer.peers.model.api import Catalog, KeyValueAccess
+from gossamer.peers.system.http import current_caller
 
 from ._naming import store_instance
 from ._service_keys import Document, ServiceKeys
@@ -76,6 +77,8 @@ class ClusterChecks:
     def setting(self, service: str, cluster: str, wanted: Mapping[str, Any]) -> Iterator[None]:
         """Set what `get` returns, and then the checks of the instances, one in each step."""
         self._keys.put({"service": service, "subject": cluster, **wanted})
+        message = f"configured the cluster {cluster} of {service}"
+        current_caller().record("set_cluster", message, service=service)
         for each in self._own.lookup(service, all=True, portless=True):
             with suppress(NotFound):
                 found = self._own.find(service, each.id)

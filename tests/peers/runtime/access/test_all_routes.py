@@ -189,9 +189,14 @@ async def test_a_token_reaches_only_what_it_covers(
 async def test_all_scopes_reach_everything(peer: GuardedPeer, autojump_clock: MockClock) -> None:
     """Each route reads or changes something, so the other test would see a missing check."""
     idle, read, changed = [], set[str](), set[str]()
+    unaudited = []
 
     async def has_effect(entry: Entry) -> bool:
+        audited = peer.peer.config.audit_log.stat().st_size
         effects = await walk(peer, entry.requests(["red"]), OWNER)
+        is_change = any(effect.changed for effect in effects)
+        if is_change and peer.peer.config.audit_log.stat().st_size == audited:
+            unaudited.append(entry.name)
         read.update(*(each.read for each in effects))
         changed.update(*(each.changed for each in effects))
         if _OF_OPERATORS.fullmatch(entry.name):
@@ -205,6 +210,7 @@ async def test_all_scopes_reach_everything(peer: GuardedPeer, autojump_clock: Mo
             changed.clear()
             idle += [] if await has_effect(entry) else [entry.name]
     assert not idle
+    assert [name for name in unaudited if "beat" not in name] == []
     assert read >= {each for each in MARKERS if "blue" not in each}  # no request names blue
 
 

@@ -85,7 +85,10 @@ SECTIONS: dict[str, dict[str, str]] = {
         "maintenance": "gossamer.cli.commands.mesh:maintenance",
     },
     "Operate": {
+        "validate": "gossamer.cli.commands.settings:validate",
+        "reload": "gossamer.cli.commands.settings:reload",
         "snapshot": "gossamer.cli.commands.snapshot:snapshot",
+        "debug": "gossamer.cli.commands.debug:debug",
     },
     "Encryption": {
         "keygen": "gossamer.cli.commands.encryption_keys:keygen",
@@ -126,7 +129,6 @@ OTHER_WORDS = {
 }
 # Commands of other tools for which Gossamer has another way.
 OTHER_WAYS = {
-    "reload": "A peer reads its files again when it gets SIGHUP",
     "ui": "The dashboard of a peer is at its HTTP address, such as http://127.0.0.1:8761/",
 }
 

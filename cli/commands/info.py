@@ -160,6 +160,8 @@ def _missing(part: Json) -> str:
 
 
 def _failing(component: Json) -> str:
+    if component["name"] == "reload":
+        return str(component["reason"])
     now = "runs" if component["running"] else "does not run"
     times = number(component["failures"], "failure")
     return f"{now}, {times} since {moment(component['since'])}: {component['reason']}"

@@ -30,6 +30,7 @@ from gossamer.cli.common.output import (
     show,
     terminal,
 )
+from gossamer.cli.common.readiness import require_all_keys
 from gossamer.cli.common.regions import find_regions, region_option
 from gossamer.peers.inputs import ENCRYPTED, BadText, Json, parse_json, routes
 
@@ -271,14 +272,19 @@ def history(name: str, restore: str | None, peer: PeerAt, as_json: bool) -> None
 
 @kv.command("export", short_help="Print all keys and values as JSON.")
 @_prefix
+@click.option("--stale", is_flag=True, help="Export even if the peer may lack keys.")
 @peer_options
-def export_command(prefix: str, peer: PeerAt, as_json: bool) -> None:
+def export_command(prefix: str, stale: bool, peer: PeerAt, as_json: bool) -> None:
     """Print all keys that begin with PREFIX, and their values, as one JSON document.
 
     \b
     gossamer kv export app/ > app.json
     gossamer kv import app.json --http OTHER:8761
+
+    The exit code is 1 if the peer has not joined its mesh, or is still receiving keys.
     """
+    if not stale:
+        require_all_keys(PeerClient(peer), "Ask another peer, or add --stale.")
     print_json(_reader(peer).ask(routes.kv_items(prefix)))
 
 

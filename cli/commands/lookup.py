@@ -12,7 +12,12 @@ import click
 from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.failures import NegativeAnswer, UserError
-from gossamer.cli.common.missing_service import ended_service, explaining, mistyped_service
+from gossamer.cli.common.missing_service import (
+    ended_service,
+    explaining,
+    mistyped_service,
+    refused_service,
+)
 from gossamer.cli.common.options import (
     failing_first_option,
     instance_argument,
@@ -120,6 +125,9 @@ def lookup(
             note_doubt(answer.document)
             raise better from None
         if not (is_degraded or as_json) and (better := mistyped_service(service, client)):
+            raise better from None
+        if not as_json and (better := refused_service(service, client)):
+            note_doubt(answer.document)
             raise better from None
         raise
     except UserError as error:

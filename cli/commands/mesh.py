@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import sys
 import time
+from contextlib import suppress
 
 import click
 
 from gossamer.cli.common.click_classes import Command, CommandGroup
 from gossamer.cli.common.client import PeerAt, PeerClient, with_release
 from gossamer.cli.common.completion import suggest_members
-from gossamer.cli.common.failures import NegativeAnswer, NoPeer, UserError, tidy
+from gossamer.cli.common.failures import NegativeAnswer, UserError, tidy
 from gossamer.cli.common.options import Seconds, peer_options
 from gossamer.cli.common.output import (
     Column,
@@ -25,6 +26,7 @@ from gossamer.cli.common.output import (
     show,
     terminal,
 )
+from gossamer.cli.common.readiness import read_readiness
 from gossamer.peers.inputs import Json, routes
 
 from .lookup import PLACE, clock, note_doubt, text, why
@@ -141,41 +143,26 @@ def _show(found: list[Json]) -> None:
 def ready(peer: PeerAt, as_json: bool) -> None:
     """Exit with 0 if the peer is ready, and otherwise with 1 and the reason.
 
-    A peer is ready when it has joined its mesh, or started a new one. Use this as the health check
-    of a container, or to restart one peer after the other:
+    A peer is ready when it has joined its mesh, or started a new one; serving data from its disk
+    is not enough. No token is needed. Use this as a health check, or in a rolling restart:
 
     \b
     until gossamer ready; do sleep 1; done
     """
-    try:
-        info = PeerClient(peer).ask(routes.INFO)
-    except UserError:
-        # The peer wants a token, which health checks do not have.
-        found = _ask_health(PeerClient(peer))
-        if as_json:
-            print_json({"ready": True, "reasons": found.get("reasons", [])})
-        else:
-            say("The peer is ready.")
-        return
-    # Stricter than /health/ready: a peer that only answers from its disk has not joined.
-    is_ready = info["joined"] and not info["leaving"]
+    from .run import name_flags
+
+    client = PeerClient(peer)
+    readiness = read_readiness(client)
+    name = ""
+    with suppress(click.ClickException):  # only the name needs a token
+        name = client.ask(routes.INFO)["name"]
     if as_json:
-        print_json({"ready": is_ready, "reasons": info["reasons"]})
-    if not is_ready:
-        from .run import name_flags
-
-        why = "; ".join(name_flags(reason["text"]) for reason in info["reasons"])
-        raise NegativeAnswer(f"The peer {info['name']} is not ready: {why or 'it is leaving'}.")
+        print_json({"ready": not readiness.obstacle, "reasons": readiness.reasons})
+    if readiness.obstacle:
+        subject = f"The peer {name}".rstrip()
+        raise NegativeAnswer(f"{subject} is not ready: {name_flags(readiness.obstacle)}")
     if not as_json:
-        say(f"{info['name']} is ready.")
-
-
-def _ask_health(client: PeerClient) -> Json:
-    """Return the public health document; raise `NegativeAnswer` if the peer is not ready."""
-    try:
-        return client.ask(routes.READY)
-    except (NoPeer, NegativeAnswer) as error:
-        raise NegativeAnswer(f"The peer is not ready: {error}") from None
+        say(f"{name or 'The peer'} is ready.")
 
 
 @click.command(cls=Command, short_help="Join a mesh through more seeds.")

@@ -7,6 +7,7 @@ import os
 import signal
 import sys
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -23,11 +24,12 @@ from gossamer.cli.common.standard_streams import never_wait
 from gossamer.peers.inputs import rename_settings
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Callable
 
     import trio
 
     from gossamer.peers import Peer, PeerConfig
+    from gossamer.peers.runtime.peer import Reloader
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _SECTIONS = {
@@ -306,7 +308,7 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
 
     The peer prints one line when it is ready, and writes its log to stderr.
     Ctrl-C or SIGTERM makes it leave the mesh gracefully; a second signal stops it immediately.
-    SIGHUP makes it read its files of services, tokens, certificates and bridge keys again.
+    SIGHUP reloads its settings and files, as 'gossamer reload' does.
     """
     # A start creates many objects and hardly any garbage; `collect_rarely` decides for later.
     gc.set_threshold(30_000)
@@ -316,16 +318,23 @@ def run(config: str | None, as_json: bool, **given: Any) -> None:
 
     try:
         check_system()
-        settings, log = read_settings(config, given)
+        default_names: dict[str, str] = {}
+        read = partial(read_settings, config, given, default_names=default_names)
+        settings, log = read()
         take_descriptors()
     except GossamerError as error:
         raise user_error(error) from error
     never_wait("stdout", "stderr")
     configure_logging(log.format, log.level, reword=name_flags)
 
+    def reread() -> PeerConfig:
+        settings, log = read()
+        configure_logging(log.format, log.level, reword=name_flags)
+        return settings
+
     import trio
 
-    trio.run(_live, settings, as_json, strict_exception_groups=True)
+    trio.run(_live, settings, reread, as_json, strict_exception_groups=True)
 
 
 # In seconds: the longest delay of a bridge's line `ready`.
@@ -355,12 +364,17 @@ def name_flags(sentence: str) -> str:
 
 
 def read_settings(
-    path: str | None, given: dict[str, Any], *, lasting: bool = True
+    path: str | None,
+    given: dict[str, Any],
+    *,
+    lasting: bool = True,
+    default_names: dict[str, str] | None = None,
 ) -> tuple[PeerConfig, LogSettings]:
     """Merge the options, the variables and the file at `path`; raises `GossamerError`.
 
     With `lasting`, the default port and name are the same after each restart.
     Without it the peer serves a command, and logs little: users want to read that one's output.
+    `default_names` caches the default name by `bind`, since it may have random digits.
     """
     from gossamer.peers import ConfigError, PeerConfig
     from gossamer.peers.model import check_each
@@ -386,29 +400,39 @@ def read_settings(
     if lasting:
         settings = settings.at_usual_port()
         if "name" not in named:
-            settings = settings.named_by_port()
+            name = settings.named_by_port().name
+            if default_names is not None:
+                name = default_names.setdefault(settings.bind, name)
+            settings = settings.merge(name=name)
     return settings, log
 
 
-async def _live(settings: PeerConfig, as_json: bool) -> None:
+async def _live(settings: PeerConfig, reread: Callable[[], PeerConfig], as_json: bool) -> None:
     import trio
 
     from gossamer.peers import GossamerError, Unavailable, collect_rarely, open_peer
+    from gossamer.peers.runtime.peer import follow_settings
 
     # Under `nohup` the signal is ignored, and the peer outlives its terminal.
     ends_with_terminal = signal.getsignal(signal.SIGHUP) != signal.SIG_IGN and _has_terminal()
-    # Open both first: SIGHUP would end the process while the peer starts.
+    # Open them first: SIGHUP would end the process while the peer starts.
     with (
         trio.open_signal_receiver(*_SIGNALS) as signals,
         trio.open_signal_receiver(signal.SIGHUP) as hangups,
+        trio.open_signal_receiver(signal.SIGUSR1, signal.SIGUSR2) as unused,
     ):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_stop_on_signal, signals, nursery.cancel_scope)
+            nursery.start_soon(_log_ignored, unused)
             # Cancelling `open_peer` makes the peer leave gracefully.
             try:
                 async with open_peer(settings) as peer:
                     nursery.start_soon(
-                        _reload_on_hangup, hangups, peer, nursery.cancel_scope, ends_with_terminal
+                        _reload_on_hangup,
+                        hangups,
+                        follow_settings(peer, reread),
+                        nursery.cancel_scope,
+                        ends_with_terminal,
                     )
                     collect_rarely()
                     if settings.bridge is not None:  # scripts ask about regions at once
@@ -432,14 +456,26 @@ async def _stop_on_signal(signals: AsyncIterator[int], scope: trio.CancelScope) 
 
 
 async def _reload_on_hangup(
-    hangups: AsyncIterator[int], peer: Peer, scope: trio.CancelScope, ends_with_terminal: bool
+    hangups: AsyncIterator[int],
+    reloader: Reloader,
+    scope: trio.CancelScope,
+    ends_with_terminal: bool,
 ) -> None:
     """Reload the peer's files on SIGHUP, or stop the peer if its terminal was closed."""
     async for _ in hangups:
         if ends_with_terminal and not _has_terminal():
             scope.cancel()
             return
-        peer.reload()
+        await reloader.reload()
+
+
+async def _log_ignored(signals: AsyncIterator[int]) -> None:
+    """Survive the signals that make other daemons dump their state or reopen their logs."""
+    from gossamer.peers.system.log import logger
+
+    async for number in signals:
+        name = signal.Signals(number).name
+        logger.warning("ignored %s: SIGHUP reloads, and 'gossamer debug' collects the state", name)
 
 
 def _has_terminal() -> bool:

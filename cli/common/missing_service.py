@@ -29,6 +29,7 @@ _CAUSES = {
 }
 # The end is the last event of a service that is gone, except for a few warnings.
 _LAST_EVENTS = 10
+_SOURCES = ("file", "container", "kubernetes")
 
 
 @contextmanager
@@ -56,8 +57,25 @@ def ended_service(service: str, client: PeerClient) -> NegativeAnswer | None:
     return None
 
 
+def refused_service(service: str, client: PeerClient) -> NegativeAnswer | None:
+    """Return an error that names a refused file or container; None if the peer has none."""
+    with suppress(ClickException):
+        failing = client.ask(routes.INFO).get("failing", [])
+        if reasons := [source["reason"] for source in failing if source["name"] in _SOURCES]:
+            return NegativeAnswer(
+                f"There is no service {client.full_name(service)!r} here, but this peer could not"
+                f" load all its services: {'; '.join(reasons)}"
+            )
+    return None
+
+
 def mistyped_service(service: str, client: PeerClient) -> NegativeAnswer | None:
     """Return an error that suggests a service with a similar name; None if there is none."""
+    if client.namespace == "default":
+        return NegativeAnswer(
+            f"There is no service {service!r} in a namespace named 'default'. The default namespace"
+            " has no name: omit --namespace."
+        )
     with suppress(ClickException):
         # Without their namespace, which would make all names look similar.
         listed = client.ask(routes.services()).get("services", [])

@@ -65,9 +65,10 @@ spec:
             - {name: gossip-tcp, containerPort: 7940, protocol: TCP}
             - {name: http, containerPort: 8761}
           readinessProbe:
-            httpGet:
-              path: /health/ready
-              port: http
+            # Unlike /health/ready, this stops a rollout at a peer that cannot join.
+            exec:
+              command: [gossamer, ready]
+            timeoutSeconds: 10
           livenessProbe:
             httpGet:
               path: /health/live

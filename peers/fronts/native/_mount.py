@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import Any
 
 from gossamer.peers.model import METADATA_VALUE_LENGTH, RECORD_BYTES, GossamerError
-from gossamer.peers.model.api import Catalog, Operator
+from gossamer.peers.model.api import Catalog, Operator, Settings
 from gossamer.peers.system.http import (
     OWN_REGION,
     Contract,
@@ -38,6 +38,7 @@ from ._overview import OverviewRoutes
 from ._query_routes import query_route
 from ._read_routes import ReadRoutes
 from ._search_routes import SearchRoutes
+from ._settings_routes import settings_routes
 from ._shared import NativeLimits, as_http, error_document, in_namespace
 
 
@@ -59,7 +60,14 @@ class NativeMount:
         ),
     )
 
-    def __init__(self, operator: Operator, limits: NativeLimits = NativeLimits()) -> None:
+    def __init__(
+        self,
+        operator: Operator,
+        limits: NativeLimits = NativeLimits(),
+        *,
+        settings: Settings | None = None,
+    ) -> None:
+        self._settings = settings
         self._operator = operator
         self._limits = limits
         self._description = ApiDescription()
@@ -79,6 +87,7 @@ class NativeMount:
             *(_only_here(each, catalog) for each in InstanceRoutes(catalog).routes()),
             *(_only_here(each, catalog) for each in Batch(catalog).routes()),
             *OperatorRoutes(catalog, operator).routes(),
+            *(settings_routes(self._settings) if self._settings else ()),
             query_route(operator),
             *KeyRoutes(operator).routes(),
         ]

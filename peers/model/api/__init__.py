@@ -35,6 +35,8 @@ from ._operating import (
     Front as Front,
     KeyManagement as KeyManagement,
     Operator as Operator,
+    ReloadJson as ReloadJson,
+    Settings as Settings,
     Source as Source,
 )
 from ._operation_rules import (

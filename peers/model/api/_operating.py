@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from os import PathLike
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Annotated, Any, Protocol, TypedDict
 
 from gossamer.gossip import Address, Metric
 from gossamer.peers.model import (
@@ -164,6 +164,26 @@ class Operator(Protocol):
         each is probed first, and stays if it answers.
         Raises `NotFound`, or `Conflict` for a member that is alive, with nothing changed.
         """
+        ...
+
+
+class ReloadJson(TypedDict):
+    """The result of a reload."""
+
+    applied: Annotated[list[str], "The settings that have changed."]
+    restart_required: Annotated[list[str], "The settings that change only with a restart."]
+    refused: Annotated[list[str], "The error of each file that keeps its earlier content."]
+
+
+class Settings(Protocol):
+    """The settings of a running peer; a front must require the scope `operate` for them."""
+
+    def effective(self) -> dict[str, Any]:
+        """Return the settings in effect, without secrets."""
+        ...
+
+    async def reload(self) -> ReloadJson:
+        """Apply what can change, and return when it is in effect."""
         ...
 
 

@@ -235,7 +235,7 @@ class GuardedCatalog(Guarded):
         self._require(caller, PEER["report_check"].scope or "", {"service": service})
         previous = {}
         with suppress(NotFound):  # the report has the better error
-            previous = {run.name: run.status for run in self.unguarded.check_runs(service, id)}
+            previous = {run.name: run.result for run in self.unguarded.check_runs(service, id)}
         self.unguarded.report_check(service, id, check, status, output=output)
         if previous.get(check) != status:
             message = f"reported the check {check} of {id} of {service} as {status}"

@@ -13,4 +13,4 @@ from ._own_address import (
     OwnAddresses as OwnAddresses,
     refuse_loopback as refuse_loopback,
 )
-from ._seeds import SeedAddresses as SeedAddresses
+from ._seeds import SeedAddresses as SeedAddresses, read_seed_file as read_seed_file

@@ -168,7 +168,7 @@ class SeedAddresses:
         """Look up the seeds in a file; a file that cannot be read changes nothing."""
         complaint = ""
         try:
-            self._lines.keep(seed.target, _read_lines(Path(seed.target)))
+            self._lines.keep(seed.target, read_seed_file(Path(seed.target)))
         except OSError as error:
             complaint = f"cannot be read ({error.strerror})"
         except (BadInput, BadText) as error:
@@ -191,7 +191,7 @@ class SeedAddresses:
         return Resolved((), complaint or first.why, first.absence)
 
 
-def _read_lines(path: Path) -> tuple[Seed, ...]:
+def read_seed_file(path: Path) -> tuple[Seed, ...]:
     """Return the seeds in a file, one in a line; `#` begins a comment."""
     text = decode_text(read_file(path, _FILE_LIMIT))
     lines = [line.partition("#")[0].strip() for line in text.splitlines()]

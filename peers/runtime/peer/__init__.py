@@ -22,6 +22,7 @@ from ._open import (
     runs_trio as runs_trio,
 )
 from ._peer import Peer as Peer
+from ._reload import Reloader as Reloader, follow_settings as follow_settings
 from ._watches import (
     EventWatch as EventWatch,
     Following as Following,

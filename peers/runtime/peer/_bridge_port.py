@@ -109,7 +109,7 @@ def _naming_bridge_settings() -> Iterator[None]:
         raise ConfigError(field, rename_settings(str(error), _SETTINGS)) from None
 
 
-def _read_keys(config: PeerConfig) -> KeyRing:
+def read_bridge_keys(config: PeerConfig) -> KeyRing:
     """Return the keys of the bridges; raises `ConfigError`."""
     field, path = "bridge_key_file", config.bridge_key_file
     assert path is not None
@@ -152,7 +152,7 @@ class BridgePort:
         )
         # Not the peer's own generator, which tests and simulations seed.
         salt = partial(os.urandom, SALT_SIZE)
-        self._seal = KeyedSeal(BRIDGE_CLUSTER, _read_keys(config), salt=salt)
+        self._seal = KeyedSeal(BRIDGE_CLUSTER, read_bridge_keys(config), salt=salt)
         self._log = _BridgeLog(logger, {"peer": config.name})
         self._followers: list[Follower] = [Observer(self._handle)]
         self._departed = trio.Event()
@@ -275,7 +275,7 @@ class BridgePort:
     def reload(self) -> None:
         """Read the key file again; if it is wrong, the log says so, and the keys stay."""
         try:
-            ring = _read_keys(self._config)
+            ring = read_bridge_keys(self._config)
         except ConfigError as error:
             self._log.error("%s; the earlier keys stay in use", error)
             return

@@ -113,8 +113,7 @@ async def build_peer(
     """Return the parts of a peer; raises `ConfigError`, with all files and ports released."""
     check_fronts(config)
     registry_config = registry_config or config.registry_config()
-    if registry_config.durable and config.data_dir is None:
-        raise ConfigError("durable", "durable needs a disk: give the setting data_dir too")
+    check_durable(config, registry_config)
     # Keys come first: a peer that cannot read them must not send anything.
     key_file: KeyFile | None = None
     if config.key_file is not None:
@@ -244,6 +243,12 @@ async def build_peer(
         host_names = HostNameWatch(gossip, registry, life, resolve)
         on_failure.pop_all()
         return PeerComponents(peer, life, checks, host_names)
+
+
+def check_durable(config: PeerConfig, registry_config: RegistryConfig) -> None:
+    """Raise `ConfigError` if writes must be durable, and the peer has no disk."""
+    if registry_config.durable and config.data_dir is None:
+        raise ConfigError("durable", "durable needs a disk: give the setting data_dir too")
 
 
 async def _open_resources(

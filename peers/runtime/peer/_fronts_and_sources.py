@@ -53,7 +53,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
 
     access = _access(peer)
     mounts: list[Mount] = [
-        NativeMount(access.guard_operator(peer)),
+        NativeMount(access.guard_operator(peer), settings=peer._fronts.settings),
         KeyValueMount(access.guard_keys(peer.kv)),
         FollowMount(
             peer.name,
@@ -94,7 +94,7 @@ def _consul(peer: Peer) -> Front:
         peer=peer.name,
         registry=peer,
         delete_unseen=peer.kv._delete_unseen,  # only Consul deletes by prefix
-        reload=peer.reload,
+        settings=peer._fronts.settings,
     )
     return HttpFront([mount], name="consul", access=access, supervisor=peer.supervisor)
 
@@ -122,7 +122,6 @@ def _dns(peer: Peer) -> Front:
     from gossamer.peers.fronts.dns import DnsFront
 
     config = peer.config
-    _refuse_itself(config)
     return DnsFront(config.dns_config(), zone=config.zone, own=lambda: peer.address)
 
 
@@ -216,7 +215,9 @@ FRONTS: Mapping[str, Callable[[Peer], Front]] = {
 
 
 def check_fronts(config: PeerConfig) -> None:
-    """Raise `ConfigError` if the configuration names an unknown front."""
+    """Raise `ConfigError` if the configuration names an unknown front, or DNS would loop."""
+    if "dns" in config.fronts:
+        _refuse_itself(config)
     for name in config.fronts:
         if name not in FRONTS:
             raise ConfigError(

@@ -24,6 +24,7 @@ from ._build import PeerComponents, build_peer
 from ._driver import PauseSwitch
 from ._fronts_and_sources import make_sources, serve_fronts, serve_sources
 from ._peer import Fronts, Peer
+from ._reload import Reloader
 
 
 @asynccontextmanager
@@ -59,6 +60,7 @@ async def open_peer(
     parts = await build_peer(
         config, network or SocketNetwork(), wall, rng, registry, fronts=fronts, brake=brake
     )
+    fronts.settings = Reloader(parts.peer)
     body_error: BaseException | None = None
     bare: BaseException | None = None
     try:

@@ -20,7 +20,7 @@ from gossamer.peers.model import (
     Sample,
     format_address,
 )
-from gossamer.peers.model.api import Condition, Front, Source
+from gossamer.peers.model.api import Condition, Front, Settings, Source
 from gossamer.peers.runtime.network import SeedAddresses
 from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
 from gossamer.peers.state.assembly import PeerState
@@ -59,9 +59,13 @@ _FORKED = Reason(
 class Fronts:
     """The fronts that serve a peer, with their addresses, and its sources of services."""
 
+    settings: Settings
+    """Set when the peer is built, before any front starts."""
+
     def __init__(self) -> None:
         self._bound: dict[str, list[Address]] = {}
         self._all: list[Front | Source] = []
+        self.sources: list[Source] = []
         self.audit: AuditLog | None = None
 
     def add(self, front: Front) -> None:
@@ -72,6 +76,7 @@ class Fronts:
     def add_source(self, source: Source) -> None:
         """Add a source before it serves."""
         self._all.append(source)
+        self.sources.append(source)
 
     def bound(self, front: Front, address: Address) -> None:
         """Note one more address at which a front serves."""
@@ -314,7 +319,7 @@ class Peer(Lookups, Actions, Broadcasting):
         return KeyValues(self._state, self._life, self._watches, lambda: self._reasons)
 
     def reload(self) -> None:
-        """Read the files with tokens and certificates for HTTP, and a bridge's keys, again.
+        """Reload the files of services, tokens, certificates and bridge keys; reopen the audit log.
 
         If a file is damaged, the log names it, and its earlier content stays valid.
         """

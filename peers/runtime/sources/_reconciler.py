@@ -124,6 +124,7 @@ class Reconciler:
         self._offers: tuple[SourceInstance, ...] | None = None
         self._is_complete = True
         self._news = trio.Event()
+        self._next_pass = trio.Event()
         self._held: dict[_Key, _Held] = {}
         self._refused: dict[_Key, str] = {}
         self._unread: tuple[str, ...] = ()
@@ -154,12 +155,21 @@ class Reconciler:
                 extra = {"peer": self._peer, "event": "Source", "about": name}
                 logger.warning("%s is left out: %s", name, why, extra=extra)
 
-    def _note_trouble(self) -> None:
+    async def settle(self) -> None:
+        """Return when the registry has the latest list."""
+        self._news.set()
+        await self._next_pass.wait()
+
+    def problems(self) -> list[str]:
+        """Return a sentence for each entry that cannot be read or registered."""
         refused = [
             f"{name or 'an instance'} of {service}: {why}"
             for (service, name, _), why in self._refused.items()
         ]
-        found = [*self._unread, *refused]
+        return [*self._unread, *refused]
+
+    def _note_trouble(self) -> None:
+        found = self.problems()
         since = time() if self.trouble is None else self.trouble.since
         self.trouble = (
             FailingComponent(self._source, True, len(found), since, name_some(found))
@@ -176,12 +186,14 @@ class Reconciler:
         seen = -1
         while True:
             is_news, self._news = self._news.is_set(), trio.Event()
+            this_pass, self._next_pass = self._next_pass, trio.Event()
             index = self._catalog.index(None)
             # A pass over ten thousand instances takes 0.3 s, so skip it if nothing has changed.
             if is_news or self._refused or index != seen:
                 seen = index
                 if self._offers is not None and not self._catalog.condition().leaving:
                     await self._reconcile(self._offers, self._is_complete)
+            this_pass.set()
             if not is_started:
                 task_status.started()
                 is_started = True

@@ -19,6 +19,7 @@ A line can describe itself to the limits in its `extra`:
     about    its subject; by default its text
     topic    lines about a subject that have the same topic replace each other; by default its event
     kind     lines of one kind share a limit; by default its event, or its place in the code
+    always   true for the result of an operator's request, which has no limit
 """
 
 import logging
@@ -156,6 +157,8 @@ def limit_lines(record: logging.LogRecord) -> bool:
     """Return whether to write a line immediately: a filter for the library's loggers."""
     if hasattr(record, "left_out"):
         return True  # it was delayed, and is due
+    if getattr(record, "always", False):
+        return True
     try:
         left_out = _present().offer(_line(record), trio.current_time())
     except RuntimeError:

@@ -11,6 +11,7 @@ from virtual.whole_peers import open_town
 
 from gossamer.peers.fronts.kv import KeyValueMount
 from gossamer.peers.fronts.native import FollowMount, NativeMount
+from gossamer.peers.fronts.prometheus import PrometheusMount
 from gossamer.peers.inputs import routes
 from gossamer.peers.inputs.routes import RequestLine
 from gossamer.peers.system.http import HttpFront
@@ -37,7 +38,9 @@ async def test_a_peer_describes_each_route_and_its_parameters(autojump_clock: ob
     async with open_town() as town:
         peer = await town.start(1)
         follow = FollowMount(peer.name, peer.kv, Mock(), Mock(), bool)
-        front = HttpFront([NativeMount(peer), follow, KeyValueMount(peer.kv)])
+        front = HttpFront(
+            [NativeMount(peer, settings=Mock()), PrometheusMount(), follow, KeyValueMount(peer.kv)]
+        )
         async with serve_lab(front.server(peer)) as lab:
             paths = (await lab.connect().get(routes.OPENAPI.target)).json["paths"]
     served = {

@@ -25,7 +25,7 @@ from gossamer.peers.model import (
     format_address,
     full_name,
 )
-from gossamer.peers.model.api import Catalog, KeyValueAccess, Metric, Reading
+from gossamer.peers.model.api import Catalog, KeyValueAccess, Metric, Reading, Settings
 from gossamer.peers.system.http import (
     Answer,
     Handler,
@@ -173,7 +173,7 @@ class ConsulMount:
         peer: str,
         registry: OwnRegistry,
         delete_unseen: DeleteUnseen | None = None,
-        reload: Callable[[], object] = lambda: None,
+        settings: Settings | None = None,
     ) -> None:
         """`peer` is the name of this peer, and `registry` is used without a caller's rights."""
         self._kv = kv
@@ -182,7 +182,7 @@ class ConsulMount:
         self._peer = peer
         self._registry = registry
         self._nodes = Nodes(registry, peer)
-        self._self = SelfHandlers(registry, self._nodes, reload)
+        self._self = SelfHandlers(registry, self._nodes, settings)
         self._ids = IdIndex(registry, self._nodes)
         self._own = OwnServices(registry, self._nodes, self._ids)
         self._node_checks = NodeChecks(registry, self._nodes)

@@ -1,13 +1,13 @@
 """The peer as Consul's agent: what it says about itself and its members, and its reload."""
 
 from collections import Counter
-from collections.abc import Callable
 from time import gmtime, strftime
 
 from gossamer.peers.model import Instance, MemberInfo, format_address
-from gossamer.peers.model.api import Coordinate, Reading
+from gossamer.peers.model.api import Coordinate, Reading, Settings
 from gossamer.peers.system.http import (
     HttpError,
+    Pending,
     Request,
     Response,
     current_caller,
@@ -32,10 +32,10 @@ _LEVELS = {"trace", "debug", "info", "warn", "err", "error"}
 class SelfHandlers:
     """The handlers of requests about this peer and the others."""
 
-    def __init__(self, registry: Reading, nodes: Nodes, reload: Callable[[], object]) -> None:
+    def __init__(self, registry: Reading, nodes: Nodes, settings: Settings | None) -> None:
         self._registry = registry
         self._nodes = nodes
-        self._reload = reload
+        self._settings = settings
 
     def show_self(self, _: Request) -> Steps:
         """Return the identity of this peer, and the figures that `consul info` prints."""
@@ -122,10 +122,17 @@ class SelfHandlers:
             {"Timestamp": now, "Gauges": gauges, "Points": [], "Counters": counters, "Samples": []}
         )
 
-    def reload(self, _: Request) -> Response:
-        """Read the files of services, tokens and certificates again, as after SIGHUP."""
+    def reload(self, _: Request) -> Pending:
+        """Reload as after SIGHUP; as in Consul, a bad file gives 500."""
         current_caller().require("operate")
-        self._reload()
+        return Pending(self._reload, abandoned=False)
+
+    async def _reload(self) -> Response:
+        if self._settings is not None:
+            refused = (await self._settings.reload())["refused"]
+            current_caller().record("reload", "reloaded this peer")
+            if refused:
+                raise HttpError(500, "; ".join(refused))
         return done()
 
 

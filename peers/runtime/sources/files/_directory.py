@@ -26,6 +26,7 @@ FILES_MOST = 1024
 
 # In seconds.
 _LOOK_EVERY = 1.0
+_APPLY_TIMEOUT = 30.0
 # In bytes. Larger files are parsed in a thread, since they would block the peer for too long.
 _SMALL = 16_384
 _SUFFIXES = (".toml", ".json")
@@ -71,6 +72,7 @@ class FileSource:
         """Why a part of the directory is not read."""
         self._reconciler: Reconciler | None = None
         self._hurry = trio.Event()
+        self._next_look = trio.Event()
         self._doubles: list[str] = []
         self._complaints: dict[str, None] = {}
         if file is not None:
@@ -98,13 +100,36 @@ class FileSource:
                 with trio.move_on_after(_LOOK_EVERY):
                     await self._hurry.wait()
                 is_hurried, self._hurry = self._hurry.is_set(), trio.Event()
+                this_look, self._next_look = self._next_look, trio.Event()
                 if await self._look(settled=is_hurried):
                     self._offer_all(reconciler)
                 reconciler.lack(self._troubles())
+                this_look.set()
 
     def reload(self) -> None:
         """Read the files as they are now."""
         self._hurry.set()
+
+    async def apply(self) -> list[str]:
+        """Reload, wait until the services are registered, and return the problems."""
+        self.reload()
+        with trio.move_on_after(_APPLY_TIMEOUT):
+            await self._next_look.wait()
+            assert self._reconciler is not None
+            await self._reconciler.settle()
+            return self._reconciler.problems()
+        return [f"the service files were not applied within {_APPLY_TIMEOUT:g} s"]
+
+    async def validate(self, *, allow_scripts: bool) -> list[str]:
+        """Read all files without registering anything, and return the problems."""
+        await self._look(settled=True)
+        list(self._services())  # finds the duplicates
+        problems = list(self._troubles())
+        for path, file in self._files.items():
+            checks = (check for service in file.services or () for check in service.checks or ())
+            if not allow_scripts and any("script" in check for check in checks):
+                problems.append(f"{path} has a script check, which needs the setting allow_scripts")
+        return problems
 
     def metrics(self) -> Iterable[Metric]:
         """Return the metrics of the files."""
@@ -162,7 +187,8 @@ class FileSource:
                 self._refuse(path, file, why)
             return False
         if file.services is not None or file.trouble:
-            logger.info("read %s again: %d services", path, len(services), extra=self._extra(path))
+            what = path if is_alone else f"the [[service]] tables of {path}"
+            logger.info("read %s again: %d services", what, len(services), extra=self._extra(path))
         elif is_alone and not services:
             self._complain_once(f"{path} defines no service")
         file.services, file.trouble = services, None

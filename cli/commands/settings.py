@@ -1,0 +1,181 @@
+"""`gossamer validate` and `gossamer reload`: safe changes of settings."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from gossamer.cli.common.click_classes import Command
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.completion import suggest_directories, suggest_files
+from gossamer.cli.common.failures import NegativeAnswer, UserError, tidy
+from gossamer.cli.common.options import json_option, peer_options
+from gossamer.cli.common.output import note, print_json, say
+from gossamer.peers.inputs import routes
+
+if TYPE_CHECKING:
+    from gossamer.peers import ConfigError, PeerConfig
+
+_RELOAD_TIMEOUT = 60.0
+
+
+@click.command(cls=Command, short_help="Check a settings file without starting a peer.")
+@click.argument("file", metavar="FILE", shell_complete=suggest_files)
+@click.option(
+    "--data-dir",
+    metavar="DIR",
+    shell_complete=suggest_directories,
+    help="Data directory, if the peer gets it on its command line.",
+)
+@json_option
+def validate(file: str, data_dir: str | None, as_json: bool) -> None:
+    """Check the settings in FILE, and every file that they name.
+
+    \b
+    gossamer validate /etc/gossamer/gossamer.toml
+
+    It binds no port and changes nothing. GOSSAMER_* variables apply as in 'gossamer run'.
+    Run as root, it reads the named files as the owner of the data directory or key file.
+
+    The exit code is 2 if something is wrong.
+    """
+    import trio
+
+    from gossamer.peers import ConfigError
+    from gossamer.peers.runtime.settings import export_warnings
+
+    from .run import read_settings
+
+    warnings = []
+    try:
+        config, _ = read_settings(file, {"data_dir": data_dir})
+    except ConfigError as error:
+        errors = [error]
+    else:
+        warnings += export_warnings(config)
+        with _collecting(warnings):
+            errors = trio.run(_find_errors, config)
+    messages = list(dict.fromkeys(_with_line(error, file) for error in errors))
+    if as_json:
+        print_json({"valid": not errors, "errors": messages, "warnings": warnings})
+    else:
+        for warning in warnings:
+            note(f"Warning: {tidy(warning)}")
+    _fail_with(messages)
+    if not as_json:
+        say(f"{file} and the files that it names are valid.")
+
+
+async def _find_errors(config: PeerConfig) -> list[ConfigError]:
+    from gossamer.peers.runtime.peer.validation import file_errors, service_errors
+
+    with _as_user_of(config):
+        return await file_errors(config) + await service_errors(config)
+
+
+@contextmanager
+def _collecting(warnings: list[str]) -> Iterator[None]:
+    """Collect the warnings that readers of files log; their errors are also returned."""
+    import logging
+
+    def collect(record: logging.LogRecord) -> bool:
+        if record.levelno == logging.WARNING:
+            warnings.append(record.getMessage())
+        return False
+
+    logger = logging.getLogger("gossamer")
+    logger.addFilter(collect)
+    try:
+        yield
+    finally:
+        logger.removeFilter(collect)
+
+
+@contextmanager
+def _as_user_of(config: PeerConfig) -> Iterator[None]:
+    """Drop root's permissions, which would hide that the peer's user cannot read a file."""
+    import pwd
+
+    owner = _peer_owner(config) if os.geteuid() == 0 else None
+    if owner is None:
+        yield
+        return
+    gid, groups = owner.st_gid, []
+    with suppress(KeyError):  # containers use ids without an account
+        user = pwd.getpwuid(owner.st_uid)
+        gid, groups = user.pw_gid, os.getgrouplist(user.pw_name, user.pw_gid)
+    root_gid, root_groups = os.getegid(), os.getgroups()
+    try:
+        os.setgroups(groups)
+        os.setegid(gid)
+        os.seteuid(owner.st_uid)
+        yield
+    finally:
+        os.seteuid(0)
+        os.setegid(root_gid)
+        os.setgroups(root_groups)
+
+
+def _peer_owner(config: PeerConfig) -> os.stat_result | None:
+    """Return the status of a file of the peer that root does not own."""
+    for path in filter(None, (config.data_dir, config.key_file, config.http_token_file)):
+        with suppress(OSError):
+            if (status := Path(path).stat()).st_uid != 0:
+                return status
+    return None
+
+
+def _with_line(error: ConfigError, file: str) -> str:
+    """Return the message; unless it has a line, with that of the setting."""
+    from gossamer.peers.runtime.settings import place_of
+
+    message, line = str(error), place_of(file, error.field)
+    if " line " in message or not line:
+        return message
+    return f"{file}: {message.removeprefix(f'{file}: ')}{line}"
+
+
+def _fail_with(messages: Sequence[str]) -> None:
+    for message in messages[:-1]:
+        note(f"Error: {tidy(message)}")
+    if messages:
+        raise UserError(messages[-1])
+
+
+@click.command(cls=Command, short_help="Make a peer reload its settings and files.")
+@peer_options
+def reload(peer: PeerAt, as_json: bool) -> None:
+    """Make the peer reload its settings and files, as SIGHUP does, and report the result.
+
+    The log level and format apply at once, as does the content of the files with services,
+    tokens, certificates and bridge keys. The command needs the scope 'operate'.
+
+    \b
+    Exit code 0   everything is applied
+    Exit code 1   a change needs a restart
+    Exit code 2   a file is refused; its earlier content stays in use
+    """
+    try:
+        result = PeerClient(peer, timeout=_RELOAD_TIMEOUT).ask(routes.RELOAD)
+    except NegativeAnswer as error:
+        raise UserError(f"{error.message} If the peer is older, send it SIGHUP.") from None
+    applied, pending = (
+        ", ".join(result[field]).replace("_", "-") for field in ("applied", "restart_required")
+    )
+    if as_json:
+        print_json(result)
+    elif applied:
+        say(f"Applied {applied}.")
+    restart = f"Restart the peer to apply {pending}."
+    if result["refused"] and pending:
+        note(f"Fix the errors first. {restart}")
+    _fail_with(result["refused"])
+    if pending:
+        raise NegativeAnswer(restart)
+    if not as_json:
+        say("Reloaded: all settings and files are in effect.")

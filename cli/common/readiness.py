@@ -1,0 +1,50 @@
+"""Whether a peer has joined its mesh, from `/health/ready`, which needs no token."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from gossamer.peers.inputs import Json, routes
+
+from .client import PeerClient
+from .failures import NegativeAnswer, NoPeer
+
+
+class Readiness(NamedTuple):
+    """The state of a peer."""
+
+    obstacle: str
+    """Why it is not ready; empty if it is."""
+    reasons: list[Json]
+
+
+def read_readiness(client: PeerClient) -> Readiness:
+    """Return the state of a peer; raises `NoPeer` if none responds."""
+    try:
+        reasons = client.ask(routes.READY).get("reasons", [])
+    except NegativeAnswer as error:
+        return Readiness(error.message, error.document.get("reasons", []))
+    except NoPeer as error:
+        client.ask(routes.LIVE)  # tells a 503 from a peer that is gone
+        return Readiness(error.message, [])
+    if not reasons:
+        return Readiness("", [])
+    from gossamer.peers.model import Effect, effects_of
+
+    # The status is also 200 for a peer that cannot join, and serves data from its disk.
+    has_joined = Effect.NOT_JOINED not in effects_of(reason["code"] for reason in reasons)
+    return Readiness("" if has_joined else _describe(reasons), reasons)
+
+
+def require_all_keys(client: PeerClient, remedy: str) -> None:
+    """Raise `NegativeAnswer` if the peer has not received all keys of its mesh."""
+    from gossamer.peers.model import Effect, effects_of
+
+    reasons = read_readiness(client).reasons
+    incomplete = Effect.NOT_JOINED | Effect.KEYS_INCOMPLETE | Effect.UNFETCHED
+    if effects_of(reason["code"] for reason in reasons) & incomplete:
+        raise NegativeAnswer(f"The peer may lack keys: {_describe(reasons)}. {remedy}")
+
+
+def _describe(reasons: list[Json]) -> str:
+    return "; ".join(reason["text"] for reason in reasons)

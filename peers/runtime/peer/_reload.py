@@ -1,0 +1,131 @@
+"""Reloads a running peer, and reports how it still differs from its files.
+
+- Files are independent: a bad one keeps its earlier content, and the others apply.
+- Of the settings, only those of the log can change. All others are compared with their values at
+  the start, so a difference is reported until it is undone or the peer restarts.
+- New settings are validated, since a mistake in them would stop the next start.
+"""
+
+import logging
+import os
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import fields
+from typing import Any
+
+import trio
+
+from gossamer.peers.model import ConfigError, FailingComponent
+from gossamer.peers.model.api import ReloadJson
+from gossamer.peers.runtime.settings import PeerConfig
+from gossamer.peers.system.log import logger
+from gossamer.peers.system.process import name_some
+
+from ._peer import Peer
+
+_LIVE_SETTINGS = ("log_level", "log_format")
+
+
+class Reloader:
+    """The settings of one running peer."""
+
+    def __init__(self, peer: Peer) -> None:
+        self._peer = peer
+        self._latest = peer.config
+        self._lock = trio.Lock()
+        self.reread: Callable[[], PeerConfig] = lambda: peer.config
+        """Reads the settings again, and applies those of the log; raises `ConfigError`.
+
+        The settings of an embedded peer belong to its program, and never change.
+        """
+        self.trouble: FailingComponent | None = None
+        """What the last reload could not apply; service files report their own problems."""
+        peer.supervisor.ask(self)
+
+    def effective(self) -> dict[str, Any]:
+        """Return the settings in effect, without the commands of handlers."""
+        config = self._peer.config
+        values = {field.name: getattr(config, field.name) for field in fields(config)}
+        values |= {name: getattr(self._latest, name) for name in _LIVE_SETTINGS}
+        values["on"] = [f"{handler.partition('=')[0]}=(hidden)" for handler in config.on]
+        return {
+            name: os.fspath(value) if isinstance(value, os.PathLike) else value
+            for name, value in values.items()
+        }
+
+    async def reload(self) -> ReloadJson:
+        """Apply what can change, and return when it is in effect."""
+        async with self._lock:
+            previous, errors = self._latest, []
+            try:
+                self._latest = self.reread()
+            except ConfigError as error:
+                errors.append(error)
+            self._peer.reload()
+            errors += await self._validate()
+            refused = list(dict.fromkeys(map(str, errors)))
+            restart = self._restart_required()
+            self._report(restart, refused)
+            refused = list(dict.fromkeys(refused + await self._service_problems()))
+            applied = [name for name in _changed(previous, self._latest) if name in _LIVE_SETTINGS]
+            if applied:
+                self._log(logging.INFO, f"applied {', '.join(applied)}")
+            if not restart and not refused:
+                self._log(logging.INFO, "all settings and files are in effect")
+            return {"applied": applied, "restart_required": restart, "refused": refused}
+
+    async def _validate(self) -> list[ConfigError]:
+        from .validation import file_errors, service_errors
+
+        running, latest = self._peer.config, self._latest
+        errors = await file_errors(latest)
+        if changed := _changed(running, latest):
+            errors += await file_errors(running)
+        if {"services_dir", "services_file", "allow_scripts"} & set(changed):
+            errors += await service_errors(latest)
+        return errors
+
+    async def _service_problems(self) -> list[str]:
+        from gossamer.peers.runtime.sources.files import FileSource
+
+        for source in self._peer._fronts.sources:
+            if isinstance(source, FileSource):
+                return await source.apply()
+        return []
+
+    def _restart_required(self) -> list[str]:
+        config, keys = self._peer.config, self._peer._keys
+        names = set(_changed(config, self._latest)) - set(_LIVE_SETTINGS)
+        if keys is not None and config.key_file is not None:
+            from gossamer.peers.runtime.encryption import read_key_file
+
+            with suppress(ConfigError):  # validation reports it
+                if read_key_file(config.key_file) != keys.ring:
+                    names.add("key_file")
+        return sorted(names)
+
+    def _report(self, restart: list[str], refused: list[str]) -> None:
+        problems = [f"restart this peer to apply {', '.join(restart)}"] if restart else []
+        problems += [f"refused: {reason}" for reason in refused]
+        for problem in problems:
+            self._log(logging.ERROR if refused else logging.WARNING, problem)
+        since = time.time() if self.trouble is None else self.trouble.since
+        trouble = FailingComponent("reload", True, len(problems), since, name_some(problems))
+        self.trouble = trouble if problems else None
+
+    def _log(self, level: int, message: str) -> None:
+        logger.log(level, "reload: %s", message, extra={"peer": self._peer.name, "always": True})
+
+
+def _changed(old: PeerConfig, new: PeerConfig) -> list[str]:
+    names = (field.name for field in fields(old))
+    return [name for name in names if getattr(old, name) != getattr(new, name)]
+
+
+def follow_settings(peer: Peer, reread: Callable[[], PeerConfig]) -> Reloader:
+    """Make each reload of a peer call `reread`; return its reloader."""
+    reloader = peer._fronts.settings
+    assert isinstance(reloader, Reloader)
+    reloader.reread = reread
+    return reloader

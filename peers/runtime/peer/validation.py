@@ -1,0 +1,123 @@
+"""Checks the files that a peer's settings name, without binding a port or changing a file.
+
+Each check calls the code that reads the file at a start, so both give the same error.
+"""
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+from gossamer.peers.model import BadInput, BadText, ConfigError
+from gossamer.peers.runtime.network import read_seed_file
+from gossamer.peers.runtime.settings import PeerConfig, SeedKind, parse_seed
+
+from ._build import check_durable
+from ._fronts_and_sources import SOURCES, check_fronts
+
+
+async def file_errors(config: PeerConfig) -> list[ConfigError]:
+    """Return what is wrong with the settings and their files, apart from service files."""
+    errors = []
+    for check in _CHECKS:
+        try:
+            check(config)
+        except ConfigError as error:
+            errors.append(error)
+    if config.on:
+        from ._handlers import check_handlers
+
+        try:
+            await check_handlers(config)
+        except ConfigError as error:
+            errors.append(error)
+    return errors
+
+
+async def service_errors(config: PeerConfig) -> list[ConfigError]:
+    """Return what is wrong with the service files."""
+    from gossamer.peers.runtime.sources.files import FileSource
+
+    try:
+        source = SOURCES["file"](config)
+    except ConfigError as error:
+        return [error]
+    if not isinstance(source, FileSource):
+        return []
+    problems = await source.validate(allow_scripts=config.allow_scripts)
+    return [ConfigError("services", problem) for problem in problems]
+
+
+def _check_keys(config: PeerConfig) -> None:
+    if config.key_file is not None:
+        from gossamer.peers.runtime.encryption import read_key_file
+
+        read_key_file(config.key_file)
+
+
+def _check_bridge_keys(config: PeerConfig) -> None:
+    if config.bridge is not None:
+        from ._bridge_port import read_bridge_keys
+
+        read_bridge_keys(config)
+
+
+def _check_access(config: PeerConfig) -> None:
+    if config.http_token_file is not None or config.http_cert is not None:
+        from gossamer.peers.runtime.access import Authenticator
+
+        Authenticator(config)
+
+
+def _check_seed_files(config: PeerConfig) -> None:
+    for field in ("join", "bridge_join"):
+        for seed in map(parse_seed, getattr(config, field)):
+            try:
+                if seed.kind is SeedKind.FILE:
+                    read_seed_file(Path(seed.target))
+            except (OSError, BadInput, BadText) as error:
+                cause = error.strerror if isinstance(error, OSError) else error
+                raise ConfigError(field, f"seed file {seed.target}: {cause}") from None
+
+
+def _check_data_dir(config: PeerConfig) -> None:
+    if config.data_dir is None:
+        check_durable(config, config.registry_config())
+        return
+    from gossamer.peers.runtime.storage import kept_name
+
+    path = Path(config.data_dir)
+    # A peer creates missing directories.
+    nearest = next(parent for parent in (path, *path.parents) if _may(parent, os.F_OK))
+    if not (nearest.is_dir() and _may(nearest, os.W_OK)):
+        raise ConfigError("data_dir", f"data_dir {path}: {nearest} is not a writable directory")
+    if (owner := kept_name(path)) not in (None, config.name):
+        raise ConfigError("data_dir", f"data_dir {path} belongs to peer {owner!r}")
+
+
+def _check_audit_log(config: PeerConfig) -> None:
+    if config.audit_log is None:
+        return
+    path = Path(config.audit_log)
+    if _may(path, os.F_OK):
+        is_writable = _may(path, os.W_OK) and not path.is_dir()
+    else:
+        is_writable = _may(path.parent, os.W_OK) and path.parent.is_dir()
+    if not is_writable:
+        raise ConfigError("audit_log", f"audit_log {path} cannot be written")
+
+
+def _may(path: Path, mode: int) -> bool:
+    return os.access(path, mode, effective_ids=True)
+
+
+_CHECKS: tuple[Callable[[PeerConfig], object], ...] = (
+    check_fronts,
+    _check_keys,
+    _check_bridge_keys,
+    _check_access,
+    _check_seed_files,
+    _check_data_dir,
+    _check_audit_log,
+    SOURCES["container"],
+    SOURCES["kubernetes"],
+)

@@ -10,10 +10,12 @@ from ._instances import (
     EurekaRegistration as EurekaRegistration,
     changed_at as changed_at,
     clean_whole as clean_whole,
+    is_held_up as is_held_up,
     read_instance as read_instance,
     read_known as read_known,
     read_status as read_status,
     sent_ip as sent_ip,
     show_instance as show_instance,
     vip_addresses as vip_addresses,
+    with_held_up as with_held_up,
 )

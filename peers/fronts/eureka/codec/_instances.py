@@ -187,6 +187,8 @@ _STATUSES: Mapping[str, InstanceStatus] = {
     "OUT_OF_SERVICE": "OUT_OF_SERVICE",
     "UNKNOWN": "UNKNOWN",
 }
+# `clean` drops this field, so clients can neither see nor set it.
+_HELD_UP = "heldUp"
 # Java's clients need the class of an empty map.
 _NO_METADATA = {"@class": "java.util.Collections$EmptyMap"}
 
@@ -319,6 +321,19 @@ def changed_at(instance: Instance) -> int:
     """Return `lastDirtyTimestamp` of the client; 0 without one."""
     kept = unpack(instance.foreign) or {}
     return int(kept.get("lastDirtyTimestamp", 0))
+
+
+def is_held_up(instance: Instance) -> bool:
+    """Whether an operator has set `UP`, which wins over a client's `OUT_OF_SERVICE`."""
+    return unpack(instance.foreign) is not None and _HELD_UP in json.loads(instance.foreign)
+
+
+def with_held_up(foreign: str, held: bool) -> str:
+    """Return a packed document with or without that mark; other interfaces' text is unchanged."""
+    kept = unpack(foreign)
+    if kept is None:
+        return foreign
+    return pack({**kept, _HELD_UP: True} if held else kept)
 
 
 def sent_ip(instance: Instance) -> str | None:

@@ -8,10 +8,12 @@ from gossamer.peers.fronts.eureka.codec import (
     Document,
     changed_at,
     clean_whole,
+    is_held_up,
     read_instance,
     read_known,
     read_status,
     sent_ip,
+    with_held_up,
 )
 from gossamer.peers.fronts.eureka.codec.encodings import read_body, read_query
 from gossamer.peers.model import (
@@ -68,6 +70,10 @@ class WriteHandlers:
         if present is not None and present.checks:
             # Clients of Eureka have no checks, and so must not remove any.
             wanted = replace(wanted, is_change=True)
+        if present is not None and is_held_up(present):
+            status = "UP" if wanted.status == "OUT_OF_SERVICE" else wanted.status
+            wanted = replace(wanted, status=status, foreign=with_held_up(str(wanted.foreign), True))
+            sent = sent._replace(override=None)
         instance, _ = self._catalog.register_or_replace(wanted)
         if sent.override not in {None, "UP"} and instance.override is None:
             self._catalog.set_status(instance.service, name, sent.override)
@@ -122,6 +128,7 @@ class WriteHandlers:
                 "value",
             )
         present, status = self._applications.find(*_names(request)), read_known(value)
+        self._hold_up(present, status == "UP")
         if status is None or status == "UP":
             self._end_override(present, status)
         else:
@@ -131,8 +138,15 @@ class WriteHandlers:
     def clear_status(self, request: Request) -> Response:
         """End the override of an instance."""
         present = self._applications.find(*_names(request))
+        self._hold_up(present, False)
         self._end_override(present, read_known(read_query(request).get("value")))
         return Response(200)
+
+    def _hold_up(self, instance: Instance, held: bool) -> None:
+        """Remember an operator's `UP` for later registrations, as blue-green deployments need."""
+        foreign = with_held_up(instance.foreign, held)
+        if held != is_held_up(instance) and foreign != instance.foreign:
+            self._catalog.register_or_replace(replace(instance.change(), foreign=foreign))
 
     def _end_override(self, instance: Instance, status: KnownStatus | None) -> None:
         """End the override, and set the instance's own status until its service reports again.

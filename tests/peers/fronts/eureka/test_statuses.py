@@ -167,3 +167,19 @@ async def test_a_client_can_ask_for_less(both: tuple[Client, Client]) -> None:
     assert shown.keys() == instance().keys() - left_out | {"actionType"}
     reply = await client.wire.get(f"/eureka{ONE}", **headers)
     assert reply.json["instance"].keys() == instance().keys() | {"actionType"}
+
+
+async def test_an_operators_up_wins_over_out_of_service_but_not_over_down(client):
+    """Blue-green deployments start instances as `OUT_OF_SERVICE`, and enable them later."""
+
+    async def register(own):
+        await client.register(instance(status=own))
+        return (await status(client))[0]
+
+    await register("OUT_OF_SERVICE")
+    await client.ask("PUT", f"{ONE}/status?value=UP")
+    assert await register("OUT_OF_SERVICE") == "UP"
+    assert await register("DOWN") == "DOWN"
+    assert await register("OUT_OF_SERVICE") == "UP"
+    await client.ask("DELETE", f"{ONE}/status")
+    assert await register("OUT_OF_SERVICE") == "OUT_OF_SERVICE"

@@ -29,7 +29,7 @@ from .common.standard_streams import finish_streams, prepare_streams
 SECTIONS: dict[str, dict[str, str]] = {
     "First steps": {
         "run": "gossamer.cli.commands.run:run",
-        "register": "gossamer.cli.commands.instance_changes:register",
+        "register": "gossamer.cli.commands.register:register",
         "lookup": "gossamer.cli.commands.lookup:lookup",
         "demo": "gossamer.cli.demo.command:demo",
     },
@@ -54,6 +54,7 @@ SECTIONS: dict[str, dict[str, str]] = {
         "report": "gossamer.cli.commands.instance_changes:report",
         "status": "gossamer.cli.commands.instance_changes:status",
         "drain": "gossamer.cli.commands.instance_changes:drain",
+        "undrain": "gossamer.cli.commands.instance_changes:undrain",
         "accept-loss": "gossamer.cli.commands.instance_changes:accept_loss",
         "import": "gossamer.cli.importing.command:import_command",
     },

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from datetime import datetime
 
 import click
 
@@ -12,9 +13,10 @@ from gossamer.cli.common.completion import suggest_every_member, suggest_keys, s
 from gossamer.cli.common.failures import UserError, harmless
 from gossamer.cli.common.options import namespace_option, not_empty, peer_options
 from gossamer.cli.common.output import moment, note, print_json
-from gossamer.peers.inputs import Json, routes
+from gossamer.peers.inputs import Json, read_duration, routes
 
 KINDS = ("instance", "member", "key", "peer", "region")
+_MAX_EVENTS = 10_000
 _COMES = {"registered", "found", "joined", "returned", "written", "recovered"}
 _GOES = {"ended", "died", "left", "forgotten", "deleted", "expired"}
 
@@ -50,10 +52,15 @@ _GOES = {"ended", "died", "left", "forgotten", "deleted", "expired"}
 @click.option(
     "--last",
     metavar="N",
-    type=click.IntRange(0, 10_000),
+    type=click.IntRange(0, _MAX_EVENTS),
     help="Show the last N events.  [default: 100]",
 )
-@click.option("--since", metavar="ID", callback=not_empty, help="Show the events after this one.")
+@click.option(
+    "--since",
+    metavar="ID|TIME",
+    callback=not_empty,
+    help="Show the events after this one, or those of the last TIME, such as 10m.",
+)
 @click.option("--follow", "-f", is_flag=True, help="Continue with new events as they happen.")
 @peer_options
 @namespace_option
@@ -91,6 +98,8 @@ def events(
     }
     if peer.namespace and service is None and _takes_namespace(client):
         query["namespace"] = peer.namespace
+    if isinstance(seconds := read_duration(since), int | float):
+        query |= _start_of_last(seconds, client, query)
     if follow:
         for event in client.events(routes.events(**query)):
             if as_json:
@@ -106,6 +115,17 @@ def events(
         _show(event)
     if not found.get("events"):
         note("The history of this peer has no such events.")
+
+
+def _start_of_last(seconds: float, client: PeerClient, query: Json) -> Json:
+    """Return the parameters that select the events of the last seconds, by the peer's clock."""
+    everything: Json = {"since": None, "last": _MAX_EVENTS}
+    history = client.ask(routes.events(**query | everything))["events"]
+    start = client.now() - seconds
+    for event in reversed(history):
+        if datetime.fromisoformat(event["at"]).timestamp() < start:
+            return {"since": event["id"]}
+    return everything
 
 
 def _takes_namespace(client: PeerClient) -> bool:

@@ -175,14 +175,16 @@ def put(
         say(f"Wrote {name}.")
 
 
-@kv.command(short_help="Delete a key.")
+@kv.command(short_help="Delete a key, or all keys with a prefix.")
 @_key
+@click.option("--recurse", "-r", is_flag=True, help="Delete all keys that begin with KEY.")
 @_stamp
 @_cas
 @securing_options
 @peer_options
 def delete(
     name: str,
+    recurse: bool,
     stamp: str | None,
     cas: str | None,
     securing: dict[str, object],
@@ -190,6 +192,15 @@ def delete(
     as_json: bool,
 ) -> None:
     """Delete KEY. For a day, 'gossamer kv history' still has its last values."""
+    if recurse:
+        if cas is not None or stamp is not None:
+            raise UserError("--cas and --stamp are for one key; omit them with --recurse.")
+        keys = _delete_prefix(_reader(peer), name, securing)
+        if as_json:
+            print_json({"keys": keys})
+        else:
+            say(f"Deleted {number(len(keys), 'key')}.")
+        return
     if cas is not None and stamp is not None:
         raise UserError("Give either --cas or --stamp, not both.")
     PeerClient(peer).ask(routes.kv_delete(name, securing).with_query(cas=cas), stamp=stamp)
@@ -197,6 +208,23 @@ def delete(
         print_json({"key": name})
     else:
         say(f"Deleted {name}.")
+
+
+def _delete_prefix(client: PeerClient, prefix: str, securing: dict[str, object]) -> list[str]:
+    from gossamer.peers.model import KV_BATCH
+
+    require_all_keys(client, "Nothing was deleted.")
+    keys: list[str] = client.ask(routes.kv_keys(prefix, recurse=True))["keys"]
+    if not keys:
+        raise NegativeAnswer(f"No key begins with {prefix}.")
+    for first in range(0, len(keys), KV_BATCH):
+        batch = dict.fromkeys(keys[first : first + KV_BATCH])
+        try:
+            client.ask(routes.kv_put_all(securing=securing), {"values": batch})
+        except click.ClickException:
+            note(f"Failed after {first} of {number(len(keys), 'key')}.")
+            raise
+    return keys
 
 
 @kv.command(short_help="List keys.")

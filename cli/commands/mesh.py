@@ -10,7 +10,7 @@ import click
 
 from gossamer.cli.common.click_classes import Command, CommandGroup
 from gossamer.cli.common.client import PeerAt, PeerClient, with_release
-from gossamer.cli.common.completion import suggest_members
+from gossamer.cli.common.completion import suggest_every_member, suggest_members
 from gossamer.cli.common.failures import NegativeAnswer, UserError, tidy
 from gossamer.cli.common.options import Seconds, peer_options
 from gossamer.cli.common.output import (
@@ -167,21 +167,46 @@ def ready(peer: PeerAt, as_json: bool) -> None:
 
 @click.command(cls=Command, short_help="Join a mesh through more seeds.")
 @click.argument("addresses", nargs=-1, required=True, metavar="HOST:PORT...")
+@click.option(
+    "--wait",
+    type=Seconds(0),
+    metavar="SECONDS",
+    help="Exit with 1 unless a member that advertises one of the addresses is alive in this time.",
+)
 @peer_options
-def join(addresses: tuple[str, ...], peer: PeerAt, as_json: bool) -> None:
+def join(addresses: tuple[str, ...], wait: float | None, peer: PeerAt, as_json: bool) -> None:
     """Let the peer join a mesh through other peers, and keep their addresses as seeds.
 
     \b
     gossamer join 10.0.0.7:7940
 
     Give gossip addresses, not HTTP addresses. The peer tries them until one answers; check the
-    result with 'gossamer members'.
+    result with --wait or 'gossamer members'.
     """
     answer = PeerClient(peer).ask(routes.JOIN, {"addresses": list(addresses)})
+    seed = None if wait is None else _wait_for_member(PeerClient(peer), answer["addresses"], wait)
     if as_json:
         print_json(answer)
-        return
-    say(f"The peer now tries to join through {', '.join(addresses)}; see 'gossamer members'.")
+    elif seed is not None:
+        say(f"The peer is in one mesh with {seed}.")
+    else:
+        say(f"The peer now tries to join through {', '.join(addresses)}; see 'gossamer members'.")
+        note("No seed is confirmed yet; --wait 10 would check that.")
+
+
+def _wait_for_member(client: PeerClient, addresses: list[str], timeout: float) -> str:
+    """Return the name of a live member at one of the addresses."""
+    deadline = time.monotonic() + timeout
+    while True:
+        for member in client.ask(routes.MEMBERS)["members"]:
+            if member["status"] == "alive" and member["address"] in addresses:
+                return str(member["name"])
+        if time.monotonic() >= deadline:
+            raise NegativeAnswer(
+                f"No member is alive at {', '.join(addresses)} after {timeout:g} s: check the"
+                " gossip port, the key and the cluster. The peer keeps trying until it restarts."
+            )
+        time.sleep(0.2)
 
 
 @click.command(cls=Command, short_help="Make the peer leave the mesh, and stop it.")
@@ -247,7 +272,7 @@ _TIMEOUT = 30.0
 
 @click.command(cls=Command, short_help="Split members off into a mesh of their own.")
 @click.argument(
-    "members", nargs=-1, required=True, metavar="MEMBER...", shell_complete=suggest_members
+    "members", nargs=-1, required=True, metavar="MEMBER...", shell_complete=suggest_every_member
 )
 @peer_options
 def part(members: tuple[str, ...], peer: PeerAt, as_json: bool) -> None:

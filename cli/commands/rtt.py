@@ -6,7 +6,7 @@ import click
 
 from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
-from gossamer.cli.common.completion import suggest_members
+from gossamer.cli.common.completion import suggest_every_member
 from gossamer.cli.common.failures import NegativeAnswer, harmless
 from gossamer.cli.common.options import not_empty, peer_options
 from gossamer.cli.common.output import print_json, say
@@ -14,8 +14,8 @@ from gossamer.peers.inputs import routes
 
 
 @click.command(cls=Command, short_help="Estimate the round trip between two members.")
-@click.argument("a", callback=not_empty, shell_complete=suggest_members)
-@click.argument("b", required=False, callback=not_empty, shell_complete=suggest_members)
+@click.argument("a", callback=not_empty, shell_complete=suggest_every_member)
+@click.argument("b", required=False, callback=not_empty, shell_complete=suggest_every_member)
 @peer_options
 def rtt(a: str, b: str | None, peer: PeerAt, as_json: bool) -> None:
     """Estimate the round trip between the members A and B, from their network coordinates.

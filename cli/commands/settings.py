@@ -51,7 +51,7 @@ def validate(file: str, data_dir: str | None, as_json: bool) -> None:
 
     from .run import read_settings
 
-    warnings = []
+    warnings: list[str] = []
     try:
         config, _ = read_settings(file, {"data_dir": data_dir})
     except ConfigError as error:

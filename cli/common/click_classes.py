@@ -14,6 +14,8 @@ from gossamer.peers.inputs import at_home, nearest
 
 # Placeholders that stand for a path of the file system.
 _PATHS = {"FILE", "[FILE]", "FILE|plain", "DIR", "PATH"}
+# Subcommands that mean the same in every group.
+_ALIASES = (("ls", "list"), ("rm", "remove", "delete"))
 # The options that say which peer to call, and how.
 CONNECTION = frozenset({"http", "token_file", "cacert", "cert", "key"})
 
@@ -105,6 +107,11 @@ class CommandGroup(click.Group):
 
     command_class = Command
     other_words: Mapping[str, str] = MappingProxyType({})
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        """Find a command by its name or an alias."""
+        names = next((names for names in _ALIASES if cmd_name in names), ())
+        return next(filter(None, map(self.commands.get, (cmd_name, *names))), None)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]

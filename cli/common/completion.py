@@ -14,6 +14,8 @@ from gossamer.peers.inputs import Json, routes
 from .click_classes import Command
 from .client import PeerClient, read_peer
 
+_ZSH_INIT = "(( $+functions[compdef] )) || { autoload -Uz compinit && compinit -i }"
+
 
 @click.command(cls=Command, short_help="Print the completion script for your shell.")
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
@@ -35,7 +37,11 @@ def completion(shell: str) -> None:
 
     kind = get_completion_class(shell)
     assert kind is not None, f"click has lost its support for {shell}"
-    click.echo(kind(main, {}, "gossamer", "_GOSSAMER_COMPLETE").source(), nl=False)
+    script = kind(main, {}, "gossamer", "_GOSSAMER_COMPLETE").source()
+    if shell == "zsh":
+        # After the line `#compdef`, which must stay first in a file on $fpath.
+        script = script.replace("\n", f"\n{_ZSH_INIT}\n", 1)
+    click.echo(script, nl=False)
 
 
 # Completion runs while the user types, so it must be quick, and silent if the peer does not answer.

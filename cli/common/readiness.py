@@ -42,8 +42,12 @@ def require_all_keys(client: PeerClient, remedy: str) -> None:
 
     reasons = read_readiness(client).reasons
     incomplete = Effect.NOT_JOINED | Effect.KEYS_INCOMPLETE | Effect.UNFETCHED
-    if effects_of(reason["code"] for reason in reasons) & incomplete:
-        raise NegativeAnswer(f"The peer may lack keys: {_describe(reasons)}. {remedy}")
+    codes = [reason["code"] for reason in reasons]
+    if effects_of(codes) & incomplete:
+        state = f"degraded ({', '.join(codes)})"
+        raise NegativeAnswer(
+            f"The peer is {state} and may lack keys: {_describe(reasons)}. {remedy}"
+        )
 
 
 def _describe(reasons: list[Json]) -> str:

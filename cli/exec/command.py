@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from gossamer.cli.commands.instance_changes import register
+from gossamer.cli.commands.register import register
 from gossamer.cli.commands.run import name_flags, read_settings, run, user_error
 from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt

@@ -81,7 +81,7 @@ def test_a_client_tells_a_missing_key_from_a_peer_that_is_not_ready(peers: tuple
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize(("command", "code"), [("get", 1), ("ls", 0), ("export", 0)])
+@pytest.mark.parametrize(("command", "code"), [("get", 1), ("ls", 0), ("export", 1)])
 def test_commands_say_that_keys_may_be_missing(
     peers: tuple[str, str], command: str, code: int
 ) -> None:

@@ -21,6 +21,7 @@ from gossamer.peers.inputs import split_authority
 
 # These print no document: they draw, run a program, write a format of their own, or have commands.
 WITHOUT_JSON = {
+    "snapshot",
     *("top", "exec", "sidecar", "render", "agent-check", "completion"),
     *("haproxy", "xds", "kv", "maintenance", "keys", "bench"),
 }
@@ -118,7 +119,7 @@ def test_version_is_the_packages_own() -> None:
         (["register", "a", "--port", "1", "--meta", "=x"], "KEY=VALUE"),
         (["register", "a", "--port", "1", "--meta", "k=1", "--meta", "k=2"], "twice"),
         (["report", "a", "a-1"], "OUT_OF_SERVICE"),
-        (["status", "a", "a-1"], "--clear"),
+        (["status", "a", "a-1", "--expires", "1h"], "need a status"),
         (["status", "a", "a-1", "DOWN", "--clear"], "--clear"),
         (["status", "a", "a-1", "--clear", "--reason", "x"], "--reason"),
         (["status", "a", "a-1", "DOWN", "--expires", "inf"], "--expires"),

@@ -210,7 +210,8 @@ async def test_all_scopes_reach_everything(peer: GuardedPeer, autojump_clock: Mo
             changed.clear()
             idle += [] if await has_effect(entry) else [entry.name]
     assert not idle
-    assert [name for name in unaudited if "beat" not in name] == []
+    heartbeat = re.compile(r"beat|PUT .*/apps/{app}/{id}$")
+    assert [name for name in unaudited if not heartbeat.search(name)] == []
     assert read >= {each for each in MARKERS if "blue" not in each}  # no request names blue
 
 

@@ -1,0 +1,235 @@
+"""`gossamer register`: one instance, or the services of a file."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+from click.core import ParameterSource
+
+from gossamer.cli.common.click_classes import Command
+from gossamer.cli.common.client import PeerAt, PeerClient
+from gossamer.cli.common.completion import (
+    suggest_files,
+    suggest_services,
+)
+from gossamer.cli.common.failures import UserError
+from gossamer.cli.common.options import (
+    SECONDS,
+    checks,
+    namespace_option,
+    not_empty,
+    pairs,
+    peer_options,
+    ports_by_name,
+    securing_options,
+)
+from gossamer.cli.common.output import note, print_json
+from gossamer.peers.inputs import Json, routes
+
+from .instance_changes import given_fields, stamp_option
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+
+def _read_port(ctx: click.Context, param: click.Parameter, text: str | None) -> int | str | None:
+    return text if text in (None, "none") else click.INT(text, param, ctx)
+
+
+@click.command(cls=Command, short_help="Register an instance of a service.")
+@click.argument("service", required=False, callback=not_empty, shell_complete=suggest_services)
+@click.option(
+    "--port",
+    metavar="N",
+    callback=_read_port,
+    help="Port on which the instance listens, or 'none' if nobody calls it.",
+)
+@click.option(
+    "--file",
+    metavar="FILE",
+    shell_complete=suggest_files,
+    help="Register all services of this TOML file instead, each a [[service]] table.",
+)
+@click.option(
+    "--named-port",
+    "ports",
+    multiple=True,
+    metavar="NAME=N",
+    callback=ports_by_name,
+    help="A further port with a name, such as grpc=9090; repeatable.",
+)
+@click.option(
+    "--scheme", metavar="S", callback=not_empty, help="Scheme of its URLs.  [default: http]"
+)
+@click.option("--address", metavar="A", help="Its IP address or host name.  [default: the peer's]")
+@click.option(
+    "--region-address",
+    metavar="HOST:PORT",
+    callback=not_empty,
+    help="Where other regions call it (docs/guides/run/regions.md).",
+)
+@click.option(
+    "--id",
+    metavar="ID",
+    callback=not_empty,
+    help="Its id.  If the id exists, you replace that registration.  [default: a new id]",
+)
+@click.option("--tag", "tags", multiple=True, metavar="T", help="Add a tag; repeatable.")
+@click.option(
+    "--meta",
+    "metadata",
+    multiple=True,
+    metavar="K=V",
+    callback=pairs,
+    help="Add a pair of metadata; repeatable.",
+)
+@click.option(
+    "--weight",
+    type=int,
+    metavar="N",
+    help="Its share of the load, relative to the other instances.  [default: 1]",
+)
+@click.option("--zone", metavar="Z", help="Its zone.  [default: the peer's]")
+@click.option(
+    "--ttl",
+    type=SECONDS,
+    metavar="SECONDS",
+    help="Remove the instance if this time passes without a heartbeat.  [default: never]",
+)
+@click.option(
+    "--permanent",
+    is_flag=True,
+    help="Keep it until it is deregistered, also when this peer is gone: for a database or an"
+    " outside API.",
+)
+@click.option(
+    "--check",
+    "checks",
+    multiple=True,
+    metavar="CHECK",
+    callback=checks,
+    help="Add a health check, such as http=/health, tcp, grpc or ttl=30s; repeatable"
+    " (docs/guides/run/health.md).",
+)
+@securing_options
+@stamp_option
+@peer_options
+@namespace_option
+def register(
+    service: str | None,
+    port: int | str | None,
+    file: str | None,
+    ports: dict[str, int],
+    scheme: str | None,
+    address: str | None,
+    region_address: str | None,
+    id: str | None,
+    tags: tuple[str, ...],
+    metadata: dict[str, str],
+    weight: int | None,
+    zone: str | None,
+    ttl: float | None,
+    permanent: bool,
+    checks: list[dict[str, Any]],
+    securing: dict[str, object],
+    stamp: str | None,
+    peer: PeerAt,
+    as_json: bool,
+) -> None:
+    """Register an instance of SERVICE, and print its id.
+
+    \b
+    gossamer register orders --port 8080
+    gossamer register orders --port 8080 --id orders-1 --tag v2 --ttl 30
+    gossamer register orders --port 8080 --check "http=/health interval=10s"
+    gossamer register db --port 5432 --address db.internal --check tcp --permanent
+    gossamer register --file services.toml
+    """
+    if file is not None:
+        register_file(file, securing, peer, as_json=as_json, permanent=permanent)
+        return
+    if service is None or port is None:
+        raise click.UsageError("Give SERVICE and --port N, or --file FILE.")
+    if id is None and stamp is not None:
+        raise click.UsageError("--stamp needs --id, the instance that has the stamp.")
+    body = given_fields(
+        port=port,
+        ports=ports,
+        scheme=scheme,
+        address=address,
+        region_address=region_address,
+        tags=tags,
+        metadata=metadata,
+        weight=weight,
+        zone=zone,
+        ttl=ttl,
+        permanent=permanent or None,
+        checks=checks,
+    )
+    found = _register(PeerClient(peer), service, id, body, securing, stamp)
+    if as_json:
+        print_json(found)
+    else:
+        click.echo(str(found.get("id")))
+    from gossamer.peers.model import has_dns_name
+
+    if not has_dns_name(service):
+        note("DNS cannot serve this name: it allows at most 63 bytes between two dots.")
+
+
+def _register(
+    client: PeerClient,
+    service: str,
+    id: str | None,
+    body: Json,
+    securing: Mapping[str, object],
+    stamp: str | None = None,
+) -> Json:
+    line = routes.register(service, id, securing)
+    return client.ask(line, body, stamp=None if id is None else stamp)
+
+
+# Fields that a service file may set, and the options that exclude a file.
+_FIELDS = (
+    "port", "address", "tags", "metadata", "weight", "zone", "ports", "scheme", "checks",
+    "namespace", "region_address",
+)  # fmt: skip
+_OF_INSTANCES = ("service", "id", "ttl", "stamp", *_FIELDS)
+
+
+def register_file(
+    file: str, securing: Mapping[str, object], peer: PeerAt, *, as_json: bool, permanent: bool
+) -> None:
+    """Register the services of a file, and print their ids; with a mistake in it, register none."""
+    from gossamer.peers import ConfigError
+    from gossamer.peers.runtime.sources.files import read_services
+
+    context = click.get_current_context()
+    for parameter in context.command.params:
+        name = str(parameter.name)
+        if (
+            name in _OF_INSTANCES
+            and context.get_parameter_source(name) is ParameterSource.COMMANDLINE
+        ):
+            raise click.UsageError(f"--file defines the services completely: leave out {name}.")
+    try:
+        services = read_services(Path(file))
+    except ConfigError as error:
+        raise UserError(str(error)) from error
+    client = PeerClient(peer)
+    found = []
+    for each in services:
+        fields = asdict(each)
+        names = (*_FIELDS, "status", "foreign")  # the files of Consul may have these too
+        body = given_fields(**{name: fields[name] for name in names}, permanent=permanent or None)
+        # The namespace in the file wins over the command's own.
+        within = client.within(each.namespace or client.namespace)
+        found.append(_register(within, each.service, each.id, body, securing))
+    if as_json:
+        print_json({"instances": found})
+    else:
+        for instance in found:
+            click.echo(str(instance.get("id")))

@@ -27,6 +27,17 @@ _SITUATIONS = (
     (2, "register 0, cut 0", "override, clear, down, up, restart 1", 2),
     (3, "register 0, cut 0, wait", "deregister, override 1, fill 0, restart 0", 2),
     (3, "register 0, cut 0, override 1", "leave 1, crash 1, hour", 2),
+    (2, "install 0, wait", "retire 1, outage, holidays, restart, replace 0, leave 0", 2),
+    (
+        3,
+        "install 0, cut 0, wait",
+        "install 1, reinstall 2, retire, disable 0, enable 1, restart 0",
+        2,
+    ),
+    (3, "install 0, disable 1", "crash 0, leave 0, replace 0, enable 2, retire 2, wait", 2),
+    (3, "swap 0, wait", "race, cut, crash, freeze 1, replace, lose 1", 2),
+    (2, "register 0, maintain 0", "serve 0, cut 0, restart, replace 0, override 1, share", 2),
+    (3, "cut 2, broadcast 0", "broadcast, crash 0, restart, replace 0, wait", 2),
 )
 # The same for two regions: the first events, and those of which any two may follow.
 _IN_REGIONS = (

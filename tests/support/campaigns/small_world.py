@@ -3,14 +3,16 @@
 Wherever a promise is not checked, `excuses` names the limit in `docs/explanation/failure-model.md`.
 """
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from virtual.answers import KEY, STOCK, Answers, Places, Topic, latest
+from virtual.answers import DATABASE, KEY, STOCK, UNOWNED, Answers, Places, Topic, latest
 from virtual.disks import Disks
 from virtual.promises import (
     ADDRESSES,
+    AGREE,
     APART,
     BACKUP,
     CLOCKS,
@@ -30,8 +32,9 @@ from virtual.promises import (
 )
 from virtual.sleeping import sleep
 from virtual.world import HOUR, SERVICE, Fact, ModelledWorld
-from virtual.written_keys import KEYS
+from virtual.written_keys import KEYS, TAKEN_OVER_WITHIN
 
+from campaigns.ledgers import Broadcasts, Maintenances, Swaps
 from gossamer.gossip import (
     Address,
     Event as Notice,
@@ -136,6 +139,10 @@ class SmallWorld(ModelledWorld):
             may_differ=self._may_differ,
             has_ended=self._has_ended,
         )
+        self.swaps = Swaps(self.mesh, self.registries)
+        self.maintenances = Maintenances(self.registries)
+        self.broadcasts = Broadcasts(self.mesh, self.registries)
+        self.happened: Counter[str] = Counter()
         for peer in self.peers:
             self.answers.follow(peer, {})
         for _ in range(apart):
@@ -219,12 +226,87 @@ class SmallWorld(ModelledWorld):
         self.note_decision(peer, "key", key, "full")
         self.done["registrations"] += 1
 
+    def install(self, who: int, *, changed: bool = True) -> None:
+        """Register the permanent instance at a peer, with a new tag or with its latest one."""
+        if (peer := self._running(who)) is None:
+            return
+        tags = self.answers.decided.get(("permanent", DATABASE), [None])
+        tag = f"v{len(tags)}" if changed or tags[-1] is None else tags[-1]
+        wanted = Registration(
+            service=DATABASE, id=DATABASE, address="10.9.9.8", port=80, tags=(tag,), permanent=True
+        )
+        self.registries.act(peer, lambda registry, now: registry.register(wanted, now))
+        self.note_decision(peer, "permanent", DATABASE, tag)
+        self.done["registrations"] += 1
+
+    def decide_permanent(self, who: int, what: str, value: str | None) -> None:
+        """Deregister the permanent instance, or set or clear its override."""
+        peer = self._running(who)
+        if peer is None or (registry := self.registries[peer]).find(DATABASE, DATABASE) is None:
+            return
+        if what == "permanent":
+            registry.deregister(DATABASE, DATABASE, peer.now)
+        elif value is None:
+            registry.clear_status(DATABASE, DATABASE, now=peer.now)
+        else:
+            registry.set_status(DATABASE, DATABASE, value, now=peer.now)
+        peer.drain()
+        self.note_decision(peer, what, DATABASE, value)
+        self.done["decisions"] += 1
+
+    def swap(self, *who: int) -> None:
+        """Let some peers, or all, try a compare-and-set at the same moment."""
+        peers = [*filter(None, map(self._running, who or range(len(self.peers))))]
+        if not peers:
+            return
+        faults = sum(count for kind, count in self.happened.items() if KINDS[kind].is_fault)
+        faults -= self.happened["heal"] + self.happened["thaw"]
+        # As kv.md says: two halves, or the loss of both holders of a write. One fault is neither.
+        may_fork = faults > (len(self.peers) > 2) or len(self.meshes()) > 1 or self.done["joins"]
+        is_calm = not faults or self.mesh.now >= self._faulty_at + WAIT
+        reached = [peer for peer in self.peers if self._reaches(peers[0], peer)]
+        has_majority = 2 * len(reached) > len(self.peers) and not self.happened["mute"]
+        must_decide = is_calm and has_majority and not (may_fork or self.faults)
+        self.swaps.race(peers, may_fork=bool(may_fork), must_decide=must_decide)
+        self.done["swaps"] += 1
+
+    def maintain(self, who: int, *, wanted: bool) -> None:
+        """Take a peer out of service, or back."""
+        if (peer := self._running(who)) is not None:
+            self.maintenances.set(peer, wanted=wanted)
+            self.done["maintenances"] += 1
+
+    def broadcast(self, who: int) -> None:
+        """Send a broadcast."""
+        if (peer := self._running(who)) is not None:
+            self.broadcasts.send(peer, [other for other in self._mates(peer) if other.running])
+            self.done["broadcasts"] += 1
+
     def check_decisions(self, peers: Sequence[SimulatedPeer]) -> None:
         super().check_decisions(peers)
-        self.answers.settle([peer for peer in peers if not self._is_between_meshes(peer)])
+        peers = [peer for peer in peers if not self._is_between_meshes(peer)]
+        self.answers.settle(peers)
+        self.swaps.check(peers)
+        self.maintenances.check(peers, SERVICE)
+        self.broadcasts.check(peers)
+        self._check_permanent_owner(peers)
+
+    def _check_permanent_owner(self, peers: Sequence[SimulatedPeer]) -> None:
+        """Wait until the peers agree on one living owner, which would run the checks."""
+
+        def owners() -> set[str]:
+            instances = (self.registries[peer].find(DATABASE, DATABASE) for peer in peers)
+            return {instance.owner for instance in instances if instance is not None}
+
+        allowed = [set(), *({peer.name} for peer in peers)]
+        with suppress(TimeoutError):
+            self.mesh.run_until(lambda: owners() in allowed, TAKEN_OVER_WITHIN, 1.0)
+        assert owners() in allowed, f"{AGREE}: the database has the owners {sorted(owners())}"
 
     def _may_differ(self, peer: SimulatedPeer, topic: Topic) -> bool:
         """Return whether a peer may show an earlier decision than the latest one."""
+        if topic == ("override", DATABASE) and self.happened["retire"]:
+            return True  # an override ends with its instance
         # Such a process has no time in common with the others.
         is_wrong = any(each.skew and each.name in self._began_apart for each in self.peers)
         return is_wrong and self.excuses(CLOCKS)
@@ -314,7 +396,10 @@ class SmallWorld(ModelledWorld):
     def reboot(self, who: int) -> None:
         """Restart a process with its disk."""
         peer = self.peers[who]
+        before = peer.gossip
         self._begin(peer, self.disks.of[peer], kept=list(self.facts))
+        if not (peer.name in self._contested and self.excuses(LATER_PROCESS)):
+            self.maintenances.succeed(before, peer.gossip)
 
     def replace(self, who: int) -> None:
         """Restart a process with an empty disk."""
@@ -407,7 +492,7 @@ class SmallWorld(ModelledWorld):
                 if view and peer.gossip.joined:
                     reader.unshared -= reader.restored.items()
                 shown = reader.shown if view and peer.gossip.joined else {}
-                keys = {topic: place for topic, place in shown.items() if topic[0] == "key"}
+                keys = {topic: place for topic, place in shown.items() if topic[0] in UNOWNED}
                 kept = latest(reader.made, reader.shared(keys))
                 self.on_disk[disk] = latest(self.on_disk.get(disk, {}), kept)
 
@@ -485,6 +570,7 @@ class SmallWorld(ModelledWorld):
         event.act(self, who)
         if self._state() == before and event.takes < WAIT:
             return False
+        self.happened[kind] += 1
         if event.is_fault:
             self._faulty_at = self.mesh.now
         # After a spoilt datagram, the next event is short, so that another one comes before the
@@ -492,6 +578,8 @@ class SmallWorld(ModelledWorld):
         self.mesh.run_for(min(event.takes, self._takes) if event.takes < WAIT else event.takes)
         self._takes = event.takes or _SHORT
         self.done["hours"] += int(event.takes // HOUR)
+        if event.is_slow:
+            self.broadcasts.excuse_ended_senders([peer for peer in self.peers if peer.running])
         self._write_disks([*self.peers, *self.namesakes], view=event.takes >= WAIT)
         for peer in self.peers:
             self.answers.note_missed(peer)
@@ -654,6 +742,10 @@ def _decide(story: str, act: Callable[[SmallWorld, int], object]) -> Kind:
     return Kind(story, act, after=("register", "lease", "namesake", "clone"))
 
 
+def _permanent(story: str, what: str, value: str | None) -> Kind:
+    return Kind(story, lambda it, who: it.decide_permanent(who, what, value), after=("install",))
+
+
 KINDS: Mapping[str, Kind] = {
     "register": Kind("{} registers an instance", SmallWorld.register),
     "lease": Kind("{} registers an instance with a lease", SmallWorld.lease),
@@ -677,6 +769,24 @@ KINDS: Mapping[str, Kind] = {
     "fill": Kind(f"{{}} registers {SLICE + 2} instances, and writes a key", SmallWorld.fill),
     "put": Kind("{} writes a key", lambda world, who: world.write(who, 3 * len(KEYS))),
     "delete": Kind("{} deletes the key", lambda world, who: world.write(who, 0), after=("put",)),
+    "install": Kind("{} registers the permanent database, with a new tag", SmallWorld.install),
+    "reinstall": Kind(
+        "{} registers the permanent database, with its latest tag",
+        lambda it, who: it.install(who, changed=False),
+        after=("install",),
+    ),
+    "retire": _permanent("{} deregisters the database", "permanent", None),
+    "disable": _permanent("{} overrides the database's status", "override", "OUT_OF_SERVICE"),
+    "enable": _permanent("{} clears the database's override", "override", None),
+    "swap": Kind("{} tries a compare-and-set", SmallWorld.swap),
+    "race": Kind("all peers try a compare-and-set at once", lambda world, _: world.swap()),
+    "maintain": Kind("{} begins a maintenance", lambda it, who: it.maintain(who, wanted=True)),
+    "serve": Kind(
+        "{} ends its maintenance",
+        lambda it, who: it.maintain(who, wanted=False),
+        after=("maintain",),
+    ),
+    "broadcast": Kind("{} sends a broadcast", SmallWorld.broadcast),
     "crash": Kind("{} crashes", lambda world, who: world.crash(who, host=False), True),
     "unplug": Kind(
         "the host of {} loses power", lambda world, who: world.crash(who, host=True), True
@@ -727,3 +837,4 @@ KINDS: Mapping[str, Kind] = {
 
 SHARED = ("heartbeat", "deregister", "override", "clear", "down", "up", "change", "delete", "heal")
 """Kinds of events about something that all peers share."""
+SHARED += ("reinstall", "retire", "disable", "enable")

@@ -1,7 +1,8 @@
 """Reads every peer of a small mesh whenever its answers may have changed, and judges them.
 
-A topic is something about which users decide: a key, or the override, the own status or the tag of
-an instance. Its decisions have the order in which they were acknowledged.
+A topic is something about which users decide: a key, a permanent instance, or the override, the own
+status or the tag of an instance.
+Its decisions have the order in which they were acknowledged.
 A process *has* a decision if it made it, showed it, or began with a disk that had it.
 
 - At rest, all peers show the latest decision that a living process has, or a later one.
@@ -31,9 +32,13 @@ Places = dict[Topic, int]
 KEY = KEYS[0]
 STOCK = "stock"
 """The service that makes a registry large; each of its owners also writes a key."""
+DATABASE = "database"
+"""The service, and the id, of a permanent instance."""
+UNOWNED = ("key", "permanent")
+"""The topics that belong to no peer, so that any disk may bring them back."""
 # In seconds: longer than a peer that has joined shows records that are only on its disk.
 _FROM_DISK = 35.0
-_BEFORE: Mapping[str, str | None] = {"key": None, "override": None, "status": "UP", "tag": None}
+_BEFORE: Mapping[str, str] = {"status": "UP"}
 
 
 def latest(*all_places: Places) -> Places:
@@ -130,14 +135,14 @@ class Answers:
 
     def is_noop(self, peer: SimulatedPeer, topic: Topic, value: str | None) -> bool:
         """Return whether a decision changes nothing of what a peer has shown."""
-        values = self.decided.get(topic, [_BEFORE[topic[0]]])
+        values = self.decided.get(topic, [_BEFORE.get(topic[0])])
         return values[self.readers[peer.gossip].shown.get(topic, 0)] == value
 
     def decide(
         self, peer: SimulatedPeer, topic: Topic, value: str | None, *, may_lose: bool
     ) -> None:
         """Note a decision that a peer has acknowledged."""
-        values = self.decided.setdefault(topic, [_BEFORE[topic[0]]])
+        values = self.decided.setdefault(topic, [_BEFORE.get(topic[0])])
         values.append(value)
         reader = self.readers[peer.gossip]
         if not may_lose:
@@ -158,7 +163,7 @@ class Answers:
 
     def settle(self, peers: Sequence[SimulatedPeer]) -> None:
         """Wait until all peers of a mesh show the latest decisions that any of them has."""
-        if any(what == "key" for e in peers for what, _ in self.readers[e.gossip].restored):
+        if any(what in UNOWNED for e in peers for what, _ in self.readers[e.gossip].restored):
             self._mesh.run_for(_FROM_DISK)
         try:
             self._mesh.run_until(lambda: not any(self._outdated(peers)), TAKEN_OVER_WITHIN, 1.0)
@@ -243,8 +248,16 @@ class Answers:
                 written = self._registries.store(peer).get(name)
                 values[topic] = None if written is None else written.text
                 continue
-            for service in self._services:
-                if (each := self._registries[peer].find(service, name)) is not None:
+            registry = self._registries[peer]
+            if what == "permanent":
+                instance = registry.find(DATABASE, name)
+                values[topic] = None if instance is None else instance.tags[0]
+                continue
+            for service in (*self._services, DATABASE):
+                if (each := registry.find(service, name)) is not None:
+                    is_hidden = registry.maintenances[each.owner] and not each.permanent
+                    if what == "override" and is_hidden:
+                        continue
                     values[topic] = {
                         "override": each.override and each.status,
                         "status": each.own_status,

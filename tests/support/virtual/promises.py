@@ -15,8 +15,12 @@ READY = "An answer that is not degraded shows what the peer has received"
 LATER = "The later decision wins"
 COPIES = "Copies that exist are used"
 NEW_HOST = "A new host is a new host"
+BROADCAST = "A process gets each [broadcast]"
+# In the words of kv.md.
+ONE_WRITER = "Of all writers with one stamp, exactly one succeeds"
 
 ALL = (AGREE, KEPT, ENDED, LIVES, APART, NAME, REPORTED, BOUNDED, READY, LATER, COPIES, NEW_HOST)
+ALL += (BROADCAST,)
 
 UNSHARED = "A change that only its owner has is lost with the owner's disk"
 BACKUP = "A backup brings its own time back"

@@ -113,6 +113,7 @@ def run(site: Site, clients: Clients, options: argparse.Namespace) -> list[Breac
             if host.disk not in filled:
                 filled.add(host.disk)
                 add_ballast(host.peer)
+        history.rounds[-1].undecided = not clients.swapper.race()
         clients.deciding = True
         if kind == "start":
             time.sleep(3)

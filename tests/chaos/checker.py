@@ -13,6 +13,7 @@ No rule depends on how fast peers are. What the manual does not promise is excus
 - A request without a clear answer may count or not; a lost one may arrive until the round ends.
 - Writes at two peers within `SKEW` have no order.
 - A write may end with a killed process or a lost disk, unless it was safe (`_is_safe`).
+- Two compare-and-sets with one stamp may succeed in a partition, or if several peers are killed.
 - A degraded answer may lack everything but the peer's own writes. So may a peer that started in a
   cut or after an outage, since it cannot know what it lacks.
 - An instance may be missing while its owner is away, or if its lease may have ended (`_may_lack`).
@@ -50,6 +51,7 @@ ENDS_WITH_PEER = "An instance without a lease ends with its peer."
 ENDS_WITH_LEASE = "An instance with a lease ends unless its service renews it in time."
 LEASE_STAYS = "An instance with a lease stays in all lookups while its service sends heartbeats."
 PERMANENT_STAYS = "A permanent instance stays until it is deregistered."
+ONE_WRITER = "Of all writers with one stamp, exactly one succeeds, whichever peers they ask."
 MARKED = "Until a new peer has joined, its answers are degraded or refused."
 
 
@@ -106,7 +108,23 @@ def judge(history: History, number: int, *, only_final: bool = False) -> list[Br
         for field in ("value",) if subject.kind == "key" else ("value", "override", "status"):
             for breach in case.check(field, during, final):
                 found.setdefault((breach.promise, subject.name), breach)
-    return list(found.values())
+    return [*found.values(), *([] if only_final else _judge_swaps(history, this))]
+
+
+def _judge_swaps(history: History, this: Round) -> Iterator[Breach]:
+    """Return the races of compare-and-set that had no winner, or two."""
+    if this.undecided:
+        yield Breach(ONE_WRITER, "", _tell([(this.start, "no writer succeeds in a mesh at rest")]))
+    killed = sum(life.killed and this.start <= life.ended <= this.end for life in history.lives)
+    may_fork = this.cut or this.outage or killed > 1
+    until = min((time for time, _ in this.events), default=this.start) if may_fork else this.end
+    winners: dict[str, Request] = {}
+    for request in history.requests:
+        if request.cas and request.outcome == "acknowledged" and this.start <= request.end <= until:
+            first = winners.setdefault(request.cas, request)
+            if first is not request:
+                lines = [(winner.start, _say(winner)) for winner in (first, request)]
+                yield Breach(ONE_WRITER, request.subject, _tell([*this.events, *lines]))
 
 
 class _Case:
@@ -411,6 +429,7 @@ def _say(request: Request) -> str:
         "write": f"writes {value} to {name}" if value else f"deletes {name}",
     }[request.action]
     how = request.interface + ", durable" * request.durable + ", 2 replicas" * request.replicated
+    how += f", cas={request.cas}" if request.cas else ""
     return f"a client {text} at {request.life} ({how}): {request.outcome}"
 
 

@@ -7,6 +7,7 @@ While `deciding` is off, services only keep their registrations alive.
 
 import threading
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import count
 from random import Random
@@ -83,6 +84,8 @@ class Clients:
         self.errors: list[Exception] = []
         self._clients: list[_Client] = [_Service(self, *each) for each in _SERVICES]
         self._clients += [_Writer(self, *each) for each in _KEYS]
+        self.swapper = _Swapper(self, Subject("swapped", "key"))
+        self._clients.append(self.swapper)
 
     def start(self) -> None:
         """Start the threads; they end with `ended`."""
@@ -145,17 +148,26 @@ class _Client:
         weights = [each.weight if each.is_up and not each.is_paused else 0.15 for each in hosts]
         return self._random.choices(hosts, weights)[0]
 
-    def _ask(self, host: Host, interface: str, action: Action, value: str | None = None) -> int:
+    def _ask(
+        self,
+        host: Host,
+        interface: str,
+        action: Action,
+        value: str | None = None,
+        cas: str | None = None,
+    ) -> int:
         """Send a change, record it, and return the status."""
         history, peer = self._clients.history, host.peer
         method, path, body = change(interface, self._subject, action, value)
-        can_wait = interface == "native" and action not in {"heartbeat", "report"}
+        can_wait = interface == "native" and action not in {"heartbeat", "report"} and not cas
         durable = can_wait and self._random.random() < 0.3
         replicated = can_wait and self._random.random() < (0.4 if action == "write" else 0.1)
         if durable or replicated:
             path += f"?durable={str(durable).lower()}&replicas={2 * replicated}"
+        elif cas:
+            path += f"?cas={cas}"
         start = history.now()
-        status = send(peer, interface, (method, path, body), 6 if replicated else 2).status
+        status = send(peer, interface, (method, path, body), 6 if replicated or cas else 2).status
         outcome: Outcome = "unsure"
         if 200 <= status < 300:
             outcome = "acknowledged"
@@ -164,10 +176,10 @@ class _Client:
             outcome, replicated = "acknowledged", False
         elif status == REFUSED or 400 <= status < 500:
             outcome = "refused"
-        elif status == LOST:
+        elif status == LOST or cas:  # the decider may still get the request
             outcome = "lost"
         asked = start, history.now(), peer.life.name, self._subject.name, action, value
-        history.requests.append(Request(*asked, outcome, interface, durable, replicated))
+        history.requests.append(Request(*asked, outcome, interface, durable, replicated, cas))
         return status
 
 
@@ -187,6 +199,28 @@ class _Writer(_Client):
                 self._value = f"v{next(self._numbers)}"
             value = None if step == "delete" and not is_first else self._value
             self._ask(self._any_host(), self._random.choice(["native", "Consul"]), "write", value)
+
+
+class _Swapper(_Client):
+    """Reads one key, and tries to replace that value at two peers at once."""
+
+    def _step(self) -> None:
+        if self._clients.deciding:
+            self.race()
+
+    def race(self) -> bool:
+        """Return whether a writer succeeded."""
+        hosts = [self._any_host(), self._any_host()]
+        reply = send(hosts[0].peer, "native", ("GET", f"/v1/kv/app/{self._subject.name}", None), 2)
+        if reply.status not in {200, 404}:
+            return False
+        stamp = reply.headers.get("etag", "0").strip('"')
+
+        def swap(host: Host) -> int:
+            return self._ask(host, "native", "write", f"v{next(self._numbers)}", stamp)
+
+        with ThreadPoolExecutor() as pool:
+            return any(200 <= status < 300 for status in list(pool.map(swap, hosts)))
 
 
 class _Service(_Client):

@@ -60,6 +60,8 @@ class Request:
     interface: str = "native"
     durable: bool = False
     replicated: bool = False
+    cas: str | None = None
+    """The stamp that a compare-and-set expected."""
 
 
 @dataclass(frozen=True)
@@ -94,6 +96,8 @@ class Round:
     """Epoch and incarnation of each life at the end; they change if a peer was suspected."""
     unrest: str = ""
     """Why the peers did not come to rest, if so."""
+    undecided: bool = False
+    """Whether compare-and-set had no winner before the faults, when the mesh was at rest."""
 
 
 @dataclass

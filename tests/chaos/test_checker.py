@@ -238,3 +238,21 @@ def test_the_program_imports_only_the_standard_library():
             elif isinstance(node, ast.ImportFrom) and not node.level:
                 imported.add(node.module)
     assert {each.partition(".")[0] for each in imported} <= sys.stdlib_module_names
+
+
+@pytest.mark.parametrize(
+    ("second", "cut_at", "broken"),
+    [
+        ("acknowledged", None, [checker.ONE_WRITER]),
+        ("acknowledged", 30, [checker.ONE_WRITER]),
+        ("acknowledged", 15, []),
+        ("refused", None, []),
+    ],
+)
+def test_two_writers_with_one_stamp_may_succeed_only_in_a_partition(second, cut_at, broken):
+    story = Story("key")
+    if cut_at:
+        story.round.cut, story.round.events = True, [(cut_at, "cut")]
+    story.ask(20, "a", "write", "v2", cas="1f")
+    story.ask(20, "b", "write", "v3", cas="1f", outcome=second)
+    assert story.broken_if_it_ends_with("v2") == broken

@@ -1,35 +1,34 @@
-"""The HTTP client of the command line, and the options that say which peer it calls.
+"""The API client for commands: its errors become messages with exit codes.
 
-It uses http.client from the standard library, and not `gossamer.client`: httpx imports an event
-loop first, which would make a command take three times as long, and scripts run commands a
-hundred times a minute. Each connection carries one request. The client ignores proxies of the
-environment, which are not meant for peers.
+Each connection carries one request. Proxies of the environment are ignored.
 """
 
 from __future__ import annotations
 
-import json
-import os
 import re
 import sys
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
-from pathlib import Path
-from select import select
+from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 from urllib.parse import unquote
 
+from gossamer.peers import api_client
+from gossamer.peers.api_client import (
+    STREAM_TIMEOUT,
+    ApiRequest,
+    ConnectionSettings,
+    ErrorKind,
+    EventStream,
+    Reply,
+    address_from_env,
+    credentials_from_env,
+    error_kind,
+)
 from gossamer.peers.inputs import (
-    BadText,
     Credentials,
-    EventStreamParser,
     Json,
     Server,
-    at_home,
-    clean_token,
-    decode_text,
-    query_of,
     read_server,
 )
 from gossamer.peers.inputs.routes import RequestLine, lookup
@@ -38,21 +37,26 @@ from .failures import NegativeAnswer, NoPeer, UserError
 from .output import note
 
 if TYPE_CHECKING:
-    from http.client import HTTPConnection, HTTPResponse
+    from gossamer.peers.api_client.blocking import Connection
 
 
 # In seconds. A peer answers from memory, but `join` may wait for a name server.
 TIMEOUT = 10.0
 # Seconds until a waiting user gets an explanation.
 PATIENCE = 2.0
-# In seconds. On a quiet event stream, the peer sends a comment every 15 s.
-STREAM_TIMEOUT = 60.0
-ANSWER_LIMIT = 256 * 1024 * 1024
 # The paths that take the parameter `namespace`.
 _IN_NAMESPACES = ("/v1/services", "/v1/watch")
 _FULL_NAME = re.compile(r"/v1/(?:services/|watch\?service=)([^/?&]*)%2F")
 # OpenSSL's codes for a valid certificate of another host: wrong name, and wrong address.
 _OF_ANOTHER_HOST = (62, 64)
+# Errors that are a definite "no". An undecided compare-and-set is not: it may have been made.
+_NEGATIVE = {
+    ErrorKind.NOT_FOUND,
+    ErrorKind.STALE_STAMP,
+    ErrorKind.RATE_LIMITED,
+    ErrorKind.FULL_OR_STARTING,
+    ErrorKind.NOT_SECURED,
+}
 
 
 class PeerClient:
@@ -104,11 +108,8 @@ class PeerClient:
             headers["If-None-Match"] = "*"
         if content_type is not None:
             headers["Content-Type"] = content_type
-        with self._exchange(line, body, self.timeout, headers) as response:
-            data = response.read(ANSWER_LIMIT)
-            if response.status >= 400:
-                self._refused(response.status, data)
-            return self._document(data) if data else {}
+        with self._exchange(ApiRequest(line, bool, headers, body), self.timeout) as connection:
+            return connection.read_reply().document
 
     def every_instance(self, service: str) -> list[Json]:
         """Return the instances of a service with any status, with or without a port."""
@@ -120,76 +121,67 @@ class PeerClient:
 
     def read(self, line: RequestLine) -> bytes:
         """Return the body of an answer as it is."""
-        with self._exchange(line, None, self.timeout, {"Accept": "*/*"}) as response:
-            data = response.read(ANSWER_LIMIT)
-            if response.status >= 400:
-                self._refused(response.status, data)
-            return data
+        with self._exchange(ApiRequest(line, bool, {"Accept": "*/*"}), self.timeout) as connection:
+            return connection.read_body()
 
     def events(self, line: RequestLine, *, silence: float = STREAM_TIMEOUT) -> Iterator[Json]:
         """Yield the documents of an event stream, which ends only with an exception.
 
         `silence` is the timeout between two lines, in seconds.
         """
-        with self._exchange(line, None, silence, {"Accept": "text/event-stream"}) as response:
-            if response.status >= 400:
-                self._refused(response.status, response.read(ANSWER_LIMIT))
-            events = EventStreamParser()
-            while received := response.readline(ANSWER_LIMIT):
-                data = events.feed(received.rstrip(b"\r\n").decode("utf-8", "replace"))
-                if data is not None:
-                    yield self._document(data)
+        stream = EventStream(ApiRequest(line, bool))
+        with self._exchange(stream.begin(), silence) as connection, suppress(ConnectionError):
+            for chunk in connection.pieces():
+                for event in stream.feed(chunk):
+                    if event.document is not None:
+                        yield event.document
         raise NoPeer(
             f"The peer at {self.authority} ended the stream; check whether it still runs,"
             " or watch another with --http HOST:PORT."
         )
 
     @contextmanager
-    def _exchange(
-        self,
-        line: RequestLine,
-        body: Json | bytes | None,
-        timeout: float,
-        headers: Mapping[str, str],
-    ) -> Iterator[HTTPResponse]:
-        from http.client import HTTPException, RemoteDisconnected
+    def _exchange(self, request: ApiRequest[object], timeout: float) -> Iterator[Connection]:
+        """Send a request; the block reads the body of a successful response."""
+        from gossamer.peers.api_client.blocking import Connection
 
-        path = line.target
-        if self.namespace and path.startswith(_IN_NAMESPACES):
-            # A full name wins over the client's own namespace, and peers refuse two.
-            named = _FULL_NAME.match(path)
-            query = query_of({"namespace": unquote(named[1]) if named else self.namespace})
-            path += query if "?" not in path else f"&{query[1:]}"
-        headers = {**self._access.headers(), **headers}
-        for name, value in headers.items():
+        settings = self._settings()
+        for name, value in {**settings.headers, **request.headers}.items():
             if not (value.isascii() and value.isprintable()):
                 raise UserError(f"The header {name} may have only visible ASCII characters.")
-        connection = self._connection()
         try:
-            connection.connect()
-            connection.sock.settimeout(timeout)
-            _send(connection, line.method, self._server.path + path, body, headers)
-            self._await(connection, timeout)
-            response = connection.getresponse()
-            self._date = response.getheader("Date", "")
-            if codes := response.getheader("X-Gossamer-Reasons"):
-                self._note_doubt(codes)
-            yield response
+            with closing(Connection(self._server, settings, self.timeout)) as connection:
+                connection.socket.settimeout(timeout)
+                connection.send(request._replace(line=self._in_namespace(request.line)))
+                self._await(connection, timeout)
+                status = connection.read_head()
+                self._date = connection.headers.get("date", "")
+                if codes := connection.headers.get("x-gossamer-reasons"):
+                    self._note_doubt(codes)
+                if status >= 400:
+                    self._refused(connection.read_reply())
+                yield connection
         except TimeoutError:
             self._unreachable(f"no answer within {timeout:g} s")
         except ConnectionRefusedError:
             self._unreachable("connection refused")
-        except (BrokenPipeError, RemoteDisconnected):
+        except ConnectionError:
             # The gossip port of a peer closes HTTP connections. An unconverted BrokenPipeError
             # would look like a closed stdout.
             self._unreachable("it closed the connection")
         except OSError as error:
             self._check_encryption(error)
             self._unreachable(error.strerror or type(error).__name__)
-        except HTTPException:
+        except ValueError:
             self._stranger()
-        finally:
-            connection.close()
+
+    def _in_namespace(self, line: RequestLine) -> RequestLine:
+        if not self.namespace or not line.path.startswith(_IN_NAMESPACES):
+            return line
+        # A full name wins over the client's own namespace, and peers refuse two.
+        named = _FULL_NAME.match(line.target)
+        namespace = unquote(named[1]) if named else self.namespace
+        return line.with_query(namespace=line.query.get("namespace") or namespace)
 
     def _note_doubt(self, codes: str) -> None:
         if self._notes_doubt:
@@ -198,27 +190,23 @@ class PeerClient:
                 " 'gossamer info' says why."
             )
 
-    def _await(self, connection: HTTPConnection, timeout: float) -> None:
+    def _await(self, connection: Connection, timeout: float) -> None:
         """Tell a waiting user that the peer has not answered yet."""
         if self.timeout < TIMEOUT or not sys.stderr.isatty():
             return
-        if not select([connection.sock], [], [], PATIENCE)[0]:
+        if not connection.wait(PATIENCE):
             note(
                 f"The peer at {self.authority} has not answered yet; waiting"
                 f" {timeout - PATIENCE:g} s more."
             )
 
-    def _connection(self) -> HTTPConnection:
-        from http.client import HTTPConnection, HTTPSConnection
-
-        # The timeout of a stream starts after the connection is open.
-        _, scheme, host, port, _ = self._server
-        if scheme == "http":
-            return HTTPConnection(host, port, timeout=self.timeout)
+    def _settings(self) -> ConnectionSettings:
         try:
-            return HTTPSConnection(host, port, timeout=self.timeout, context=self._access.tls())
+            tls = self._access.tls() if self._server.scheme == "https" else None
         except ValueError as error:
             raise UserError(f"{error}; see --cacert, --cert and --key.") from None
+        headers = {"Accept": "application/json", "Connection": "close", **self._access.headers()}
+        return ConnectionSettings(headers, tls, self.timeout)
 
     def _check_encryption(self, error: OSError) -> None:
         """Raise an error that explains a failure of TLS; return if the cause is another one."""
@@ -237,26 +225,14 @@ class PeerClient:
         if isinstance(error, SSLError) and error.reason == "WRONG_VERSION_NUMBER":
             raise NoPeer(f"The server at {self.authority} does not use TLS; try http:// instead.")
 
-    def _document(self, data: bytes | str) -> Json:
-        try:
-            document = json.loads(data)
-        except (ValueError, RecursionError):
-            self._stranger()
-        if not isinstance(document, dict):
-            self._stranger()
-        return document
-
-    def _refused(self, status: int, data: bytes) -> NoReturn:
-        document = self._document(data)
+    def _refused(self, reply: Reply) -> NoReturn:
+        status, _, document = reply
         said = document.pop("error", None)
         if not isinstance(said, str):
             self._stranger()
         if status == 401 and self._access.token is None:
             said = f"{said.partition(';')[0]}; set GOSSAMER_TOKEN, or give --token-file FILE."
-        # 503: a field names a limit, and reasons say why the peer is not ready; else it leaves.
-        is_explained = document.get("field") or document.get("reasons")
-        is_open = document.get("field") == "cas"  # no "no": the write may have been made
-        if status in {404, 412, 429} or (status == 503 and is_explained and not is_open):
+        if error_kind(status, document) in _NEGATIVE:
             raise NegativeAnswer(said, document)
         if status >= 500:
             raise NoPeer(said)
@@ -275,22 +251,7 @@ class PeerClient:
         )
 
 
-def _send(
-    connection: HTTPConnection,
-    method: str,
-    path: str,
-    body: Json | bytes | None,
-    given: Mapping[str, str],
-) -> None:
-    headers = {"Accept": "application/json", "Connection": "close", **given}
-    payload = body if isinstance(body, bytes) else None
-    if isinstance(body, dict):
-        headers["Content-Type"] = "application/json"
-        payload = json.dumps(body).encode()
-    connection.request(method, path, payload, headers)
-
-
-DEFAULT_HTTP = "127.0.0.1:8761"
+DEFAULT_HTTP = api_client.DEFAULT_HTTP
 
 # Options for access to a peer. Their defaults come from variables such as GOSSAMER_CACERT.
 ACCESS = ("token_file", "cacert", "cert", "key")
@@ -310,34 +271,16 @@ def read_peer(text: str | None, given: Mapping[str, str | None]) -> PeerAt:
 
     The text of a ValueError continues a sentence that begins with the address.
     """
-    server = read_server(text or os.environ.get("GOSSAMER_HTTP") or DEFAULT_HTTP)
+    server = read_server(text or address_from_env())
     return PeerAt(server, read_credentials(given))
 
 
 def read_credentials(given: Mapping[str, str | None]) -> Credentials:
     """Return what the `given` options of `ACCESS` say, or else their variables."""
-    files = [given.get(name) or os.environ.get(f"GOSSAMER_{name.upper()}") for name in ACCESS]
-    return Credentials(read_token(files[0]), *files[1:])
-
-
-def read_token(file: str | None) -> str | None:
-    """Return the token in the file, or in the environment, or None."""
-    where, text = "GOSSAMER_TOKEN", os.environ.get("GOSSAMER_TOKEN")
-    if file is not None:
-        where = file
-        try:
-            text = decode_text(at_home(Path(file)).read_bytes())
-        except OSError as error:
-            raise UserError(
-                f"The token file {file} cannot be read ({error.strerror}); give another file, or"
-                " put the token itself into GOSSAMER_TOKEN."
-            ) from None
-        except BadText as error:
-            raise UserError(f"The token file {file} {error}.") from None
     try:
-        return None if text is None else clean_token(text)
+        return credentials_from_env(*map(given.get, ACCESS))
     except ValueError as error:
-        raise UserError(f"{where} {error}.") from None
+        raise UserError(str(error)) from None
 
 
 def with_release(described: Json) -> Json:

@@ -9,7 +9,6 @@ from typing import Any
 from ._client_credentials import Credentials as Credentials, clean_token as clean_token
 from ._durations import read_duration as read_duration
 from ._error_hints import nearest as nearest, rename_settings as rename_settings, suggest as suggest
-from ._server_sent_events import EventStreamParser as EventStreamParser
 from ._text_files import (
     BadText as BadText,
     at_home as at_home,

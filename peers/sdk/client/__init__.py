@@ -8,11 +8,11 @@ if TYPE_CHECKING:
         AttachedPeer as AttachedPeer,
         attach as attach,
     )
-    from ._attached_broadcasts import (
-        AttachedBroadcastWatch as AttachedBroadcastWatch,
-    )
     from ._attached_kv import (
         AttachedKeyValues as AttachedKeyValues,
+    )
+    from ._attached_streams import (
+        AttachedBroadcastWatch as AttachedBroadcastWatch,
     )
     from ._attachment_state import (
         AttachedWatch as AttachedWatch,
@@ -42,7 +42,7 @@ else:
     # Imported on use: an attached program needs no httpx.
     _HOMES = {
         "_attached": "AsyncAttachedPeer AttachedPeer attach",
-        "_attached_broadcasts": "AttachedBroadcastWatch",
+        "_attached_streams": "AttachedBroadcastWatch",
         "_attached_kv": "AttachedKeyValues",
         "_attachment_state": "AttachedWatch",
         "_failover": "AccessDenied NoAnswer Unreachable",

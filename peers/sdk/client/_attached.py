@@ -8,23 +8,21 @@ import atexit
 import os
 import socket
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import closing, suppress
+from collections.abc import Callable
 from dataclasses import fields as fields_of
 from datetime import datetime
 from functools import partial
-from json import loads
 from time import monotonic, time
 from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar, Unpack
 
 from gossamer.gossip import set_module
-from gossamer.peers.inputs import Credentials, EventStreamParser, Json, clean_token, routes
+from gossamer.peers.api_client import ApiRequest, ConnectionSettings
+from gossamer.peers.inputs import Credentials, Json, clean_token, routes
 from gossamer.peers.model import (
     BadInput,
     Conflict,
     EventFields,
     EventFilter,
-    HistoryEvent,
     Instance,
     Lookup,
     MemberTuple,
@@ -39,16 +37,14 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.model.api import Condition
 
-from . import _requests as questions
+from . import _requests as requests
 from ._attached_kv import AttachedKeyValues, AwaitedKeyValues
 from ._attached_services import AttachedServices
 from ._attachment_state import AttachedWatch, Attachment, request_method, seconds
-from ._blocking_http import ConnectionSettings, why
-from ._failover import AccessDenied, PeerFailover, Unreachable, refusal
+from ._failover import AccessDenied, PeerFailover
 from ._leases import running_loop
 from ._peer_connection import EarlierRelease
 from ._replica import lasting
-from ._requests import ApiRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -57,14 +53,11 @@ if TYPE_CHECKING:
     from gossamer.peers.model.queries import QueryResult
     from gossamer.peers.model.regions import RegionInfo
 
-    from ._attached_broadcasts import AttachedBroadcastWatch
+    from ._attached_streams import AttachedBroadcastWatch, AttachedEventWatch
 
     StrPath = str | os.PathLike[str]
 
 Result = TypeVar("Result")
-
-# In seconds: the longest silence of a stream of events.
-_EVENTS_SILENCE = 60.0
 
 
 def _for_members(name: str, remedy: str) -> property:
@@ -150,15 +143,15 @@ class AttachedMethods(AttachedServices):
 
     def services(self, namespace: str | None = None, *, region: str | None = None) -> ServiceTuple:
         """Ask the peer for the services of a namespace; without a peer, return the last list."""
-        return self._list(questions.services(namespace, region=region), (namespace or "", region))
+        return self._list(requests.services(namespace, region=region), (namespace or "", region))
 
     def members(self) -> MemberTuple:
         """Ask the peer for all members; without a peer, return the last list."""
-        return self._list(questions.members(), None)
+        return self._list(requests.members(), None)
 
-    def _list(self, question: ApiRequest[Result], key: object) -> Result:
+    def _list(self, request: ApiRequest[Result], key: object) -> Result:
         try:
-            found: Any = self._attachment.ask(question)
+            found: Any = self._attachment.ask(request)
         except Unavailable as error:
             if (last := self._lists.get(key)) is None:
                 raise
@@ -169,16 +162,16 @@ class AttachedMethods(AttachedServices):
             self._lists[key] = found
         return found  # type: ignore[no-any-return]
 
-    rtt = request_method(questions.rtt)
-    regions = request_method(questions.regions)
-    info = request_method(questions.info)
-    events = request_method(questions.events)
-    accept_loss = request_method(questions.accept_loss)
-    forget = request_method(questions.forget)
-    begin_maintenance = request_method(questions.begin_maintenance)
-    end_maintenance = request_method(questions.end_maintenance)
-    join = request_method(questions.join)
-    part = request_method(questions.part)
+    rtt = request_method(requests.rtt)
+    regions = request_method(requests.regions)
+    info = request_method(requests.info)
+    events = request_method(requests.events)
+    accept_loss = request_method(requests.accept_loss)
+    forget = request_method(requests.forget)
+    begin_maintenance = request_method(requests.begin_maintenance)
+    end_maintenance = request_method(requests.end_maintenance)
+    join = request_method(requests.join)
+    part = request_method(requests.part)
     answer = _for_members("answer", "embed a peer, or start its peer with --on query:NAME=COMMAND")
 
     def reasons_of(self, region: str | None) -> tuple[Reason, ...]:
@@ -209,46 +202,23 @@ class AttachedMethods(AttachedServices):
 
     def watch_events(
         self, *, since: str | None = None, last: int | None = None, **filters: Unpack[EventFields]
-    ) -> Iterator[HistoryEvent]:
-        """Yield the events that `events` returns, and then each new one, over a second connection.
+    ) -> "AttachedEventWatch":
+        """Return an iterator of the events that `events` returns, and then of each new one.
 
-        It blocks. At the next peer it goes on after an event of the kind `missed`.
-        Raises `Unreachable` if there is no peer.
+        It has its own connection. After a failover it continues with an event of the kind `missed`.
+        It raises `Unreachable` if there is no peer.
         """
-        wanted = EventFilter.read(**filters)
-        headers = {"Accept": "text/event-stream"}
-        question = ApiRequest(
-            questions.events_line(since, last, wanted), headers=headers, read=bool
-        )
-        while self.is_running:
-            with closing(self._attachment.connect(_EVENTS_SILENCE)) as connection:
-                events, rest = EventStreamParser(), b""
-                try:
-                    connection.send(question)
-                    if (status := connection.read_head()) != 200:
-                        raise refusal(status, connection.read_reply().document)
-                except (OSError, ValueError) as error:
-                    raise Unreachable(f"the peer does not answer ({why(error)})") from None
-                with suppress(OSError):
-                    for piece in connection.pieces():
-                        *lines, rest = (rest + piece).split(b"\n")
-                        for data in filter(None, map(events.feed, map(bytes.decode, lines))):
-                            headers["Last-Event-ID"] = events.id
-                            event = HistoryEvent.from_json(loads(data))
-                            if event.kind == "missed" or wanted.fits(event):
-                                yield event
-                        if self._attachment.is_closed:
-                            return
-            # Until the link has noticed too, and has the next peer.
-            self._attachment.wait(bool, 0.5)
+        from ._attached_streams import AttachedEventWatch
+
+        return AttachedEventWatch(self._attachment, since, last, EventFilter.read(**filters))
 
     def broadcast(self, name: str, payload: bytes | str = b"") -> "Broadcast":
         """Send a message to all peers of the region, as `broadcast` of a `Client` does."""
         from ._broadcasts import broadcast
 
-        question = broadcast(name, payload)
+        request = broadcast(name, payload)
         self._attachment.await_first_peer()
-        return self._attachment.ask(question)
+        return self._attachment.ask(request)
 
     def broadcasts(
         self, name: str | None = None, *, since: str | None = None
@@ -257,7 +227,7 @@ class AttachedMethods(AttachedServices):
 
         `since` and the errors are as for a `Client`. It has a connection of its own.
         """
-        from ._attached_broadcasts import AttachedBroadcastWatch
+        from ._attached_streams import AttachedBroadcastWatch
 
         return AttachedBroadcastWatch(self._attachment, name, since)
 
@@ -381,7 +351,7 @@ class AttachedPeer(AttachedMethods):
             pass  # the peer has waited 5 s
         return found
 
-    query = request_method(questions.query)
+    query = request_method(requests.query)
 
     def left(self, timeout: float | None = None) -> None:
         """Wait until this program is no longer attached."""
@@ -498,8 +468,8 @@ class AsyncAttachedPeer(AttachedMethods):
 
     async def query(self, name: str, payload: bytes | str = b"", **choices: Any) -> "QueryResult":
         """Ask members through the peer, with the arguments of `Peer.query`."""
-        question = questions.query(name, payload, **choices)
-        return await _in_thread(partial(self._attachment.ask, question), may_abandon=True)
+        request = requests.query(name, payload, **choices)
+        return await _in_thread(partial(self._attachment.ask, request), may_abandon=True)
 
     async def left(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
         """Wait until this program is no longer attached."""

@@ -14,7 +14,7 @@ from gossamer.peers.model import (
     one_name,
 )
 
-from . import _kv_requests as key_questions
+from . import _kv_requests as kv_requests
 from ._attachment_state import AttachedWatch, Attachment, is_name, request_method, seconds
 from ._replica import Topic
 
@@ -59,7 +59,7 @@ class _KeyValueMethods:
         if not is_name(key):
             return None
         if region:
-            return self._attachment.ask(key_questions.get(key, region=region))
+            return self._attachment.ask(kv_requests.get(key, region=region))
         key = one_name(key)
         topic = self._attachment.topic(f"key:{key}")
         if not topic.is_known:
@@ -76,7 +76,7 @@ class _KeyValueMethods:
     def items(self, prefix: str = "", *, region: str | None = None) -> KeyTuple[KeyValue]:
         """Return the values of all keys that begin with a prefix, in the order of the keys."""
         if region:
-            return self._attachment.ask(key_questions.items(prefix, region=region))
+            return self._attachment.ask(kv_requests.items(prefix, region=region))
         topic = self._attachment.topic(_prefix(prefix))
         with self._replica.lock:
             values = [self._state(topic, key) for key in sorted(topic.keys)]
@@ -104,11 +104,11 @@ class _KeyValueMethods:
         """Yield the values that `conflicts` returns."""
         return iter(self.conflicts(prefix))
 
-    history = request_method(key_questions.history)
-    conflicts = request_method(key_questions.conflicts)
-    put = request_method(key_questions.put)
-    put_all = request_method(key_questions.put_all)
-    delete = request_method(key_questions.delete)
+    history = request_method(kv_requests.history)
+    conflicts = request_method(kv_requests.conflicts)
+    put = request_method(kv_requests.put)
+    put_all = request_method(kv_requests.put_all)
+    delete = request_method(kv_requests.delete)
 
 
 class AttachedKeyValues(_KeyValueMethods):

@@ -7,13 +7,14 @@ import random
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import fields as fields_of, replace
+from dataclasses import fields as fields_of
 from functools import partial, wraps
 from ipaddress import ip_address
 from math import inf
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Unpack, cast
 
+from gossamer.peers.api_client import ApiRequest, Reply
 from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import (
     FAILOVER,
@@ -43,13 +44,13 @@ from gossamer.peers.model import (
     read_region,
 )
 
-from . import _requests as questions
+from . import _requests as requests
 from ._attachment_state import AttachedWatch, Attachment, is_name, request_method, seconds
 from ._failover import NoAnswer
 from ._leases import TTL, Lease, read_plan, registration
 from ._peer_connection import log
 from ._replica import Topic
-from ._requests import ApiRequest, Result
+from ._requests import Result
 
 if TYPE_CHECKING:
     from gossamer.peers.balancing.policies import Chooser, Policy, PolicyName
@@ -134,14 +135,14 @@ class AttachedServices:
         if (late := now - self._distances_due) >= 0:
             pause = max(_DISTANCES_POLL, _FOR_MEMBER * len(self._distances.hosts))
             self._distances_due = now + pause
-            question = questions.distances()
+            request = requests.distances()
 
-            def keep(reply: questions.Reply) -> None:
-                self._distances = question.read(reply)
+            def keep(reply: Reply) -> None:
+                self._distances = request.read(reply)
 
             with suppress(Unavailable):
                 link = self._attachment.link
-                job = link.submit(replace(question, read=keep), pause)  # type: ignore[arg-type]
+                job = link.submit(ApiRequest(request.line, keep, accepts=request.accepts), pause)
                 if late > pause and link.failure is None:
                     job.done.wait(_DISTANCES_WAIT)
         return self._distances
@@ -246,12 +247,12 @@ class AttachedServices:
 
     # Requests
 
-    find = request_method(_in_namespace(questions.find))
-    heartbeat = request_method(_in_namespace(questions.heartbeat))
-    clear_status = request_method(_in_namespace(questions.clear_status))
-    set_status = request_method(_in_namespace(questions.set_status))
-    report_check = request_method(questions.report_check)
-    check_runs = request_method(questions.check_runs)
+    find = request_method(_in_namespace(requests.find))
+    heartbeat = request_method(_in_namespace(requests.heartbeat))
+    clear_status = request_method(_in_namespace(requests.clear_status))
+    set_status = request_method(_in_namespace(requests.set_status))
+    report_check = request_method(requests.report_check)
+    check_runs = request_method(requests.check_runs)
 
     # Registrations
 
@@ -337,10 +338,10 @@ class AttachedServices:
         namespace: str | None = None,
     ) -> Instance:
         """Set the service's own status, as `Peer.report` does; the next peer gets it too."""
-        question = questions.report(full_name(service, namespace), id, status, output=output)
+        request = requests.report(full_name(service, namespace), id, status, output=output)
         leases = self._attachment.begin_leases()
         with leases.lock:
-            instance = self._attachment.ask(question)
+            instance = self._attachment.ask(request)
             if (lease := leases.own.get((instance.service, instance.id))) is not None:
                 lease.fields["status"] = status
         return instance
@@ -350,12 +351,12 @@ class AttachedServices:
 
         After `NotFound` and `NoAnswer` too, this program no longer renews it.
         """
-        question = questions.deregister(service, id, **fields)
+        request = requests.deregister(service, id, **fields)
         subject = check_subject(full_name(service, fields.get("namespace")), id)
         leases = self._attachment.begin_leases()
         with leases.lock:
             try:
-                instance = self._attachment.ask(question)
+                instance = self._attachment.ask(request)
             except (NotFound, NoAnswer):
                 if fields.get("stamp") is None:
                     leases.end(*subject)
@@ -370,7 +371,7 @@ class AttachedServices:
             return ()
         link, ended = self._attachment.link, []
         own = leases.end_all()
-        asked = (questions.deregister(e.service, e.id, owner=e.owner, drain=drain) for e in own)
+        asked = (requests.deregister(e.service, e.id, owner=e.owner, drain=drain) for e in own)
         jobs = [link.submit(each, self._attachment.access.timeout) for each in asked]
         left: list[str] = []
         cause = ""

@@ -18,15 +18,23 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 from weakref import WeakSet
 
 from gossamer.gossip import set_module
+from gossamer.peers.api_client import ApiRequest, ConnectionSettings
+from gossamer.peers.api_client.blocking import Connection, why
 from gossamer.peers.inputs import routes
-from gossamer.peers.model import KV_KEY_BYTES, BadInput, Reason, Unavailable, WaitTimeout
+from gossamer.peers.model import (
+    KV_KEY_BYTES,
+    BadInput,
+    GossamerError,
+    Reason,
+    Unavailable,
+    WaitTimeout,
+)
 
-from ._blocking_http import Connection, ConnectionSettings, why
 from ._failover import AccessDenied, NoAnswer, PeerFailover, Unreachable, read_reply
 from ._leases import Leases, running_loop
 from ._peer_connection import EarlierRelease, PeerConnection
 from ._replica import Replica, Topic
-from ._requests import ApiRequest, Result
+from ._requests import Result
 
 Found = TypeVar("Found")
 Given = ParamSpec("Given")
@@ -71,6 +79,11 @@ class Attachment:
             if made is not None:
                 made.start()
         return self._link
+
+    @property
+    def failure(self) -> GossamerError | None:
+        """Why no peer could be used in the last round; None while one is used, or may be."""
+        return None if self._link is None else self._link.failure
 
     def begin_leases(self) -> Leases:
         """Return the leases of this process."""
@@ -123,8 +136,7 @@ class Attachment:
 
     def is_decided(self, topic: Topic) -> bool:
         """Whether a topic has come, or there is no use in waiting for it."""
-        has_failed = self._link is not None and self._link.failure is not None
-        return topic.doubt is None or topic.refusal is not None or has_failed
+        return topic.doubt is None or topic.refusal is not None or self.failure is not None
 
     def _keeps_running(self) -> bool:
         """Return False after `close`; else see to it that this process has a link."""
@@ -205,22 +217,22 @@ class Attachment:
 
     # Requests
 
-    def ask(self, question: ApiRequest[Result]) -> Result:
+    def ask(self, request: ApiRequest[Result]) -> Result:
         """Send a request, and return its result."""
-        if question.is_personal and len(self.peers.in_order()) > 1:
+        if request.is_personal and len(self.peers.in_order()) > 1:
             raise BadInput("peers", "this operation is for one peer: attach to its address alone")
-        if question.waits:
-            return self.ask_aside(question)
+        if request.waits:
+            return self.ask_aside(request)
         link = self.link
-        if question.line.query.get("replicas") or question.line in (routes.JOIN, routes.PART):
-            return self.ask_aside(question)
-        return link.finish(link.submit(question, self.access.timeout))
+        if request.line.query.get("replicas") or request.line in (routes.JOIN, routes.PART):
+            return self.ask_aside(request)
+        return link.finish(link.submit(request, self.access.timeout))
 
-    def ask_aside(self, question: ApiRequest[Result], timeout: float = math.inf) -> Result:
+    def ask_aside(self, request: ApiRequest[Result], timeout: float = math.inf) -> Result:
         """Send a request that may take long over a second connection, so that changes go on."""
-        with closing(self.connect(min(max(timeout, 0.001), _SLOW + question.waits))) as connection:
+        with closing(self.connect(min(max(timeout, 0.001), _SLOW + request.waits))) as connection:
             try:
-                connection.send(question)
+                connection.send(request)
                 connection.read_head()
                 reply = connection.read_reply()
             except (OSError, ValueError) as error:
@@ -232,7 +244,7 @@ class Attachment:
                     f"{connection.server.written} ({why(error)}) may have made the change: read the"
                     " present state before you repeat it"
                 ) from None
-        return read_reply(question, reply)
+        return read_reply(request, reply)
 
     def connected(self) -> PeerConnection:
         """Return the link when it has a peer; raises `Unreachable`."""

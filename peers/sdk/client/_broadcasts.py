@@ -8,11 +8,10 @@ Of these the client drops the ones that it has had; those of one sender come in 
 from dataclasses import replace
 
 from gossamer.gossip import BoundedMap
+from gossamer.peers.api_client import ApiRequest, Reply
 from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import BadInput, Unavailable
 from gossamer.peers.model.broadcasts import Broadcast, check_broadcast_name, check_payload
-
-from ._requests import ApiRequest, Reply
 
 # The processes whose last broadcast a stream remembers.
 _SENDERS = 20_000

@@ -3,7 +3,7 @@
 import inspect
 import ssl
 from collections.abc import Callable, Coroutine, Iterable
-from functools import cached_property, update_wrapper
+from functools import cached_property, partial, update_wrapper
 from os import PathLike
 from types import TracebackType
 from typing import Any, Generic, ParamSpec, Self, TypeVar, Unpack, get_args, overload
@@ -12,6 +12,7 @@ from weakref import WeakSet
 import httpx
 
 from gossamer.gossip import set_module
+from gossamer.peers.api_client import ApiRequest, Failure, Reply
 from gossamer.peers.inputs import Credentials, Json, Server, clean_token, routes
 from gossamer.peers.model import (
     BadInput,
@@ -27,9 +28,9 @@ from gossamer.peers.model import (
 from gossamer.peers.model.api import Changing, KeyValueAccess, Operator, Reading
 from gossamer.peers.model.broadcasts import Broadcast
 
-from . import _broadcasts, _kv_requests as key_questions, _requests as questions
-from ._failover import Failure, PeerFailover, failure_of, reply_of, request_of
-from ._requests import ApiRequest, Reply
+from . import _broadcasts, _kv_requests as kv_requests, _requests as requests
+from ._failover import PeerFailover
+from ._httpx_transport import failure_of, reply_of, request_of
 from ._watches import (
     AsyncClientBroadcastWatch,
     AsyncClientEventWatch,
@@ -95,14 +96,14 @@ class _KeyMethods:
 
     _operations: tuple[type, ...] = (KeyValueAccess,)
 
-    get = RequestMethod(key_questions.get)
-    keys = RequestMethod(key_questions.keys)
-    items = RequestMethod(key_questions.items)
-    history = RequestMethod(key_questions.history)
-    conflicts = RequestMethod(key_questions.conflicts)
-    put = RequestMethod(key_questions.put)
-    put_all = RequestMethod(key_questions.put_all)
-    delete = RequestMethod(key_questions.delete)
+    get = RequestMethod(kv_requests.get)
+    keys = RequestMethod(kv_requests.keys)
+    items = RequestMethod(kv_requests.items)
+    history = RequestMethod(kv_requests.history)
+    conflicts = RequestMethod(kv_requests.conflicts)
+    put = RequestMethod(kv_requests.put)
+    put_all = RequestMethod(kv_requests.put_all)
+    delete = RequestMethod(kv_requests.delete)
 
 
 class ClientKeyValues(_KeyMethods):
@@ -134,30 +135,30 @@ class _Methods:
 
     _operations: tuple[type, ...] = (Reading, Changing, Operator)
 
-    lookup = RequestMethod(questions.lookup)
-    find = RequestMethod(questions.find)
-    services = RequestMethod(questions.services)
-    regions = RequestMethod(questions.regions)
-    members = RequestMethod(questions.members)
-    rtt = RequestMethod(questions.rtt)
-    distances = RequestMethod(questions.distances)
-    events = RequestMethod(questions.events)
-    info = RequestMethod(questions.info)
-    register = RequestMethod(questions.register)
-    deregister = RequestMethod(questions.deregister)
-    heartbeat = RequestMethod(questions.heartbeat)
-    report = RequestMethod(questions.report)
-    report_check = RequestMethod(questions.report_check)
-    set_status = RequestMethod(questions.set_status)
-    clear_status = RequestMethod(questions.clear_status)
-    accept_loss = RequestMethod(questions.accept_loss)
-    forget = RequestMethod(questions.forget)
-    begin_maintenance = RequestMethod(questions.begin_maintenance)
-    end_maintenance = RequestMethod(questions.end_maintenance)
-    join = RequestMethod(questions.join)
-    part = RequestMethod(questions.part)
-    query = RequestMethod(questions.query)
-    leave = RequestMethod(questions.leave)
+    lookup = RequestMethod(requests.lookup)
+    find = RequestMethod(requests.find)
+    services = RequestMethod(requests.services)
+    regions = RequestMethod(requests.regions)
+    members = RequestMethod(requests.members)
+    rtt = RequestMethod(requests.rtt)
+    distances = RequestMethod(requests.distances)
+    events = RequestMethod(requests.events)
+    info = RequestMethod(requests.info)
+    register = RequestMethod(requests.register)
+    deregister = RequestMethod(requests.deregister)
+    heartbeat = RequestMethod(requests.heartbeat)
+    report = RequestMethod(requests.report)
+    report_check = RequestMethod(requests.report_check)
+    set_status = RequestMethod(requests.set_status)
+    clear_status = RequestMethod(requests.clear_status)
+    accept_loss = RequestMethod(requests.accept_loss)
+    forget = RequestMethod(requests.forget)
+    begin_maintenance = RequestMethod(requests.begin_maintenance)
+    end_maintenance = RequestMethod(requests.end_maintenance)
+    join = RequestMethod(requests.join)
+    part = RequestMethod(requests.part)
+    query = RequestMethod(requests.query)
+    leave = RequestMethod(requests.leave)
     broadcast = RequestMethod(_broadcasts.broadcast)
 
     _http: Any
@@ -215,12 +216,8 @@ def _lookups(service: str | None, region: str | None) -> WatchSource[Lookup]:
 
 def _events(since: str | None, last: int | None, filters: EventFields) -> WatchSource[HistoryEvent]:
     wanted = EventFilter.read(**filters)
-
-    def read(shown: Json, _: str) -> HistoryEvent | None:
-        event = HistoryEvent.from_json(shown)  # type: ignore[arg-type]
-        return event if event.kind == "missed" or wanted.fits(event) else None
-
-    return WatchSource(questions.events_line(since, last, wanted), read, goes_on=True)
+    read = partial(requests.read_event, wanted)
+    return WatchSource(requests.events_line(since, last, wanted), read, goes_on=True)
 
 
 def _each_once(name: str | None, since: str | None) -> WatchSource[Broadcast]:
@@ -229,7 +226,7 @@ def _each_once(name: str | None, since: str | None) -> WatchSource[Broadcast]:
 
 def _keys(prefix: str) -> WatchSource[KeyValue]:
     changes = KeyChanges()
-    line = routes.kv_value(key_questions.sendable(prefix))
+    line = routes.kv_value(kv_requests.sendable(prefix))
     return WatchSource(
         line, changes.read, before_request=changes.expect_all_values, rest=changes.rest
     )
@@ -251,20 +248,20 @@ class Client(_Methods):
     _http: httpx.Client
     _open = httpx.Client
 
-    def _ask(self, question: ApiRequest[Result]) -> Result:
+    def _ask(self, request: ApiRequest[Result]) -> Result:
         """Send the request to one peer after the other, until one answers."""
-        steps = self._peers.attempt(question)
+        steps = self._peers.attempt(request)
         try:
             server = next(steps)
             while True:
-                server = steps.send(self._send(question, server))
+                server = steps.send(self._send(request, server))
         except StopIteration as end:
             result: Result = end.value
             return result
 
-    def _send(self, question: ApiRequest[Any], server: Server) -> Reply | Failure:
+    def _send(self, request: ApiRequest[Any], server: Server) -> Reply | Failure:
         try:
-            return reply_of(self._http.request(**request_of(question, server)))
+            return reply_of(self._http.request(**request_of(request, server)))
         except httpx.RequestError as error:
             return failure_of(error)
 
@@ -333,20 +330,20 @@ class AsyncClient(_Methods):
     def _watches(self) -> WeakSet[AsyncClientFollowing[Any]]:
         return WeakSet()
 
-    async def _ask(self, question: ApiRequest[Result]) -> Result:
+    async def _ask(self, request: ApiRequest[Result]) -> Result:
         """Send the request to one peer after the other, until one answers."""
-        steps = self._peers.attempt(question)
+        steps = self._peers.attempt(request)
         try:
             server = next(steps)
             while True:
-                server = steps.send(await self._send(question, server))
+                server = steps.send(await self._send(request, server))
         except StopIteration as end:
             result: Result = end.value
             return result
 
-    async def _send(self, question: ApiRequest[Any], server: Server) -> Reply | Failure:
+    async def _send(self, request: ApiRequest[Any], server: Server) -> Reply | Failure:
         try:
-            return reply_of(await self._http.request(**request_of(question, server)))
+            return reply_of(await self._http.request(**request_of(request, server)))
         except httpx.RequestError as error:
             return failure_of(error)
 

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
+from gossamer.peers.api_client import ApiRequest, Reply
 from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import (
     DEFAULT_TYPE,
@@ -20,7 +21,7 @@ from gossamer.peers.model import (
     read_region,
 )
 
-from ._requests import ApiRequest, Reply, if_match
+from ._requests import if_match
 
 
 def get(key: str, *, region: str | None = None) -> ApiRequest[KeyValue | None]:

@@ -14,11 +14,11 @@ import sys
 import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from time import monotonic
 from typing import Any
 
+from gossamer.peers.api_client import ApiRequest
 from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import (
     UNNAMED,
@@ -37,11 +37,11 @@ from gossamer.peers.model import (
     split_name,
 )
 
-from . import _requests as questions
+from . import _requests as requests
 from ._failover import refusal
 from ._peer_connection import CATCH_UP, PeerConnection, log
 from ._replica import Replica, Topic
-from ._requests import ApiRequest, Result
+from ._requests import Result
 
 TTL = 10.0
 """The lease of a registration without `ttl`, in seconds."""
@@ -56,12 +56,11 @@ def registration(service: str, fields: Json) -> ApiRequest[tuple[Instance, bool]
     """Return the request that registers; its result also says whether the instance is new."""
     given = dict(fields)
     more = {name: given.pop(name) for name in ("ip", "owner", "foreign") if name in given}
-    question: Any = questions.register(service, **given)
-    return replace(  # type: ignore[no-any-return]
-        question,
-        body={**question.body, **more},
+    request: Any = requests.register(service, **given)
+    return request._replace(  # type: ignore[no-any-return]
+        body={**request.body, **more},
         is_repeatable=fields.get("stamp") is None,  # the default id is the same each time
-        read=lambda reply: (question.read(reply), reply.status == 201),
+        read=lambda reply: (request.read(reply), reply.status == 201),
     )
 
 
@@ -98,7 +97,7 @@ class Lease:
         if self.check is None or (result := self.check.result) is None:
             return None
         service, name = self.instance.service, self.instance.id
-        return questions.report_check(service, name, UNNAMED, result[0], output=result[1])
+        return requests.report_check(service, name, UNNAMED, result[0], output=result[1])
 
 
 def _heartbeats(leases: list[Lease]) -> ApiRequest[list[GossamerError | None]]:
@@ -317,11 +316,11 @@ class Leases:
         if left is None or left >= 1:
             status, reason = override.status, override.reason
             self._ask(
-                questions.set_status(seen.service, seen.id, status, reason=reason, expires=left)
+                requests.set_status(seen.service, seen.id, status, reason=reason, expires=left)
             )
 
-    def _ask(self, question: ApiRequest[Result]) -> Result:
-        return self._link.finish(self._link.submit(question, self._timeout))
+    def _ask(self, request: ApiRequest[Result]) -> Result:
+        return self._link.finish(self._link.submit(request, self._timeout))
 
     def _note_failure(self, lease: Lease, error: GossamerError) -> None:
         lease.due = monotonic() + min(_RETRY, lease.period)

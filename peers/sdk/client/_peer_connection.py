@@ -22,13 +22,14 @@ from random import random
 from time import monotonic
 from typing import Any, Generic
 
+from gossamer.peers.api_client import ApiRequest, ConnectionSettings, Reply, may_fail_over
+from gossamer.peers.api_client.blocking import Connection, why
 from gossamer.peers.inputs import Json, Server, routes
 from gossamer.peers.model import FAILOVER, GossamerError, Instance, KeyValue, Reason, Unavailable
 
-from ._blocking_http import Connection, ConnectionSettings, why
-from ._failover import MADE, AccessDenied, NoAnswer, PeerFailover, Unreachable, read_reply, refusal
+from ._failover import AccessDenied, NoAnswer, PeerFailover, Unreachable, read_reply, refusal
 from ._replica import TOPICS_MOST, Replica, Topic
-from ._requests import ApiRequest, Reply, Result
+from ._requests import Result
 
 log = logging.getLogger("gossamer.client")
 
@@ -59,8 +60,8 @@ class PendingRequest(Generic[Result]):
 
     result: Result
 
-    def __init__(self, question: ApiRequest[Result], timeout: float) -> None:
-        self.question = question
+    def __init__(self, request: ApiRequest[Result], timeout: float) -> None:
+        self.request = request
         self.deadline = monotonic() + timeout
         self.error: GossamerError | None = None
         self.refusals = 0
@@ -127,14 +128,14 @@ class PeerConnection:
         self._has_new_topics = True
         self._ring()
 
-    def submit(self, question: ApiRequest[Result], timeout: float) -> PendingRequest[Result]:
+    def submit(self, request: ApiRequest[Result], timeout: float) -> PendingRequest[Result]:
         """Begin a request; `finish` waits for it."""
-        if isinstance(question.body, dict):
+        if isinstance(request.body, dict):
             try:
-                json.dumps(question.body, allow_nan=False)
+                json.dumps(request.body, allow_nan=False)
             except (TypeError, ValueError) as error:
                 raise refusal(400, {"error": f"a value cannot be sent: {error}"}) from None
-        job = PendingRequest(question, timeout)
+        job = PendingRequest(request, timeout)
         self._jobs.append(job)
         self._ring()
         return job
@@ -150,7 +151,7 @@ class PeerConnection:
             raise job.error
         if job.is_answered:
             return job.result
-        if job.was_sent and job.question.line.method != "GET":
+        if job.was_sent and job.request.line.method != "GET":
             raise _lost()
         raise self.failure or Unreachable("no peer has answered in time: try again")
 
@@ -239,7 +240,7 @@ class PeerConnection:
         self._release()
         while self._jobs:
             job = self._jobs.popleft()
-            is_unclear = job.was_sent and job.question.line.method != "GET"
+            is_unclear = job.was_sent and job.request.line.method != "GET"
             job.fail(_lost() if is_unclear else type(error)(str(error)))
 
     def _rest(self, seconds: float) -> None:
@@ -279,26 +280,25 @@ class PeerConnection:
             if job.is_given_up:
                 return
             was_sent, job.was_sent = job.was_sent, True
-        if job.question is CATCH_UP:
+        if job.request is CATCH_UP:
             job.result, job.is_answered = None, True
             self._answered.append(job)
             return
         try:
-            connection.send(job.question)
+            connection.send(job.request)
             connection.read_head()
             reply = connection.read_reply()
         except _BROKEN:
-            if job.question.is_repeatable:
+            if job.request.is_repeatable:
                 self._jobs.appendleft(job)
             else:
                 job.fail(_lost())
             raise
         try:
-            job.result = read_reply(job.question, reply)
+            job.result = read_reply(job.request, reply)
         except GossamerError as error:
             job.refusals += 1
-            is_elsewhere = reply.status == 503 and error.field not in MADE
-            if is_elsewhere and job.refusals < len(self._peers.in_order()):
+            if may_fail_over(reply) and job.refusals < len(self._peers.in_order()):
                 job.was_sent = was_sent
                 self._jobs.appendleft(job)
                 raise
@@ -308,7 +308,7 @@ class PeerConnection:
             raise
         else:
             job.is_answered = True
-            if job.question.line.method == "GET":
+            if job.request.line.method == "GET":
                 job.done.set()
             else:
                 self._answered.append(job)

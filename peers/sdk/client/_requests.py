@@ -5,11 +5,11 @@ methods of a client show. A docstring here says what else holds for a client.
 Method, path and query come from `routes`, which commands use too.
 """
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass, field
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, Unpack
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
 from gossamer.gossip import Address, Reason
+from gossamer.peers.api_client import ApiRequest, Reply
 from gossamer.peers.inputs import Json, routes
 from gossamer.peers.model import (
     BadInput,
@@ -51,35 +51,6 @@ if TYPE_CHECKING:
     from gossamer.peers.model.regions import RegionInfo
 
 Result = TypeVar("Result")
-Result_co = TypeVar("Result_co", covariant=True)
-
-
-class Reply(NamedTuple):
-    """The answer of a peer."""
-
-    status: int
-    headers: Mapping[str, str]
-    document: Json
-
-
-@dataclass(frozen=True, slots=True)
-class ApiRequest(Generic[Result_co]):
-    """A request, and how its answer is read."""
-
-    line: routes.RequestLine
-    _: KW_ONLY
-    read: Callable[[Reply], Result_co]
-    headers: Mapping[str, str] = field(default_factory=dict)
-    body: Json | bytes | None = None
-    """A document, or bytes that are sent unchanged."""
-    is_repeatable: bool = True
-    """Whether the next peer may get the request too if the answer was lost."""
-    is_personal: bool = False
-    """Whether it is for one certain peer, and no other may answer."""
-    accepts: tuple[int, ...] = ()
-    """Statuses from 400 that are no error here."""
-    waits: float = 0.0
-    """For how many seconds the peer may wait before it answers."""
 
 
 @spelled_out(Filter.read)
@@ -197,11 +168,15 @@ def events(
     return ApiRequest(
         events_line(since, last, wanted),
         read=lambda reply: [
-            event
-            for event in map(HistoryEvent.from_json, reply.document["events"])
-            if wanted.fits(event) or event.kind == "missed"
+            event for shown in reply.document["events"] if (event := read_event(wanted, shown))
         ],
     )
+
+
+def read_event(wanted: EventFilter, shown: Json, _id: str = "") -> HistoryEvent | None:
+    """Return the event in a document; None if the filter rejects it."""
+    event = HistoryEvent.from_json(shown)  # type: ignore[arg-type]
+    return event if event.kind == "missed" or wanted.fits(event) else None
 
 
 def events_line(since: str | None, last: int | None, wanted: EventFilter) -> routes.RequestLine:

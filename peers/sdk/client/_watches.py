@@ -1,27 +1,30 @@
 """Streams of lookups, keys, events and broadcasts for clients, which continue at the next peer."""
 
-import json
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any, Generic, NamedTuple, Self, TypeVar
 
 import httpx
 
 from gossamer.gossip import set_module
-from gossamer.peers.inputs import EventStreamParser, Json, Server, routes
+from gossamer.peers.api_client import (
+    STREAM_TIMEOUT,
+    ApiRequest,
+    EventStream,
+    Failure,
+    Reply,
+    StreamEvent,
+)
+from gossamer.peers.inputs import Json, Server, routes
 from gossamer.peers.model import HistoryEvent, KeyValue, Lookup
 from gossamer.peers.model.broadcasts import Broadcast
 
-from ._failover import Failure, PeerFailover, failure_of, reply_of, request_of
+from ._failover import PeerFailover
+from ._httpx_transport import failure_of, reply_of, request_of
 from ._kv_requests import value_of
-from ._requests import ApiRequest, Reply
 
 Found = TypeVar("Found")
-
-# In seconds. A peer sends something every 15 s, also while nothing changes.
-_SILENCE = 60.0
 
 
 class WatchSource(NamedTuple, Generic[Found]):
@@ -47,9 +50,10 @@ class _ResumedStream(Generic[Found]):
         asked = stream.request
         if not isinstance(asked, ApiRequest):
             asked = ApiRequest(asked, read=lambda _: None)
-        self._question = replace(asked, headers={"Accept": "text/event-stream"})
-        self._timeout = httpx.Timeout(timeout, read=_SILENCE)
-        self._events = EventStreamParser()
+        self._api_request = asked
+        self._timeout = httpx.Timeout(timeout, read=STREAM_TIMEOUT)
+        self._events = EventStream(asked, resumes=stream.goes_on)
+        self._unread: Iterator[StreamEvent] = iter(())
         self._server: Server | None = None
         self._received = deque[Found]()
         self.closed = False
@@ -57,20 +61,19 @@ class _ResumedStream(Generic[Found]):
     def _request(self, server: Server) -> dict[str, Any]:
         self._server = server
         self._stream.before_request()
-        last, self._events = self._events.id, EventStreamParser()
-        request = {**request_of(self._question, server), "timeout": self._timeout}
-        if self._stream.goes_on and last:
-            self._events.id = last
-            request["headers"] = {**request["headers"], "Last-Event-ID": last}
-        return request
+        return {**request_of(self._events.begin(), server), "timeout": self._timeout}
 
-    def _receive(self, line: str) -> None:
-        data = self._events.feed(line)
-        if data is not None:
-            found = self._stream.read(json.loads(data), self._events.id)
-            self._received.extend(() if found is None else (found,))
-        elif not line and self._events.id:
+    # One at a time, so that the position of the stream is that of its reader.
+    def _read_event(self) -> bool:
+        """Read the next event of the last chunk; return False if it has no more."""
+        event = next(self._unread, None)
+        if event is None:
+            return False
+        if event.document is None:
             self._received.extend(self._stream.rest())
+        elif (item := self._stream.read(event.document, event.id)) is not None:
+            self._received.append(item)
+        return True
 
     def _lost(self) -> None:
         if self._server is not None:
@@ -86,7 +89,7 @@ class ClientFollowing(_ResumedStream[Found]):
         super().__init__(peers, stream, timeout)
         self._http = http
         self._response: httpx.Response | None = None
-        self._lines: Generator[str] | None = None
+        self._chunks: Generator[bytes] | None = None
 
     def __iter__(self) -> Self:
         return self
@@ -95,23 +98,25 @@ class ClientFollowing(_ResumedStream[Found]):
         while not self.closed:
             if self._received:
                 return self._received.popleft()
-            self._read_line()
+            self._advance()
         raise StopIteration
 
-    def _read_line(self) -> None:
-        if self._lines is None:
+    def _advance(self) -> None:
+        if self._read_event():
+            return
+        if self._chunks is None:
             self._open()
-        line = None
+        chunk = None
         with suppress(httpx.RequestError, httpx.StreamError):
-            line = next(self._lines or iter(()), None)
-        if line is None:
+            chunk = next(self._chunks or iter(()), None)
+        if chunk is None:
             self._end()
             self._lost()
         else:
-            self._receive(line)
+            self._unread = self._events.feed(chunk)
 
     def _open(self) -> None:
-        steps = self._peers.attempt(self._question)
+        steps = self._peers.attempt(self._api_request)
         try:
             server = next(steps)
             while True:
@@ -124,7 +129,7 @@ class ClientFollowing(_ResumedStream[Found]):
             request = self._http.build_request(**self._request(server))
             self._response = self._http.send(request, stream=True)
             if self._response.is_success:
-                self._lines = self._response.iter_lines()  # type: ignore[assignment]
+                self._chunks = self._response.iter_bytes()  # type: ignore[assignment]
                 return Reply(200, {}, {})
             self._response.read()
             return reply_of(self._response)
@@ -137,7 +142,7 @@ class ClientFollowing(_ResumedStream[Found]):
         self._end()
 
     def _end(self) -> None:
-        self._lines = None
+        self._chunks = None
         if self._response is not None:
             self._response.close()
 
@@ -170,12 +175,12 @@ class ClientEventWatch(ClientFollowing[HistoryEvent]):
 
 
 class _BroadcastPlace:
-    _events: EventStreamParser
+    _events: EventStream
 
     @property
     def place(self) -> str:
         """How far you have read, to continue from with `since` at any peer."""
-        return self._events.id
+        return self._events.last_id
 
 
 class ClientBroadcastWatch(ClientFollowing[Broadcast], _BroadcastPlace):
@@ -187,8 +192,8 @@ class ClientBroadcastWatch(ClientFollowing[Broadcast], _BroadcastPlace):
     """
 
     def __enter__(self) -> Self:
-        while not (self._events.id or self.closed):  # until the peer has said where it begins
-            self._read_line()
+        while not (self._events.last_id or self.closed):  # until the peer has said where it begins
+            self._advance()
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -208,7 +213,7 @@ class AsyncClientFollowing(_ResumedStream[Found]):
         super().__init__(peers, stream, timeout)
         self._http = http
         self._response: httpx.Response | None = None
-        self._lines: AsyncGenerator[str] | None = None
+        self._chunks: AsyncGenerator[bytes] | None = None
 
     def __aiter__(self) -> Self:
         return self
@@ -217,24 +222,26 @@ class AsyncClientFollowing(_ResumedStream[Found]):
         while not self.closed:
             if self._received:
                 return self._received.popleft()
-            await self._read_line()
+            await self._advance()
         raise StopAsyncIteration
 
-    async def _read_line(self) -> None:
-        if self._lines is None:
+    async def _advance(self) -> None:
+        if self._read_event():
+            return
+        if self._chunks is None:
             await self._open()
-        assert self._lines is not None
-        line = None
+        assert self._chunks is not None
+        chunk = None
         with suppress(httpx.RequestError, httpx.StreamError):
-            line = await anext(self._lines, None)
-        if line is None:
+            chunk = await anext(self._chunks, None)
+        if chunk is None:
             await self._end()
             self._lost()
         else:
-            self._receive(line)
+            self._unread = self._events.feed(chunk)
 
     async def _open(self) -> None:
-        steps = self._peers.attempt(self._question)
+        steps = self._peers.attempt(self._api_request)
         try:
             server = next(steps)
             while True:
@@ -247,7 +254,7 @@ class AsyncClientFollowing(_ResumedStream[Found]):
             request = self._http.build_request(**self._request(server))
             self._response = await self._http.send(request, stream=True)
             if self._response.is_success:
-                self._lines = self._response.aiter_lines()  # type: ignore[assignment]
+                self._chunks = self._response.aiter_bytes()  # type: ignore[assignment]
                 return Reply(200, {}, {})
             await self._response.aread()
             return reply_of(self._response)
@@ -260,13 +267,13 @@ class AsyncClientFollowing(_ResumedStream[Found]):
         await self._end()
 
     async def _end(self) -> None:
-        lines, self._lines = self._lines, None
+        chunks, self._chunks = self._chunks, None
         if self._response is not None:
             await self._response.aclose()
-        if lines is not None:
+        if chunks is not None:
             # The generators inside httpx end only by an error, and trio warns of those that do not.
             with suppress(httpx.RequestError, httpx.StreamError):
-                async for _ in lines:  # already received
+                async for _ in chunks:  # already received
                     pass
 
 
@@ -286,8 +293,8 @@ class AsyncClientBroadcastWatch(AsyncClientFollowing[Broadcast], _BroadcastPlace
     """As `ClientBroadcastWatch`, for `async for`; it begins there, or earlier with `async with`."""
 
     async def __aenter__(self) -> Self:
-        while not (self._events.id or self.closed):
-            await self._read_line()
+        while not (self._events.last_id or self.closed):
+            await self._advance()
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -336,6 +343,12 @@ class KeyChanges:
 
 set_module(
     "gossamer.client",
-    AsyncClientEventWatch, AsyncClientKeyWatch, AsyncClientWatch, ClientEventWatch, ClientKeyWatch,
-    ClientWatch, AsyncClientBroadcastWatch, ClientBroadcastWatch,
-)  # fmt: skip
+    AsyncClientEventWatch,
+    AsyncClientKeyWatch,
+    AsyncClientWatch,
+    ClientEventWatch,
+    ClientKeyWatch,
+    ClientWatch,
+    AsyncClientBroadcastWatch,
+    ClientBroadcastWatch,
+)

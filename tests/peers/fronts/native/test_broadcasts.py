@@ -11,7 +11,7 @@ from virtual.http_wire import HttpLab, Wire, open_peer_lab
 from virtual.whole_peers import Town
 
 from gossamer.peers import Peer, PeerConfig
-from gossamer.peers.inputs import EventStreamParser
+from gossamer.peers.api_client import EventStreamParser
 from gossamer.peers.model.broadcasts import PAYLOAD_BYTES, Broadcast
 from gossamer.peers.runtime.access import Authenticator
 

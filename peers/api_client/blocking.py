@@ -1,6 +1,6 @@
-"""A blocking HTTP/1.1 connection to a peer, for attached programs.
+"""The blocking transport: an HTTP/1.1 connection to a peer, for commands and attached programs.
 
-httpx and `http.client` would take more memory than all the rest of such a program's Gossamer.
+Importing httpx or `http.client` would dominate the start of a command, and a program's memory.
 Names of `socket` and `selectors` are looked up at each use, since gevent may replace them later.
 """
 
@@ -8,43 +8,33 @@ import json
 import selectors
 import socket
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any
 
 from gossamer import __version__
 from gossamer.peers.inputs import Server
 
-from ._requests import ApiRequest, Reply
-
-if TYPE_CHECKING:
-    import ssl
+from ._messages import MAX_BODY_BYTES, ApiRequest, Reply, parse_document
+from ._settings import ConnectionSettings
 
 _RECEIVE_BYTES = 64 * 1024
-# In bytes: a line of a head; a body, or one piece of it.
-_LINE_MOST = 16 * 1024
-_BODY_MOST = 256 * 1024 * 1024
-_HEADERS_MOST = 100
-
-
-class ConnectionSettings(NamedTuple):
-    """How a program connects to its peers."""
-
-    headers: dict[str, str]
-    tls: "ssl.SSLContext | None"
-    timeout: float
+_MAX_LINE_BYTES = 64 * 1024
+_MAX_HEADERS = 100
 
 
 class Connection:
-    """Its methods raise `OSError`, or `ValueError` for an answer that is not a peer's."""
+    """Its methods raise `OSError`, or `ValueError` for a response that is not a peer's."""
 
     def __init__(self, server: Server, access: ConnectionSettings, timeout: float) -> None:
         self.server = server
         self._access = access
         self._received = bytearray()
-        self._headers: dict[str, str] = {}
+        self.headers: dict[str, str] = {}
         self._status = 0
         self.is_reusable = True
         host = server.host.encode("ascii" if server.host.isascii() else "idna")
         self._host = f"[{server.host}]" if ":" in server.host else host.decode()
+        if (server.scheme, server.port) not in {("http", 80), ("https", 443)}:
+            self._host += f":{server.port}"
         # Bytes: for a text, the resolver loads the tables of IDNA.
         self.socket = socket.create_connection((host, server.port), timeout)  # type: ignore[arg-type]
         try:
@@ -60,60 +50,70 @@ class Connection:
         """Close it without a word, so that a process with a copy of the socket can go on."""
         self.socket.close()
 
-    def send(self, question: ApiRequest[Any]) -> None:
+    def send(self, request: ApiRequest[Any]) -> None:
         """Send a request."""
-        body = question.body
+        body = request.body
         headers = {
-            "Host": f"{self._host}:{self.server.port}",
+            "Host": self._host,
             "User-Agent": f"gossamer/{__version__}",
             **self._access.headers,
-            **question.headers,
+            **request.headers,
         }
         if isinstance(body, dict):
             headers["Content-Type"] = "application/json"
             body = json.dumps(body, separators=(",", ":")).encode()
-        if question.line.method != "GET":
+        if request.line.method != "GET":
             headers["Content-Length"] = str(len(body or b""))
-        target = self.server.path + question.line.target
+        target = self.server.path + request.line.target
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-        head = f"{question.line.method} {target} HTTP/1.1\r\n{head}\r\n"
+        head = f"{request.line.method} {target} HTTP/1.1\r\n{head}\r\n"
         self.socket.sendall(head.encode("latin-1") + (body or b""))
 
     def read_head(self) -> int:
-        """Read the head of an answer, and return its status."""
+        """Read the head of a response, and return its status."""
+        status = self._read_head()
+        return self._read_head() if status < 200 else status  # a proxy's interim response
+
+    def _read_head(self) -> int:
         version, status, *_ = self._line().split(maxsplit=2)
         if not version.startswith("HTTP/1."):
             raise ValueError("not HTTP")
-        self._status, self._headers = int(status), {}
-        for _ in range(_HEADERS_MOST):
+        self._status, self.headers = int(status), {}
+        for _ in range(_MAX_HEADERS):
             name, _, value = self._line().partition(":")
             if not name:
-                self.is_reusable = self._headers.get("connection", "").lower() != "close"
+                self.is_reusable = self.headers.get("connection", "").lower() != "close"
                 return self._status
-            self._headers[name.lower()] = value.strip()
+            self.headers[name.lower()] = value.strip()
         raise ValueError("too many headers")
 
     def read_reply(self) -> Reply:
-        """Read the rest of an answer whose head was read."""
+        """Read the rest of a response whose head was read."""
+        return Reply(self._status, self.headers, parse_document(self.read_body()))
+
+    def read_body(self) -> bytes:
+        """Read the body of a response whose head was read."""
         body = bytearray()
         for piece in self.pieces():
             body += piece
-            if len(body) > _BODY_MOST:
+            if len(body) > MAX_BODY_BYTES:
                 raise ValueError("too long")
-        document = json.loads(body) if body else {}
-        if not isinstance(document, dict):
-            raise ValueError("no object")
-        return Reply(self._status, self._headers, document)
+        return bytes(body)
 
     def pieces(self) -> Iterator[bytes]:
         """Yield the pieces of the body."""
-        if "chunked" in self._headers.get("transfer-encoding", ""):
+        if "chunked" in self.headers.get("transfer-encoding", "").lower():
             while size := int(self._line().partition(";")[0], 16):
                 yield self._read_bytes(size + 2)[:-2]
             while self._line():
                 pass
-        else:
-            yield self._read_bytes(int(self._headers.get("content-length", "0")))
+        elif "content-length" in self.headers:
+            yield self._read_bytes(int(self.headers["content-length"]))
+        elif self._status not in {204, 304}:
+            # A proxy may end a body by closing the connection.
+            self.is_reusable = False
+            yield self._read_bytes(len(self._received))
+            yield from iter(lambda: self.socket.recv(_RECEIVE_BYTES), b"")
 
     def wait(self, timeout: float, other: socket.socket | None = None) -> bool:
         """Return whether there is input; wait for it, or for input at another socket."""
@@ -127,13 +127,13 @@ class Connection:
 
     def _line(self) -> str:
         while (end := self._received.find(b"\n")) < 0:
-            if len(self._received) > _LINE_MOST:
+            if len(self._received) > _MAX_LINE_BYTES:
                 raise ValueError("too long")
             self._receive()
         return self._read_bytes(end + 1).decode("latin-1").strip()
 
     def _read_bytes(self, size: int) -> bytes:
-        if not 0 <= size <= _BODY_MOST:
+        if not 0 <= size <= MAX_BODY_BYTES:
             raise ValueError("too long")
         while len(self._received) < size:
             self._receive()

@@ -1,0 +1,65 @@
+"""What the error responses of a peer mean."""
+
+from collections.abc import Mapping
+from enum import Enum, auto
+from typing import Any
+
+from ._messages import Reply
+
+
+class ErrorKind(Enum):
+    """The cause of an error response. Unless stated, the peer has changed nothing."""
+
+    BAD_INPUT = auto()
+    DENIED = auto()
+    NOT_FOUND = auto()
+    CONFLICT = auto()
+    STALE_STAMP = auto()
+    TOO_LARGE = auto()
+    RATE_LIMITED = auto()
+    FULL_OR_STARTING = auto()
+    LEAVING = auto()
+    NOT_SECURED = auto()
+    """The change was made, but `durable` or `replicas` was not reached in time."""
+    UNDECIDED = auto()
+    """A compare-and-set may have been made."""
+    OTHER = auto()
+
+
+class NoPeerReached(Exception):
+    """No peer responded; the message lists the addresses with their failures."""
+
+
+class ResponseLost(Exception):
+    """A request that must not be retried got no response; the message names the peer."""
+
+
+_BY_STATUS = {
+    400: ErrorKind.BAD_INPUT,
+    401: ErrorKind.DENIED,
+    403: ErrorKind.DENIED,
+    404: ErrorKind.NOT_FOUND,
+    409: ErrorKind.CONFLICT,
+    412: ErrorKind.STALE_STAMP,
+    413: ErrorKind.TOO_LARGE,
+    429: ErrorKind.RATE_LIMITED,
+}
+
+
+def error_kind(status: int, document: Mapping[str, Any]) -> ErrorKind:
+    """Classify an error response."""
+    if status != 503:
+        return _BY_STATUS.get(status, ErrorKind.OTHER)
+    field = document.get("field")
+    if field == "cas":
+        return ErrorKind.UNDECIDED
+    if field in ("durable", "replicas"):
+        return ErrorKind.NOT_SECURED
+    # A field names a limit, and reasons say why the peer is not ready.
+    return ErrorKind.FULL_OR_STARTING if field or document.get("reasons") else ErrorKind.LEAVING
+
+
+def may_fail_over(reply: Reply) -> bool:
+    """Return whether the peer has changed nothing, and another one may accept the request."""
+    kind = error_kind(reply.status, reply.document)
+    return kind in {ErrorKind.FULL_OR_STARTING, ErrorKind.LEAVING}

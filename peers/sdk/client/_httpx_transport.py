@@ -1,0 +1,39 @@
+"""The httpx transport: translates requests, responses and errors for both clients."""
+
+from typing import Any
+
+import httpx
+
+from gossamer.peers.api_client import ApiRequest, Failure, Reply, parse_document
+from gossamer.peers.inputs import Server
+
+# In seconds: how long a response may take after the peer has waited.
+_AFTER_WAITING = 10.0
+
+
+def request_of(request: ApiRequest[Any], server: Server) -> dict[str, Any]:
+    """Return the arguments of a request of httpx."""
+    return {
+        "method": request.line.method,
+        "url": server.url + request.line.target,
+        "headers": request.headers,
+        "content" if isinstance(request.body, bytes) else "json": request.body,
+        **({"timeout": request.waits + _AFTER_WAITING} if request.waits else {}),
+    }
+
+
+def reply_of(response: httpx.Response) -> Reply | Failure:
+    """Return a reply from a response whose body was read."""
+    try:
+        document = parse_document(response.content)
+    except ValueError:
+        return Failure("not a Gossamer peer", was_sent=True)
+    return Reply(response.status_code, response.headers, document)
+
+
+def failure_of(error: httpx.RequestError) -> Failure:
+    """Return the failure for an error of httpx."""
+    never_sent = httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout
+    late = isinstance(error, httpx.TimeoutException)
+    why = "no answer in time" if late else str(error) or "it closed the connection"
+    return Failure(why, was_sent=not isinstance(error, never_sent))

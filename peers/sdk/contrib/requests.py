@@ -4,19 +4,22 @@
    certificate are those of the service.
 2. A request for a service goes to no proxy: a proxy would not get the instance's address.
 3. The call of an instance lasts until its response is read, closed or dropped.
+4. urllib3's `Retry` decides whether and when to retry, and this adapter decides where.
 """
 
 import sys
 import weakref
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar
+from copy import copy
 from time import monotonic
-from typing import Any, NoReturn, Unpack
+from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, Unpack
 from urllib.parse import urlsplit
 
 from gossamer.peers.balancing.balancer import Finder
-from gossamer.peers.model import GossamerError
+from gossamer.peers.model import GossamerError, Instance
 
 from .service_calls import (
     Attempts,
@@ -44,6 +47,30 @@ _SHORTEST_TIMEOUT = 0.001
 
 # Whether a connection with TLS could not be opened, in the present attempt of this thread.
 _handshake_failed = ContextVar("handshake_failed", default=False)
+# The `Retry` for the present attempt of this thread, if it goes to a service.
+_attempt_retry = ContextVar[urllib3.Retry | None]("attempt_retry", default=None)
+
+if TYPE_CHECKING:
+    Given = ParamSpec("Given")
+
+    class _ServiceResponse(Response):
+        instance: Instance
+        """The instance that responded; responses of other hosts lack this attribute."""
+
+    def _with_instance(method: Callable[Given, Response]) -> Callable[Given, _ServiceResponse]: ...
+
+    class _Session(requests.Session):
+        request = _with_instance(requests.Session.request)
+        get = _with_instance(requests.Session.get)
+        options = _with_instance(requests.Session.options)
+        head = _with_instance(requests.Session.head)
+        post = _with_instance(requests.Session.post)
+        put = _with_instance(requests.Session.put)
+        patch = _with_instance(requests.Session.patch)
+        delete = _with_instance(requests.Session.delete)
+
+else:
+    _Session = requests.Session
 
 
 def session(
@@ -53,7 +80,7 @@ def session(
     retries: int = 3,
     options: dict[str, Any] | None = None,
     **balancing: Unpack[Balancing],
-) -> requests.Session:
+) -> _Session:
     """Return a `requests.Session` that finds `http://orders/` through a peer.
 
         with session(peer) as client:
@@ -65,7 +92,7 @@ def session(
     Raises `BadInput` that names the argument.
     """
     by_name = adapter(peer, suffix=suffix, retries=retries, options=options, **balancing)
-    made = requests.Session()
+    made = _Session()
     for scheme in _DEFAULT_PORTS:
         made.mount(f"{scheme}://", by_name)
     return made
@@ -114,6 +141,25 @@ class _TlsConnection(HTTPSConnection):
             raise
 
 
+class _RetryWanted(Exception):
+    """urllib3 would now retry at the same instance, after this response or after an error."""
+
+    def __init__(self, rest: urllib3.Retry, response: urllib3.BaseHTTPResponse | None) -> None:
+        self.rest = rest
+        self.response = response
+
+
+def _handing_back(retry: urllib3.Retry) -> urllib3.Retry:
+    """Return a copy that raises `_RetryWanted` where it would allow a retry."""
+
+    def increment(*args: Any, **kwargs: Any) -> NoReturn:
+        raise _RetryWanted(retry.increment(*args, **kwargs), kwargs.get("response"))
+
+    handing_back = copy(retry)
+    vars(handing_back)["increment"] = increment
+    return handing_back
+
+
 class _Adapter(HTTPAdapter):
     """Sends requests for services to their instances, and all others as usual."""
 
@@ -126,6 +172,15 @@ class _Adapter(HTTPAdapter):
         self._used: set[tuple[str, int]] = set()
         self._used_before: set[tuple[str, int]] = set()
         self._swept = monotonic()
+
+    @property
+    def max_retries(self) -> urllib3.Retry:
+        """The `Retry` that the base class passes to urllib3."""
+        return _attempt_retry.get() or self._max_retries
+
+    @max_retries.setter
+    def max_retries(self, retry: urllib3.Retry) -> None:
+        self._max_retries = retry
 
     def __getstate__(self) -> NoReturn:
         raise TypeError("a session with a peer cannot be pickled: make one in each process")
@@ -144,12 +199,17 @@ class _Adapter(HTTPAdapter):
         attempts = self._choose_instance(request)
         if attempts is None:
             return super().send(request, stream, timeout, verify, cert, proxies)
+        retry = urllib3.Retry.from_int(self._max_retries)
         while True:
             _handshake_failed.set(False)
+            _attempt_retry.set(_handing_back(retry))
             try:
                 addressed = _Addressed(request, attempts)
                 self._used.add((addressed.host.lower(), addressed.port))
                 response = super().send(addressed, stream, _limit(timeout, attempts), verify, cert)
+            except _RetryWanted as wanted:
+                retry = wanted.rest
+                _prepare_retry(request, attempts, wanted)
             except BaseException as error:
                 if not attempts.retry(_kind(request, error)):
                     if isinstance(error, requests.RequestException):
@@ -159,7 +219,10 @@ class _Adapter(HTTPAdapter):
                 attempts.receive_status(response.status_code)
                 vars(response)["instance"] = attempts.instance
                 self._end_with_body(response.raw, attempts)
+                response.raw.retries = retry
                 return response
+            finally:
+                _attempt_retry.set(None)
 
     def build_connection_pool_key_attributes(
         self, request: PreparedRequest, verify: Any, cert: Any = None
@@ -230,6 +293,26 @@ class _Adapter(HTTPAdapter):
             if (key.key_host, key.key_port) in idle:
                 with suppress(KeyError):
                     del pools[key]  # it closes its connections when no request uses it
+
+
+def _prepare_retry(request: PreparedRequest, attempts: Attempts, wanted: _RetryWanted) -> None:
+    """End the failed attempt, back off, and choose the next instance."""
+    if wanted.response is None:
+        attempts.end(FailureKind.FINAL)
+    else:
+        attempts.receive_status(wanted.response.status)
+        attempts.end()
+        wanted.response.drain_conn()
+    wanted.rest.sleep(wanted.response)
+    if attempts.seconds_left == 0:
+        late = "the time of the service's traffic rules has passed"
+        raise requests.ReadTimeout(late, request=request) from None
+    if request._body_position is not None:
+        requests.utils.rewind_body(request)
+    try:
+        attempts.repeat()
+    except GossamerError as error:
+        raise requests.ConnectionError(str(error), request=request) from error
 
 
 def _limit(timeout: Any, attempts: Attempts) -> Any:

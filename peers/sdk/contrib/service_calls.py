@@ -11,6 +11,7 @@ member of the mesh can take over requests to `api.example.com` by registering it
    changes nothing is sent again, and only while the service's retry budget lasts.
 3. Each instance is tried once, and at most `retries` instances after the first.
 4. When all instances here were tried, the regions of the traffic rule `failover` are next.
+5. A retry that the client library or its user decides on avoids the instance that has failed.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -82,6 +83,8 @@ class Attempts:
         self._ends = None if rules.timeout is None else monotonic() + rules.timeout
         self._tried: list[Instance] = []
         self._call: Call | None = None
+        self.failed: Instance | None = None
+        """The instance that failed last, which a retry of this request should avoid."""
         self.instance = self._choose() if avoid is None else self._choose_other(avoid)
 
     @property
@@ -111,10 +114,22 @@ class Attempts:
             return False
         return True
 
+    def repeat(self) -> None:
+        """Begin a retry that the user asked for: at an untried instance, or else in a new round.
+
+        Raises `NoInstanceError` if there is none.
+        """
+        try:
+            self.instance = self._choose()
+        except NoInstanceError:
+            self._tried.clear()
+            self.instance = self._choose_other(self.instance)
+
     def receive_status(self, status: int) -> None:
         """Judge the instance by the status of its response; the body is still to come."""
         if self._call is not None and status in _UNAVAILABLE:
             self._call.fail()
+            self.failed = self.instance
 
     def end(self, failure: FailureKind | None = None) -> None:
         """End the request after its response was read, or has failed. Later calls do nothing."""
@@ -127,6 +142,7 @@ class Attempts:
             return
         if failure is not None:
             call.fail()
+            self.failed = self.instance
         call.__exit__(None, None, None)
 
     def _choose_other(self, avoid: Instance) -> Instance:

@@ -7,6 +7,7 @@ library's base classes to the classes here, and names it in `library`.
 from collections.abc import AsyncIterator, Iterator, Mapping
 from functools import cache
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from gossamer.peers.model import GossamerError
 
@@ -21,13 +22,22 @@ class _Transport:
     def __init__(self, services: ServiceCalls, inner: Any) -> None:
         self._services = services
         self._inner = inner
+        # A transport around this one retries by sending the same request again.
+        self._attempts = WeakKeyDictionary[Any, Attempts]()
+        plain = self.library.HTTPTransport, self.library.AsyncHTTPTransport
+        self._connects_to_raw_host = type(inner) in plain
 
     def _choose_instance(self, request: Any) -> Attempts | None:
         """Choose an instance; return None if the URL names no service."""
+        url, earlier = request.url, self._attempts.get(request)
+        avoid = None if earlier is None else earlier.failed
         try:
-            return self._services.choose_instance(request.url.host, request.url.port)
+            attempts = self._services.choose_instance(url.host, url.port, avoid=avoid)
         except GossamerError as error:
             raise self.library.ConnectError(str(error), request=request) from error
+        if attempts is not None:
+            self._attempts[request] = attempts
+        return attempts
 
     def _address(self, request: Any, attempts: Attempts) -> Any:
         """Return the request with the address of the instance, and with the time that is left.
@@ -44,9 +54,14 @@ class _Transport:
             stream=request.stream,
             extensions=extensions,
         )
+        raw_host = addressed.url.raw_host
         if scheme == "https":
-            addressed.url = _url_class(self.library.URL)(addressed.url)
-            addressed.url.certified = extensions["sni_hostname"]
+            raw_host = _CertifiedHost(raw_host)
+            raw_host.name = extensions["sni_hostname"]
+        # Tracing, such as OpenTelemetry's, reads the URL in the library's own transport.
+        shown_host = url.host if self._connects_to_raw_host else host
+        addressed.url = _url_class(self.library.URL)(addressed.url, host=shown_host)
+        addressed.url.raw_host = raw_host
         return addressed
 
     def _kind(self, request: Any, error: BaseException) -> FailureKind:
@@ -172,14 +187,8 @@ class _CertifiedHost(bytes):
 
 @cache
 def _url_class(theirs: type) -> Any:
-    """Return a class of URLs whose host is certified for the name in `certified`."""
-
-    def raw_host(url: Any) -> bytes:
-        host = _CertifiedHost(theirs(url).raw_host)
-        host.name = url.certified
-        return host
-
-    return type("URL", (theirs,), {"raw_host": property(raw_host)})
+    """Return a class of URLs whose `raw_host`, to which the library connects, can be set."""
+    return type("URL", (theirs,), {"raw_host": b""})
 
 
 def _limit(request: Any, attempts: Attempts) -> Mapping[str, Any]:

@@ -4,6 +4,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -241,3 +242,67 @@ def test_a_long_answer_may_outlast_the_time_of_the_traffic_rules(
         server.close()
 
     with_session(peer, body)
+
+
+@pytest.mark.parametrize(("fault", "value"), [("status", 503), ("cuts", True)])
+def test_bad_responses_eject_an_instance(peer, register, fault, value):
+    async def body(session):
+        for _ in range(30):
+            with suppress(aiohttp.ClientPayloadError):
+                await ask(session, "GET", "http://orders/")
+
+    with http_services("bad", "good") as services:
+        setattr(services[0], fault, value)
+        register("orders", *services)
+        with_session(peer, body, policy="round-robin")
+    assert len(services[0].asked) == 5
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"], ids=["response", "handshake"])
+def test_the_total_timeout_ejects_a_hung_instance(peer, register, scheme):
+    async def body(session):
+        for _ in range(20):
+            with suppress(TimeoutError):
+                await ask(session, "GET", "http://orders/", timeout=aiohttp.ClientTimeout(0.2))
+
+    with socket.create_server(("127.0.0.1", 0)) as hung, http_services("good") as services:
+        port = hung.getsockname()[1]
+        peer.register("orders", port=port, address="127.0.0.1", scheme=scheme)
+        register("orders", *services)
+        with_session(peer, body, policy="round-robin")
+    assert len(services[0].asked) == 15
+
+
+def test_a_retry_by_a_middleware_goes_to_another_instance(peer, register):
+    async def retry(request, send):
+        response = await send(request)
+        if response.status != 503:
+            return response
+        response.release()
+        return await send(request)
+
+    async def body(session):
+        for _ in range(30):
+            assert (await ask(session, "GET", "http://orders/", middlewares=[retry]))[
+                "by"
+            ] == "good"
+
+    with http_services("bad", "good") as services:
+        services[0].status = 503
+        register("orders", *services)
+        with_session(peer, body, eject_after=0, policy="weighted")
+
+
+def test_services_bypass_only_the_proxy_of_the_environment(peer, register, monkeypatch):
+    async def main():
+        async with aiohttp.ClientSession(connector=connector(peer), trust_env=True) as session:
+            assert (await ask(session, "GET", "http://orders/"))["by"] == "o1"
+            assert (await ask(session, "GET", "http://shop.invalid/"))["by"] == "env"
+            proxy = f"http://127.0.0.1:{explicit.port}"
+            assert (await ask(session, "GET", "http://orders/", proxy=proxy))["by"] == "explicit"
+
+    with http_services("o1", "env", "explicit") as (service, env, explicit):
+        register("orders", service)
+        monkeypatch.setenv("http_proxy", f"http://user:secret@127.0.0.1:{env.port}")
+        monkeypatch.setenv("no_proxy", "")
+        asyncio.run(main())

@@ -3,6 +3,7 @@
     python benchmarks/budget.py                        # this checkout beside the released one
     python benchmarks/budget.py --against ../before    # beside another checkout
     python benchmarks/budget.py --only http burst      # some parts; --all adds a long simulation
+    python benchmarks/budget.py --alone                # only beside the other programs
 
 CONTRIBUTING.md explains the budget. The first run installs the released version in build/bench, and
 also memberlist, Serf and etcd, if there is a way to get them.
@@ -11,7 +12,8 @@ The checkouts alternate trial by trial, since the speed of a machine drifts. Eac
 median of all trials; other programs run only in the first. Leave the machine alone meanwhile.
 
 - change: the time from `register` in one process until the watch of another one has the instance.
-  memberlist's time is that of a message which its members repeat to one another.
+  memberlist's time is that of a message which its members repeat to one another, with its default
+  gossip interval of 200 ms, and with 20 ms.
   "At all" is the time until the last peer has it: the first change after the start, and later ones.
 - watched: the same with `gossamer run`, from a PUT until a watcher over HTTP has the event.
 - idle: peers of a small mesh. The start ends with the first answer over HTTP.
@@ -113,6 +115,8 @@ ROWS = (
     Row("change", 0.6),
     Row("change", 0.15, "memberlist"),
     Row("change p99", 0.2, "memberlist"),
+    Row("change", None, "memberlist 20 ms"),
+    Row("change p99", None, "memberlist 20 ms"),
     Row("change first"),
     Row("change later"),
     Row("watched"),
@@ -349,9 +353,9 @@ def free_address() -> str:
         return f"127.0.0.1:{server.getsockname()[1]}"
 
 
-def measure_memberlist(program: str, given: Given) -> Figures:
+def measure_memberlist(program: str, given: Given, flags: Sequence[str] = ()) -> Figures:
     """Measure the spread of messages among memberlist's members."""
-    command = [program, "-peers", str(given.peers), "-changes", str(given.changes)]
+    command = [program, "-peers", str(given.peers), "-changes", str(given.changes), *flags]
     # On a busy machine, members may lose contact with the others, and then it fails.
     done = subprocess.run(command, stdout=subprocess.PIPE, check=False)
     if done.returncode:
@@ -414,21 +418,38 @@ PARTS: Mapping[str, Callable[[Side, Given], Figures]] = {
     "burst": measure_burst,
     "simulated": simulate,
 }
-# The other program for a part, a function that finds or builds it, and its measurement.
-OTHERS: Mapping[str, tuple[str, Callable[[], str | None], Callable[[str, Given], Figures]]] = {
-    "change": ("memberlist", others.memberlist, measure_memberlist),
-    "watched": ("memberlist", others.memberlist, measure_memberlist),
-    "idle": ("Serf", others.serf, measure_serf),
-    "http": ("etcd", others.etcd, measure_etcd),
-}
+
+
+class OtherProgram(NamedTuple):
+    """A program to compare with."""
+
+    name: str
+    parts: set[str]
+    find: Callable[[], str | None]
+    """Finds or builds it."""
+    measure: Callable[[str, Given], Figures]
+
+
+OTHERS = (
+    OtherProgram("memberlist", {"change", "watched"}, others.memberlist, measure_memberlist),
+    OtherProgram(
+        "memberlist 20 ms",
+        {"change"},
+        others.memberlist,
+        partial(measure_memberlist, flags=["-interval=20ms"]),
+    ),
+    OtherProgram("Serf", {"idle"}, others.serf, measure_serf),
+    OtherProgram("etcd", {"http"}, others.etcd, measure_etcd),
+)
 
 
 def measure(part: str, sides: Sequence[Side], given: Given, found: Found) -> None:
-    """Measure a part for both checkouts in turn, and for another program."""
+    """Measure a part for the checkouts in turn, and for the other programs."""
     measured = [(side.label, partial(PARTS[part], side)) for side in sides]
-    # One run of memberlist serves two parts.
-    if part in OTHERS and (OTHERS[part][0], part) not in found:
-        name, find, measure_other = OTHERS[part]
+    for name, parts, find, measure_other in OTHERS:
+        # One run of memberlist serves two parts.
+        if part not in parts or (name, part) in found:
+            continue
         if program := find():
             measured.append((name, partial(measure_other, program)))
         else:
@@ -443,14 +464,14 @@ def measure(part: str, sides: Sequence[Side], given: Given, found: Found) -> Non
 
 def show(found: Mapping[tuple[str, str], Sequence[float]], before: str) -> str:
     """Return the table, and the figure that is worst against its budget."""
-    lines = [f"{'':60}{before:>10}{'now':>10}{'ratio':>8}{'budget':>8}"]
+    lines = [f"{'':64}{before:>10}{'now':>10}{'ratio':>8}{'budget':>8}"]
     used: dict[str, float] = {}
     for row in ROWS:
         pair = found.get((row.other or before, row.figure)), found.get(("now", row.figure))
         if pair[0] and pair[1]:
             one, now = median(pair[0]), median(pair[1])
             budget = "" if row.budget is None else f"{row.budget:8.2f}"
-            lines.append(f"{row!s:60}{one:10.4g}{now:10.4g}{now / one:8.2f}{budget}")
+            lines.append(f"{row!s:64}{one:10.4g}{now:10.4g}{now / one:8.2f}{budget}")
             if row.budget is not None:
                 used[f"{row}: {now / one:.2f}, budget {row.budget}"] = row.used(now / one)
     if not used:
@@ -462,7 +483,9 @@ def show(found: Mapping[tuple[str, str], Sequence[float]], before: str) -> str:
 def main() -> None:
     """Measure, and print a table."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n")[0])
-    parser.add_argument("--against", type=Path, help="another checkout, instead of the released")
+    baseline = parser.add_mutually_exclusive_group()
+    baseline.add_argument("--alone", action="store_true", help="compare only with other programs")
+    baseline.add_argument("--against", type=Path, help="another checkout, instead of the released")
     parser.add_argument("--only", nargs="+", choices=PARTS, help="measure only these parts")
     parser.add_argument("--all", action="store_true", help="also simulate 1,000 peers")
     parser.add_argument("--trials", type=int, default=3)
@@ -474,16 +497,17 @@ def main() -> None:
     # With this, Python would compile all modules anew at each start.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     parts = args.only or [part for part in PARTS if part != "simulated" or args.all]
-    before = (
-        Side("released", released())
-        if args.against is None
-        else Side("before", args.against.resolve())
-    )
+    sides = [Side("now", HERE.parent)]
+    if args.against is not None:
+        sides.insert(0, Side("before", args.against.resolve()))
+    elif not args.alone:
+        sides.insert(0, Side("released", released()))
+    BUILT.mkdir(parents=True, exist_ok=True)
     given = Given(args.trials, args.peers, args.changes, args.seconds)
     found: Found = defaultdict(list)
     for part in parts:
-        measure(part, [before, Side("now", HERE.parent)], given, found)
-    sys.stdout.write(show(found, before.label))
+        measure(part, sides, given, found)
+    sys.stdout.write(show(found, "other" if args.alone else sides[0].label))
 
 
 if __name__ == "__main__":

@@ -2,22 +2,33 @@
 
     python benchmarks/consul_cluster.py
 
-`make interop` installs Consul. Both have eight processes on loopback, one after the other, with
-default settings and data directories. Three of Consul's are servers; requests go to the others.
+`make interop` installs Consul. Both have eight processes on loopback, with default settings and
+data directories. Three of Consul's are servers; requests go to the others.
+
+The part `load` runs one system after the other:
 
 - change: from a registration at one process until a request that waits at another one has it;
-- killed: from `kill -9` of a process until another one no longer lists its instance as passing;
-- lookups: answers a second for the ten instances of a service, with 32 clients;
-- memory: of one idle process that is no server.
+- lookups: responses a second for the ten instances of a service, with 32 clients. Consul's agent
+  asks the leader by default, any server with `?stale`, and its own cache with `?cached`;
+- memory: of one idle process that is no server. The private part leaves out the mapped program.
+
+The part `failures` times how long the instance of a failed peer or agent is still listed as
+passing. Three fail in a row, and each is shown, since self-preservation may keep the later ones.
+Each system and kind of failure has its own cluster; they are nearly idle, so they run together.
+
+- killed process: SIGKILL, so the host refuses probes;
+- silent host: SIGSTOP, so nothing responds, as after a loss of power.
 """
 
 import argparse
 import json
+import signal
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack, closing, suppress
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from statistics import median
 from subprocess import Popen
@@ -35,6 +46,13 @@ from vendors.consul_programs import LIMIT, PROGRAMS, address, ask
 from vendors.eureka_programs import Program, ends
 
 PROCESSES, SERVERS = 8, 3
+FAILURES = {"killed process": signal.SIGKILL, "silent host": signal.SIGSTOP}
+# In seconds. A peer takes several deaths within seconds for a partition, and keeps their instances.
+FAILURE_INTERVAL = 20.0
+REMOVAL_TIMEOUT = 30.0
+
+# By label, formatted.
+Figures = dict[str, str]
 
 
 class Host(NamedTuple):
@@ -97,15 +115,26 @@ def start_consul(directory: Path, stack: ExitStack) -> list[Host]:
     return hosts[SERVERS:]
 
 
-def measure(hosts: Sequence[Host], changes: int) -> dict[str, float]:
-    """Return the figures by their labels; all hosts but the first are killed."""
+SYSTEMS = {"Gossamer": start_peers, "Consul": start_consul}
+
+
+@contextmanager
+def cluster(system: str) -> Iterator[list[Host]]:
+    """Run a cluster in which host N has one instance of the service `of-N`."""
+    with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
+        hosts = SYSTEMS[system](Path(directory), stack)
+        for number, host in enumerate(hosts):
+            host.await_count(f"of-{number}", 0)
+            host.register(f"of-{number}", f"of-{number}")
+            hosts[0].await_count(f"of-{number}", 1)
+        yield hosts
+
+
+def measure_load(hosts: Sequence[Host], changes: int, seconds: float) -> Figures:
+    """Measure idle memory, changes and lookups."""
     asked, *others = hosts
-    for number, host in enumerate(hosts):
-        host.await_count(f"of-{number}", 0)
-        host.register(f"of-{number}", f"of-{number}")
-        asked.await_count(f"of-{number}", 1)
     time.sleep(10.0)
-    resident = median(memory(host.process.pid).resident for host in hosts)
+    usages = [memory(host.process.pid) for host in hosts]
 
     delays = []
     waiter = Waiter(asked.netloc, "of-1")
@@ -122,38 +151,72 @@ def measure(hosts: Sequence[Host], changes: int) -> dict[str, float]:
     for number in range(10):
         others[0].register("asked", f"asked-{number}")
     asked.await_count("asked", 10)
-    lookups = send(f"http://{asked.netloc}", [Asked("GET", "/v1/health/service/asked?passing")], 5)
-
-    gone = []
-    for number, host in enumerate(others, 1):
-        # A peer takes several deaths within seconds for a partition, and keeps their instances.
-        time.sleep(15.0)
-        host.process.kill()
-        gone.append(asked.await_count(f"of-{number}", 0))
-    return {
-        "change, median, ms": 1000 * median(delays),
-        "killed, median, s": median(gone),
-        "lookups, a second": lookups.rate,
-        "memory, MiB": resident,
+    figures = {
+        "change, median, ms": f"{1000 * median(delays):.1f}",
+        "resident memory, MiB": f"{median(usage.resident for usage in usages):.1f}",
+        "private memory, MiB": f"{median(usage.private for usage in usages):.1f}",
     }
+    for mode, query in {"default": "", "?stale": "&stale", "?cached": "&cached"}.items():
+        request = Asked("GET", f"/v1/health/service/asked?passing{query}")
+        load = send(f"http://{asked.netloc}", [request], seconds)
+        figures[f"lookups a second, {mode}"] = f"{load.rate:.0f}"
+    return figures
+
+
+def time_removal(observer: Host, service: str) -> str:
+    """Return the seconds until a service has no passing instance, or a lower bound."""
+    began = time.monotonic()
+    while (count := observer.count(service)) != 0:
+        if time.monotonic() - began > REMOVAL_TIMEOUT:
+            return "no response" if count is None else f"> {REMOVAL_TIMEOUT:.0f}"
+        time.sleep(0.05)
+    return f"{time.monotonic() - began:.1f}"
+
+
+def fail_hosts(hosts: Sequence[Host], failure: str) -> Figures:
+    """Fail three hosts in a row, and time each removal at the first host."""
+    figures = {}
+    for number in (1, 2, 3):
+        time.sleep(FAILURE_INTERVAL)
+        hosts[0].await_count(f"of-{number}", 1)
+        hosts[number].process.send_signal(FAILURES[failure])
+        figures[f"{failure} {number} is gone, s"] = time_removal(hosts[0], f"of-{number}")
+    return figures
+
+
+def measure_failures() -> list[tuple[str, Figures]]:
+    """Return the figures of each system, for each kind of failure."""
+    cases = [(system, failure) for system in SYSTEMS for failure in FAILURES]
+    with ExitStack() as stack, ThreadPoolExecutor(len(cases)) as pool:
+        clusters = {case: stack.enter_context(cluster(case[0])) for case in cases}
+        runs = [
+            (system, pool.submit(fail_hosts, hosts, failure))
+            for (system, failure), hosts in clusters.items()
+        ]
+        return [(system, run.result()) for system, run in runs]
 
 
 def main() -> None:
     """Measure, and print a table."""
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n")[0])
     parser.add_argument("--changes", type=int, default=30)
+    parser.add_argument("--seconds", type=float, default=3.0, help="of each kind of lookup")
+    parser.add_argument("--only", choices=["load", "failures"], help="measure only this part")
     given = parser.parse_args()
     if not (PROGRAMS / "consul").exists():
         sys.exit("This needs Consul; `make interop` installs it if there is micromamba.")
 
-    def run(start: Callable[[Path, ExitStack], list[Host]]) -> dict[str, float]:
-        with tempfile.TemporaryDirectory() as name, ExitStack() as stack:
-            return measure(start(Path(name), stack), given.changes)
-
-    ours, theirs = run(start_peers), run(start_consul)
-    sys.stdout.write(f"{'':24}{'Gossamer':>12}{'Consul':>12}\n")
-    for label, figure in ours.items():
-        sys.stdout.write(f"{label:24}{figure:12.1f}{theirs[label]:12.1f}\n")
+    columns: dict[str, Figures] = {system: {} for system in SYSTEMS}
+    if given.only != "failures":
+        for system in SYSTEMS:
+            with cluster(system) as hosts:
+                columns[system] |= measure_load(hosts, given.changes, given.seconds)
+    if given.only != "load":
+        for system, figures in measure_failures():
+            columns[system] |= figures
+    sys.stdout.write(f"{'':32}{'Gossamer':>12}{'Consul':>12}\n")
+    for label, figure in columns["Gossamer"].items():
+        sys.stdout.write(f"{label:32}{figure:>12}{columns['Consul'][label]:>12}\n")
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
 // Measures how fast a mesh of hashicorp/memberlist spreads a message: the counterpart of a
-// registration in `whole.py`. All members share this process, and gossip over loopback.
+// registration in `budget.py`. All members share this process, and gossip over loopback.
 //
 // Its output is a JSON list: for each change and each other member, the milliseconds until the
-// member received it.
+// member received it. Gossip can miss a member; that counts as the timeout.
 package main
 
 import (
@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math"
 	"os"
 	"sync"
 	"time"
@@ -19,13 +20,17 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+const timeout = 3 * time.Second
+
+var interval = flag.Duration("interval", memberlist.DefaultLANConfig().GossipInterval, "of gossip")
+
 // A member repeats each new message to others, as Serf does.
 type member struct {
 	list     *memberlist.Memberlist
 	queue    *memberlist.TransmitLimitedQueue
 	mutex    sync.Mutex
 	known    map[uint32]bool
-	receipts chan<- time.Time
+	receipts []chan time.Time // by change
 }
 
 type message []byte
@@ -47,15 +52,16 @@ func (m *member) NotifyMsg(data []byte) {
 	m.mutex.Unlock()
 	if !known {
 		m.queue.QueueBroadcast(message(append([]byte(nil), data...)))
-		m.receipts <- at
+		m.receipts[change] <- at
 	}
 }
 
-func start(name string, receipts chan<- time.Time) *member {
+func start(name string, receipts []chan time.Time) *member {
 	m := &member{known: map[uint32]bool{}, receipts: receipts}
 	config := memberlist.DefaultLANConfig()
 	config.Name, config.Delegate = name, m
 	config.BindAddr, config.BindPort, config.AdvertisePort = "127.0.0.1", 0, 0
+	config.GossipInterval = *interval
 	config.LogOutput = io.Discard
 	m.queue = &memberlist.TransmitLimitedQueue{
 		NumNodes:       func() int { return m.list.NumMembers() },
@@ -75,7 +81,10 @@ func main() {
 	flag.Parse()
 	time.AfterFunc(2*time.Minute, func() { log.Fatal("memberlist: some members lost contact") })
 
-	receipts := make(chan time.Time, *peers)
+	receipts := make([]chan time.Time, *changes)
+	for change := range receipts {
+		receipts[change] = make(chan time.Time, *peers)
+	}
 	members := make([]*member, *peers)
 	for i := range members {
 		members[i] = start(fmt.Sprintf("m%03d", i), receipts)
@@ -87,6 +96,8 @@ func main() {
 	}
 	for _, m := range members {
 		for m.list.NumMembers() < *peers {
+			// A member that missed a join would otherwise wait a minute for its next full sync.
+			m.list.Join([]string{members[0].list.LocalNode().Address()})
 			time.Sleep(50 * time.Millisecond)
 		}
 	}
@@ -94,12 +105,21 @@ func main() {
 
 	took := []float64{}
 	for change := range *changes {
+		// Irregular pauses, so that changes do not follow the phase of the gossip rounds.
+		time.Sleep(time.Duration(100+200*math.Mod(float64(change)*0.618, 1)) * time.Millisecond)
 		data := binary.BigEndian.AppendUint32(nil, uint32(change))
 		began := time.Now()
 		members[change%*peers].NotifyMsg(data)
-		<-receipts // its own
+		<-receipts[change] // its own
 		for range *peers - 1 {
-			took = append(took, float64((<-receipts).Sub(began).Microseconds())/1000)
+			delay := timeout
+			select {
+			case at := <-receipts[change]:
+				delay = at.Sub(began)
+			case <-time.After(time.Until(began.Add(timeout))):
+				log.Printf("memberlist: a member missed message %d", change)
+			}
+			took = append(took, float64(delay.Microseconds())/1000)
 		}
 	}
 	json.NewEncoder(os.Stdout).Encode(took)

@@ -82,13 +82,16 @@ WAITING := -n 5 $(BY_FILE)
 long: $(VENV)/.installed-test-all
 	$(BIN)/pytest $(WAITING) -m long
 
-# What uses cbor2, cryptography, dnspython, h11, trio, click and rich most; TESTS=... runs others.
+# The SDK, and what uses the dependencies most; TESTS=... runs others.
 LOWEST := tests/gossip/messages tests/gossip/envelope tests/peers/system/http \
 	tests/peers/runtime/encryption tests/peers/fronts/dns/test_answers.py \
+	tests/peers/sdk tests/peers/balancing/balancer tests/peers/runtime/health \
+	tests/peers/test_asyncio.py tests/peers/test_thread.py \
 	tests/cli/test_usage.py tests/cli/commands/test_lookup.py
 
 lowest: $(VENV)-lowest/.installed
-	$(VENV)-lowest/bin/pytest -n auto $(BY_FILE) -m "not processes" $(or $(TESTS),$(LOWEST))
+	GOSSAMER_EXTRAS=1 $(VENV)-lowest/bin/pytest -n auto $(BY_FILE) -m "not processes" \
+		$(or $(TESTS),$(LOWEST))
 
 # Made anew each time, since conda-forge may have a later Python. The tests do not see src/.
 NEWEST := $(CURDIR)/build/newest
@@ -176,7 +179,7 @@ $(VENV)-lowest/.installed: pyproject.toml tests/floors.py | $(BIN)/python
 	@$(BIN)/python -m venv --clear $(VENV)-lowest
 	@$(BIN)/python tests/floors.py > $(VENV)-lowest/floors.txt
 	@$(VENV)-lowest/bin/pip install --quiet --disable-pip-version-check \
-		--constraint $(VENV)-lowest/floors.txt --editable '.[test]'
+		--constraint $(VENV)-lowest/floors.txt --editable '.[test,aiohttp,examples,httpx2,requests]'
 	@touch $@
 
 # A half-made environment is removed, so that the next attempt starts clean.

@@ -28,8 +28,8 @@ _REAL_TIME = {"processes", "sockets"}
 _VIRTUAL_CLOCKS = {"autojump_clock", "mock_clock"}
 # In seconds; no test waits as long.
 _LAG_TOLERANCE = "600"
-# Only the extra `test-all` installs this package.
-_HAS_EXTRAS = find_spec("kubernetes_validate") is not None
+# Only the extra `test-all` installs this package. `make lowest` installs the extras that it tests.
+_HAS_EXTRAS = find_spec("kubernetes_validate") is not None or "GOSSAMER_EXTRAS" in os.environ
 
 # The marks of the test that runs now.
 _current: set[str] = set()

@@ -51,7 +51,7 @@ from ._families import (
     read_whole,
 )
 from ._replication_protocol import Replication
-from ._stamps import corrected_stamp, written_at
+from ._stamps import corrected_stamp, stamp_at, written_at
 
 _ITEMS = 3
 # The most no-ops in this peer's part, and the share of the part above which it has none.
@@ -120,7 +120,7 @@ class NoopDecisions:
     def note(self, kind: NoopKind, names: Names, now: float, data: bytes = b"") -> None:
         """Remember a decision that was made at this peer just now."""
         # Not a stamp of the hybrid clock: that may be seconds ahead, and would end later changes.
-        stamp = self._mesh.clock.time(now) << 16
+        stamp = stamp_at(self._mesh.clock.time(now))
         last = self.known[kind].get(names) if kind is NoopKind.REPORT else None
         is_frequent = last is not None and written_at(stamp - last.stamp) < _REPORTS_EVERY * 1000
         self._keep(kind, names, NoopDecision(stamp, self._mesh.name, data, is_of_this_life=True))

@@ -2,6 +2,22 @@
 
 They come from a hybrid logical clock (Kulkarni and others, 2014): milliseconds, and a counter.
 Unlike there, the physical part is the mesh's time, not the host's.
+
+A user's call gets a new stamp. A change that a peer makes by itself gets a stamp right next to the
+one that it derives from, so that it loses to every later call, including those still in flight.
+All such arithmetic is in this file. Stamps are on the wire: do not change an offset.
+
+    stamp                     beats                                 loses to
+    standby_stamp             earlier registrations                 the active registration
+    takeover_stamp            the copied record                     later calls
+    tie_break_stamp           the other copy, and its tombstone     later calls
+    survivor_stamp            the removal of an expired lease       its tombstone, if no heartbeat
+    surviving_override_stamp  the removal of the replaced records   later calls
+    removal_stamp             the record                            a takeover of it
+    seen_removal_stamp        a takeover, and its tie break         later calls
+
+A removal ends records with a lower stamp. The tombstone of a withdrawn record also covers records
+with an equal one.
 """
 
 from typing import Protocol
@@ -63,3 +79,48 @@ def corrected_moment(moment: int, ms: int) -> int:
 def written_at(stamp: int) -> int:
     """Return when a stamp was made, in Unix milliseconds of the mesh's time."""
     return stamp >> 16
+
+
+def stamp_at(time_ms: int) -> int:
+    """Return the lowest stamp of a millisecond."""
+    return time_ms << 16
+
+
+def standby_stamp(active: int, present: int = 1) -> int:
+    """For a copy of the active registration; the `present` stamp of the copy never decreases."""
+    return max(active - 1, present)
+
+
+def takeover_stamp(copied: int, repeated: int) -> int:
+    """For a lease that moves here; `repeated` is when the service last registered here, or 0."""
+    return min(max(copied + 1, repeated), STAMP_LIMIT)
+
+
+def tie_break_stamp(shared: int) -> int:
+    """For the active one of two leased records with the same stamp."""
+    return shared + 1
+
+
+def survivor_stamp(removal: int, *, has_heartbeat: bool) -> int:
+    """For a record whose lease expired only at another owner, which wrote `removal`."""
+    return min(removal + 1, STAMP_LIMIT) if has_heartbeat else removal
+
+
+def surviving_override_stamp(removal: int) -> int:
+    """For an override that must outlive the removal of the records that its own replaces."""
+    return removal + 1
+
+
+def removal_stamp(record: int) -> int:
+    """For the removal of exactly this record and earlier ones."""
+    return record + 1
+
+
+def seen_removal_stamp(highest_seen: int) -> int:
+    """For the removal of what this peer has seen, even if two peers took it over meanwhile."""
+    return removal_stamp(tie_break_stamp(takeover_stamp(highest_seen, 0)))
+
+
+def last_superseded(decision: int) -> int:
+    """Return the highest stamp that a removal, or a decision on an override, makes obsolete."""
+    return decision - 1

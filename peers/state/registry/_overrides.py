@@ -32,6 +32,7 @@ from gossamer.peers.state.records import (
     read_items,
     read_tail,
     read_whole,
+    stamp_at,
 )
 
 from ._entry import Decision, Entry, Owner, OwnerStatus
@@ -214,7 +215,7 @@ def _read(owner: str, value: bytes) -> tuple[Maintenance, Decision]:
         raise RecordRefused(str(error)) from None
     reason = f"maintenance of {owner}" + (f": {known.reason}" if known.reason else "")
     override = Override(status="OUT_OF_SERVICE", reason=reason, by=known.by, expires_at=None)
-    return known, Decision(since_ms << 16, override)
+    return known, Decision(stamp_at(since_ms), override)
 
 
 # Overrides that expire.

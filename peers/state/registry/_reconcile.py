@@ -35,6 +35,10 @@ from gossamer.peers.state.records import (
     located,
     read_tail,
     renewed,
+    standby_stamp,
+    surviving_override_stamp,
+    survivor_stamp,
+    tie_break_stamp,
     write_tail,
     written_at,
 )
@@ -354,7 +358,7 @@ class OwnRecordReconciler:
             elif self._was_renewed_after(subject, mine, removal):
                 # The ended record has the stamp of the removal; only a real heartbeat passes it.
                 is_alive = mine.leased and self._own.is_renewed(subject)
-                stamp = min(removal.stamp + is_alive, STAMP_LIMIT)
+                stamp = survivor_stamp(removal.stamp, has_heartbeat=is_alive)
                 self._amend(subject, replace(mine, stamp=stamp), now)
             else:
                 self._own.withdraw(subject, now)
@@ -372,7 +376,7 @@ class OwnRecordReconciler:
             self._republish(subject, mine, repeated, now)
             return
         if above is None and self._shares_stamp(subject, entry, mine):
-            self._amend(subject, replace(mine, stamp=mine.stamp + 1), now)
+            self._amend(subject, replace(mine, stamp=tie_break_stamp(mine.stamp)), now)
             return
         self.rivals.note(subject, mine, now)
         mine = self._follow(subject, entry, mine, now)
@@ -410,8 +414,8 @@ class OwnRecordReconciler:
         tail = b"" if theirs.permanent and mine.permanent else removal_tail(mine.place)
         try:
             if mine.override is not None and mine.override_stamp <= mine.stamp:
-                # The override outlives the removal.
-                self._own.amend(subject, replace(mine, override_stamp=mine.stamp + 1), now)
+                stamp = surviving_override_stamp(mine.stamp)
+                self._own.amend(subject, replace(mine, override_stamp=stamp), now)
             owner = ANY_PEER if theirs.permanent else owner
             self._remote_ops.write(subject, RemoteOpKind.REMOVE, mine.stamp, None, owner, now, tail)
         except RecordTooLarge:
@@ -561,7 +565,7 @@ def _following(mine: Record, theirs: Record, me: str) -> Record:
     )
     record = replace(
         theirs,
-        stamp=max(mine.stamp, theirs.stamp - 1),
+        stamp=standby_stamp(theirs.stamp, mine.stamp),
         override=mine.override,
         override_stamp=mine.override_stamp,
         tail=tail,

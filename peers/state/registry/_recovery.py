@@ -32,6 +32,7 @@ from gossamer.peers.state.records import (
     instance_key_in,
     parse_key,
     renewed,
+    stamp_at,
     written_at,
 )
 
@@ -167,7 +168,7 @@ class InstanceRecovery:
                 self._own.inherited.keep(subject, decided)
             if record.leased:
                 # An override from before the instance began has ended, unless it has it.
-                began = 0 if record.override else record.registered_ms << 16
+                began = 0 if record.override else stamp_at(record.registered_ms)
                 stamp = max(decided.stamp, began)
                 self._own.lapsed.keep(subject, Decision(stamp, record.override))
             if not record.leased and record.source not in OWN_SOURCES and not record.lives_with:

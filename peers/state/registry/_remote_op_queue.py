@@ -35,6 +35,7 @@ from gossamer.peers.state.records import (
     family_of,
     has_short_names,
     parse_key,
+    removal_stamp,
     with_names,
 )
 
@@ -409,7 +410,7 @@ class OwnerReminders:
         for owner, record in entry.records.items():
             ending = self._tombstones.ending(subject, owner, record)
             if ending is not None and not entry.has_ended(record):
-                stamp = ending.stamp if ending.is_decision else record.stamp + 1
+                stamp = ending.stamp if ending.is_decision else removal_stamp(record.stamp)
                 # As a deregistration, an ended lease would end the override of other records too.
                 lapsed_ms = None if ending.is_decision else self._clock.time(now)
                 tail = removal_tail(record.place, lapsed_ms=lapsed_ms)

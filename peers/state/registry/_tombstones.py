@@ -30,6 +30,7 @@ from gossamer.peers.state.records import (
     Record,
     Replication,
     StatusReport,
+    last_superseded,
     written_at,
 )
 
@@ -47,7 +48,7 @@ class Tombstone(NamedTuple):
 
     def covers(self, record: Record) -> bool:
         """Whether a record belongs to that service, and is not later."""
-        latest = self.stamp - self.is_decision
+        latest = last_superseded(self.stamp) if self.is_decision else self.stamp
         return record.stamp <= latest and self.place in (None, record.place)
 
 
@@ -214,7 +215,7 @@ class InstanceTombstones:
         if endings is None:
             return 0
         removals = [each.stamp for each in endings.known if each.is_decision and not each.place]
-        return max(0, endings.decision.stamp - 1, *removals)
+        return max(0, last_superseded(endings.decision.stamp), *removals)
 
     def decided(self, subject: InstanceKey) -> RememberedOverride | None:
         """Return the remembered override of the owner's earlier life, if there is one."""

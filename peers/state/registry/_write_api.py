@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from gossamer.gossip import STAMP_LIMIT, RecordTooLarge
+from gossamer.gossip import RecordTooLarge
 from gossamer.peers.model import (
     BadInput,
     CheckState,
@@ -33,6 +33,11 @@ from gossamer.peers.state.records import (
     held_from,
     located,
     renewed,
+    seen_removal_stamp,
+    stamp_at,
+    standby_stamp,
+    surviving_override_stamp,
+    takeover_stamp,
     write_tail,
 )
 
@@ -94,8 +99,8 @@ class InstanceActions:
             decision = Decision(void, None)
         replaced = None if entry is None else _replaced_permanent(entry, record, self._me)
         stamp = self._stamp(subject, now)
-        if replaced is not None:  # the override outlives the removal below
-            decision = Decision(stamp + 1, decision.override)
+        if replaced is not None:
+            decision = Decision(surviving_override_stamp(stamp), decision.override)
         record = replace(
             record,
             stamp=stamp,
@@ -199,7 +204,7 @@ class InstanceActions:
             return False
         # An older removal that is still on its way must not end the instance. No other peer has
         # this stamp, so it need not be above theirs.
-        stamp = self._clock.time(now) << 16
+        stamp = stamp_at(self._clock.time(now))
         if shown.owner == self._me:
             self._own.repeat(subject, stamp, now)
             return True
@@ -224,7 +229,7 @@ class InstanceActions:
                 copy = held_from(copy, max(self._clock.time(now), theirs.held_since + 1))
                 self._own.publish(subject, adopted(copy, shown.owner, self._me), now)
         elif mine is None or not mine.has_same_values(record):
-            reserve = replace(reported(theirs, report), stamp=max(theirs.stamp - 1, 1))
+            reserve = replace(reported(theirs, report), stamp=standby_stamp(theirs.stamp))
             reserve = adopted(reserve, shown.owner, self._me)
             self._own.publish(subject, reserve, now)
         self._own.repeat(subject, stamp, now)
@@ -239,10 +244,8 @@ class InstanceActions:
         assert entry is not None
         mine, stamp = entry.records.get(self._me), self._stamp(subject, now)
         if seen:
-            # Just above what this peer knows, and what others may have taken over from that;
-            # one step more if two did so at once.
             known = max(entry.highest, self._own.repeated.get(subject, 0))
-            stamp = min(stamp, max(known, self._tombstones.highest(subject)) + 3)
+            stamp = min(stamp, seen_removal_stamp(max(known, self._tombstones.highest(subject))))
         others = [name for name in entry.records if name != self._me]
         # Without a remote op, another owner's record would replace this one. And a heartbeat
         # that arrives before this change would make another peer take the instance over.
@@ -292,9 +295,6 @@ class InstanceActions:
     def take_over(self, subject: InstanceKey, owner: str, now: float, *, age: float = 0.0) -> None:
         """Become the owner of a leased instance, which was renewed `age` seconds ago.
 
-        The stamp is just one above that of the copied record. So a decision that was made
-        meanwhile, and has not arrived here yet, still wins.
-        If the service has registered here since, the stamp is that of the registration.
         The service's last report keeps its stamp.
         """
         entry = self._view.entry(subject)
@@ -310,7 +310,7 @@ class InstanceActions:
             record = replace(theirs, status=report.status)
         record = replace(
             adopted(renewed(record, 0), owner, self._me),
-            stamp=min(max(theirs.stamp + 1, self._own.repeated.get(subject, 0)), STAMP_LIMIT),
+            stamp=takeover_stamp(theirs.stamp, self._own.repeated.get(subject, 0)),
             override=decision.override,
             override_stamp=decision.stamp,
         )

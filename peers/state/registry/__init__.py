@@ -21,6 +21,7 @@ From `register` to the wire:
     _record_builder       checks the values, and makes the record
     _write_api            decides what to publish, and with which stamp
     _own_records          publishes this peer's records within their quota, and renews _leases
+    _provenance           has what only this peer knows about these records
     _remote_op_queue      publishes changes for other owners' instances, until these adopt them
 
 When other things change:

@@ -87,7 +87,7 @@ class RegistryView:
         self._packed = PackedRecords(self._owners, self._entries, mesh.clock, self._needs_entry)
         self.region: str | None = None
         """The name that each instance shows; `name_region` sets it."""
-        self.followed: tuple[Container[InstanceKey], ...] = ()
+        self.followed: Container[InstanceKey] = ()
         """Instances of which every change must be in `touched`, so that none is packed."""
         self._due: Deadlines[InstanceKey] = Deadlines()
         self.backlog = Backlog()
@@ -525,10 +525,7 @@ class RegistryView:
             return True
         if owner in self.returns.hidden or self._maintenances[owner] is not None:
             return True
-        for each in self.followed:
-            if subject in each:
-                return True
-        return self._tombstones.has(subject)
+        return subject in self.followed or self._tombstones.has(subject)
 
     # Returns the instance to show, and the time at which that may change.
     def _choose(

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from gossamer.gossip import BoundedMap, Capacity, LeasesRenewed, RecordTooLarge
+from gossamer.gossip import Capacity, LeasesRenewed, RecordTooLarge
 from gossamer.peers.model import (
     NO_HOST,
     Registration,
@@ -32,9 +32,9 @@ from gossamer.peers.state.records import (
 )
 
 from ._conflict_resolution import RegistryView
-from ._entry import Decision
 from ._leases import Leases
 from ._overrides import corrected_override
+from ._provenance import Provenances
 from ._readiness import Readiness
 
 
@@ -118,18 +118,8 @@ class OwnRecords:
         self._limit = config.instances
         self.leases = Leases()
         self.host_names = HostNames(mesh.name)
-        self.inherited = BoundedMap[InstanceKey, Decision](config.instances)
-        """Overrides for instances that are not registered here at present, but may return."""
-        self.lapsed = BoundedMap[InstanceKey, Decision](config.instances)
-        """The last decisions on the instances whose leases ended while this peer was down."""
-        self.taken_from: dict[InstanceKey, str] = {}
-        """The former owners of the leased instances that this peer took over."""
-        self.repeated: dict[InstanceKey, int] = {}
-        """The stamps of registrations that changed nothing, and so were not published."""
-        self.resumed: dict[InstanceKey, int] = {}
-        """The stamps of the records that this peer read from its disk and published again."""
-        # The stamps of the records that this peer took over from an incomplete view.
-        self._copied: dict[InstanceKey, int] = {}
+        # Room for the instances of the previous run, and as many overrides from other peers.
+        self.provenance = Provenances(2 * config.instances)
         self.unpublished = 0
         """Changes that found no room."""
 
@@ -183,7 +173,7 @@ class OwnRecords:
             self._forget(subject)
             mine = self.get(subject)
             if mine is not None:
-                self.resumed[subject] = mine.stamp
+                self.provenance.set(subject, resumed=mine.stamp)
 
     def renew(self, subject: InstanceKey, now: float) -> bool:
         """Renew the lease of an own instance; return False if this peer has no such lease."""
@@ -200,20 +190,16 @@ class OwnRecords:
     def is_renewed(self, subject: InstanceKey) -> bool:
         """Whether the service has sent a registration or a heartbeat in this life of the peer."""
         mine = self.get(subject)
-        return subject in self.repeated or (
+        return self.provenance[subject].repeated > 0 or (
             mine is not None and mine.leased and not mine.renewed_ms
         )
 
     def note_take_over(self, subject: InstanceKey, owner: str, stamp: int) -> None:
         """Remember where an own record is from."""
-        self.taken_from[subject] = owner
+        self.provenance.set(subject, taken_from=owner)
         known = self._view.owner(owner)
         if not self._readiness.joined or (known is not None and known.is_remembered):
-            self._copied[subject] = stamp
-
-    def may_be_outdated(self, subject: InstanceKey, mine: Record) -> bool:
-        """Whether a record has the values from the disk, or was copied from an incomplete view."""
-        return mine.stamp in (self.resumed.get(subject), self._copied.get(subject))
+            self.provenance.set(subject, copied=stamp)
 
     def renew_marked(self, event: LeasesRenewed, now: float) -> None:
         """Handle heartbeats that another peer forwards."""
@@ -225,8 +211,8 @@ class OwnRecords:
     def repeat(self, subject: InstanceKey, stamp: int, now: float) -> None:
         """Handle a registration that changes nothing."""
         self.renew(subject, now)
-        if subject in self:
-            self.repeated[subject] = max(stamp, self.repeated.get(subject, 0))
+        if subject in self and stamp > self.provenance[subject].repeated:
+            self.provenance.set(subject, repeated=stamp)
 
     def __contains__(self, subject: InstanceKey) -> bool:
         """Whether an instance is registered here."""
@@ -276,7 +262,7 @@ class OwnRecords:
         """
         for subject in self:
             mine = self.get(subject)
-            if mine is not None and mine.stamp != self.resumed.get(subject):
+            if mine is not None and mine.stamp != self.provenance[subject].resumed:
                 with suppress(RecordTooLarge):  # it keeps its old times
                     self._write(subject, corrected_record(mine, ms), now)
 
@@ -290,12 +276,7 @@ class OwnRecords:
 
     def _forget(self, subject: InstanceKey) -> None:
         self.leases.end(subject)
-        self.inherited.pop(subject, None)
-        self.lapsed.pop(subject, None)
-        self.taken_from.pop(subject, None)
-        self.repeated.pop(subject, None)
-        self.resumed.pop(subject, None)
-        self._copied.pop(subject, None)
+        self.provenance.forget(subject)
 
     def _write(self, subject: InstanceKey, record: Record, now: float) -> None:
         self._read(subject, self._put(subject, record, now), now)
@@ -428,7 +409,7 @@ class DefaultAddress:
 
     def arrive_from(self, former: str, now: float) -> None:
         """Give this peer's address to the resumed instances that used its `former` one."""
-        for subject in self._own.resumed:
+        for subject in self._own.provenance.resumed():
             record = self._own.get(subject)
             if record is not None and record.address == former and not record.permanent:
                 self._residents[subject] = None

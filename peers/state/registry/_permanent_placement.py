@@ -233,7 +233,7 @@ class PermanentInstances:
         mine = self._own.get(subject)
         if mine is None or not mine.permanent or best[0] == self._me:
             return False
-        is_promised = mine.stamp == best[1].stamp and subject in self._own.repeated
+        is_promised = mine.stamp == best[1].stamp and self._own.provenance[subject].repeated > 0
         return self._is_keeper(best[0]) and not is_promised
 
     def _plan(self, subject: InstanceKey, best: tuple[str, Record] | None, now: float) -> None:
@@ -280,7 +280,8 @@ class PermanentInstances:
             return
         self.taken_over += 1
         if not self._mesh.joined:
-            self._own.resumed[subject] = record.stamp  # only the disk says that it exists
+            # Only the disk says that it exists.
+            self._own.provenance.set(subject, resumed=record.stamp)
 
     def _withdraw(
         self, subject: InstanceKey, entry: Entry, best: tuple[str, Record], now: float
@@ -331,7 +332,7 @@ class PermanentInstances:
             return
         self._view.drop_orphan(subject, now)
         mine = records.get(self._me)
-        if mine is not None and mine.stamp <= stamp and subject not in self._own.repeated:
+        if mine is not None and mine.stamp <= stamp and not self._own.provenance[subject].repeated:
             self._own.withdraw(subject, now)
             self._notify(Outdated(*subject), now)
 

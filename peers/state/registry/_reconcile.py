@@ -336,20 +336,20 @@ class OwnRecordReconciler:
             self._settle_record(subject, entry, mine, now)
         if entry is not None and entry.remote_ops and not entry.records:
             self._keep_override(subject, entry)
-        elif entry is not None and subject in self._own.inherited:
+        elif entry is not None and (inherited := self._own.provenance[subject].inherited):
             # If the instance was registered anew at another peer, that record has the decision.
-            decided_ms = written_at(self._own.inherited[subject].stamp)
+            decided_ms = written_at(inherited.stamp)
             if any(each.registered_ms > decided_ms for each in entry.records.values()):
-                del self._own.inherited[subject]
-        if entry is not None and subject in self._own.lapsed:
-            self._send_last_decision(subject, entry, now)
+                self._own.provenance.set(subject, inherited=None)
+        if entry is not None and (lapsed := self._own.provenance[subject].lapsed):
+            self._send_last_decision(subject, entry, lapsed, now)
         self._place(subject, entry, now)
         self._remote_ops.instance_changed(subject, now)
         self._reports.instance_changed(subject, now)
         self._reminders.instance_changed(subject, now)
 
     def _settle_record(self, subject: InstanceKey, entry: Entry, mine: Record, now: float) -> None:
-        repeated = self._own.repeated.get(subject, 0)
+        repeated = self._own.provenance[subject].repeated
         ending = entry.removal_of(mine)
         if ending is not None:
             writer, removal = ending
@@ -391,12 +391,12 @@ class OwnRecordReconciler:
         """Whether the end of another owner's copy covers an own leased record, or would."""
         if not mine.leased or mine.stamp >= STAMP_LIMIT:
             return False
-        if self._own.may_be_outdated(subject, mine):
+        if self._own.provenance[subject].may_be_outdated(mine.stamp):
             return False
         if self._tombstones.was_withdrawn(subject, mine):
             # A record of an earlier life may be the very one that was withdrawn.
             is_resumed = self._tombstones.ending(subject, self._me, mine) is not None
-            return not is_resumed or subject in self._own.taken_from
+            return not is_resumed or self._own.provenance[subject].taken_from is not None
         return any(
             (each.stamp, each.place) == (mine.stamp, mine.place) and self._view.is_here(name)
             for name, each in entry.records.items()
@@ -433,7 +433,7 @@ class OwnRecordReconciler:
         )
         # A file or a container defines its instance here, and would register it again.
         is_defined = mine.source != "process" and mine.source in OWN_SOURCES
-        if name == self._me or is_defined or stamp < self._own.repeated.get(subject, 0):
+        if name == self._me or is_defined or stamp < self._own.provenance[subject].repeated:
             return mine
         if mine.permanent and (entry.records[name].permanent or entry.records[name].leased):
             return mine  # it is withdrawn as a spare copy, or outlives that lease as it is
@@ -454,7 +454,7 @@ class OwnRecordReconciler:
         lapsed = removal.lapsed_ms
         if lapsed is None:
             return False
-        if mine.leased and self._own.may_be_outdated(subject, mine):
+        if mine.leased and self._own.provenance[subject].may_be_outdated(mine.stamp):
             return False  # its service gets `NotFound`, and registers its present values
         return not mine.leased or lapsed < self._own.leases.renewed_ms(subject)
 
@@ -471,12 +471,14 @@ class OwnRecordReconciler:
             if each.owner == self._me and each.kind is not RemoteOpKind.REMOVE:
                 decision = self._view.decision_for(subject, entry, inf)
                 if decision.stamp:
-                    self._own.inherited.keep(subject, decision)
+                    self._own.provenance.set(subject, inherited=decision)
                 return
 
-    def _send_last_decision(self, subject: InstanceKey, entry: Entry, now: float) -> None:
+    def _send_last_decision(
+        self, subject: InstanceKey, entry: Entry, last: Decision, now: float
+    ) -> None:
         """Correct the override of an owner that has restarted since, and continues the instance."""
-        last, known = self._own.lapsed[subject], entry.decision()
+        known = entry.decision()
         if last.stamp <= known.stamp or last.override == known.override:
             return
         for name, record in entry.records.items():
@@ -484,7 +486,7 @@ class OwnRecordReconciler:
             if member is None or owner is None or not owner.is_verified:
                 continue
             if record.registered_ms <= written_at(last.stamp) < member.born:
-                del self._own.lapsed[subject]
+                self._own.provenance.set(subject, lapsed=None)
                 kind = RemoteOpKind.STATUS if last.override else RemoteOpKind.CLEAR
                 try:
                     self._remote_ops.write(subject, kind, last.stamp, last.override, name, now)
@@ -540,7 +542,7 @@ class OwnRecordReconciler:
         ]
         if earlier:
             return max(earlier)[1]
-        name = self._own.taken_from.get(subject)
+        name = self._own.provenance[subject].taken_from
         return None if name is None or self._view.is_here(name) else name
 
     def _amend(self, subject: InstanceKey, record: Record, now: float) -> bool:

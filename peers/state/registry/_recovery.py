@@ -121,11 +121,10 @@ class InstanceRecovery:
 
         Instances that were registered or renewed in this life stay, since their services run here.
         """
-        for subject in list(self._own.resumed):
+        for subject in self._own.provenance.resumed():
             if not self._own.is_renewed(subject):
                 self._own.withdraw(subject, now)
-        self._own.inherited.clear()
-        self._own.lapsed.clear()
+        self._own.provenance.forget_unregistered()
         for each in self._decisions:
             each.forget_resumed(now)
 
@@ -136,11 +135,11 @@ class InstanceRecovery:
     # that was registered after that state, in a life without contact to the mesh, stays.
     def _withdraw_ended(self, records: Mapping[str, bytes], now: float) -> None:
         last_seen_ms = inf if self._age == inf else self._clock.time(now) - self._age * 1000
-        for subject, stamp in list(self._own.resumed.items()):
-            mine = self._own.get(subject)
+        for subject in self._own.provenance.resumed():
+            mine, stamp = self._own.get(subject), self._own.provenance[subject].resumed
             if instance_key_in(records, subject) in records or mine is None or mine.stamp != stamp:
                 continue
-            if written_at(stamp) <= last_seen_ms:
+            if written_at(mine.stamp) <= last_seen_ms:
                 self._own.withdraw(subject, now)
                 self._notify(Outdated(*subject), now)
 
@@ -165,12 +164,12 @@ class InstanceRecovery:
         age = max(self._age, (time - record.renewed_ms) / 1000 if record.renewed_ms else 0.0)
         if record.ttl_ms is None or record.ttl_ms <= age * 1000:
             if record.override is not None:
-                self._own.inherited.keep(subject, decided)
+                self._own.provenance.set(subject, inherited=decided)
             if record.leased:
                 # An override from before the instance began has ended, unless it has it.
                 began = 0 if record.override else stamp_at(record.registered_ms)
                 stamp = max(decided.stamp, began)
-                self._own.lapsed.keep(subject, Decision(stamp, record.override))
+                self._own.provenance.set(subject, lapsed=Decision(stamp, record.override))
             if not record.leased and record.source not in OWN_SOURCES and not record.lives_with:
                 self._notify(NotRestored(*subject), now)
         else:
@@ -193,4 +192,4 @@ class InstanceRecovery:
         if len(self._own) < self._config.instances:
             self._own.publish(subject, record, now, age=age)
             if self._is_kept:
-                self._own.resumed[subject] = record.stamp
+                self._own.provenance.set(subject, resumed=record.stamp)

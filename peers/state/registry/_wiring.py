@@ -115,7 +115,7 @@ class RegistryObjects:
         self.changes = ChangeNotifier(mesh, view)
         self.losses = PreservedInstances(view, self.preservation, mesh.clock)
         self.own = OwnRecords(mesh, view, config, self.readiness)
-        view.followed = self.own.inherited, self.own.lapsed
+        view.followed = self.own.provenance
         remote_ops = RemoteOpQueue(mesh, view, remote_op_record_key, config=config)
         reports = RemoteOpQueue(mesh, view, report_key, config=config)
         self.heartbeats = ForwardedHeartbeats(mesh, view, config.instances)

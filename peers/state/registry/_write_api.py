@@ -91,7 +91,7 @@ class InstanceActions:
         decision = NO_DECISION
         if entry is not None:
             decision = self._view.decision_for(subject, entry, record.registered_ms)
-        inherited = self._own.inherited.get(subject)
+        inherited = self._own.provenance[subject].inherited
         if inherited is not None and inherited.stamp > decision.stamp:
             decision = inherited
         # A remote op with an earlier override may still be there, or on its way.
@@ -244,7 +244,7 @@ class InstanceActions:
         assert entry is not None
         mine, stamp = entry.records.get(self._me), self._stamp(subject, now)
         if seen:
-            known = max(entry.highest, self._own.repeated.get(subject, 0))
+            known = max(entry.highest, self._own.provenance[subject].repeated)
             stamp = min(stamp, seen_removal_stamp(max(known, self._tombstones.highest(subject))))
         others = [name for name in entry.records if name != self._me]
         # Without a remote op, another owner's record would replace this one. And a heartbeat
@@ -310,7 +310,7 @@ class InstanceActions:
             record = replace(theirs, status=report.status)
         record = replace(
             adopted(renewed(record, 0), owner, self._me),
-            stamp=takeover_stamp(theirs.stamp, self._own.repeated.get(subject, 0)),
+            stamp=takeover_stamp(theirs.stamp, self._own.provenance[subject].repeated),
             override=decision.override,
             override_stamp=decision.stamp,
         )

@@ -142,7 +142,7 @@ MUTANTS = (
     ),
     Mutant(
         "an owner returns with its instances from before the cut",
-        "peers/state/registry/_conflict_resolution.py",
+        "peers/state/registry/_view.py",
         "self.returns.hide(name, hidden, now)",
         "pass",
     ),

@@ -19,11 +19,11 @@ from gossamer.gossip import STRICT, Quarantine, Status
 from gossamer.peers.model import ALL_NAMESPACES, Instance, one_name, split_name
 from gossamer.peers.state.records import InstanceKey, Replication
 
-from ._conflict_resolution import RegistryView
 from ._lookup_index import LookupIndex
 from ._packed import FRESH, PackedInstance, Shown, unpacked
 from ._reconcile import Contested, Notify, OwnChange
 from ._remote_op_format import RemoteOpKind
+from ._view import RegistryView
 
 # If more instances of one service and owner come or go in one turn, they are reported together.
 TOLD_APART = 16

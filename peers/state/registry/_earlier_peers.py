@@ -9,8 +9,8 @@ from gossamer.gossip import Capability
 from gossamer.peers.model import OWN_SOURCES
 from gossamer.peers.state.records import InstanceKey, Record, Replication, fits_earlier_family
 
-from ._conflict_resolution import RegistryView
 from ._entry import Entry
+from ._view import RegistryView
 
 
 def shows_large(mesh: Replication, name: str) -> bool:

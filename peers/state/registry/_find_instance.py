@@ -6,10 +6,10 @@ from itertools import islice
 from gossamer.peers.model import Changed, IdTaken, Instance, format_address, missing, one_name
 from gossamer.peers.state.records import InstanceKey
 
-from ._conflict_resolution import RegistryView
 from ._entry import OwnerStatus
 from ._reconcile import CompetingOwners
 from ._remote_op_format import RemoteOpKind
+from ._view import RegistryView
 
 # The most ids that an error lists.
 _LISTED_IDS = 5

@@ -27,7 +27,7 @@ from math import inf
 from gossamer.gossip import MARK_SIZE, BoundedMap, RenewalsHeard
 from gossamer.peers.state.records import Deadlines, InstanceKey, MemberFromDisk, Replication
 
-from ._conflict_resolution import RegistryView
+from ._view import RegistryView
 
 _TICK_EVERY = 1.0
 _STALL = 1.0

@@ -29,8 +29,8 @@ from gossamer.peers.state.records import (
     read_whole,
 )
 
-from ._conflict_resolution import RegistryView
 from ._self_preservation import SelfPreservation, accepted_name
+from ._view import RegistryView
 
 # When many members are lost at about the same time, either their hosts are gone, or a partition
 # separates this peer from them. It cannot distinguish the two. Self-preservation shows the

@@ -31,11 +31,11 @@ from gossamer.peers.state.records import (
     write_tail,
 )
 
-from ._conflict_resolution import RegistryView
 from ._leases import Leases
 from ._overrides import corrected_override
 from ._provenance import Provenances
 from ._readiness import Readiness
+from ._view import RegistryView
 
 
 class HostNames:

@@ -45,12 +45,12 @@ from gossamer.peers.state.records import (
     write_tail,
 )
 
-from ._conflict_resolution import RegistryView
 from ._entry import Entry
 from ._own_records import OwnRecords
 from ._reconcile import Notify, Outdated
 from ._remote_op_format import decode_remote_op
 from ._tombstones import InstanceTombstones
+from ._view import RegistryView
 from ._write_api import adopted, decided, reported
 
 # In seconds. The first peer waits for `_FIRST`; the second, the next two, the next four and so on

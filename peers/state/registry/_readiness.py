@@ -22,7 +22,7 @@ from gossamer.gossip import Member, Reason
 from gossamer.peers.model import Effect, has_effect, with_effect
 from gossamer.peers.state.records import Replication
 
-from ._conflict_resolution import RegistryView
+from ._view import RegistryView
 
 # In seconds: how long after a partition its records may arrive, and how long a backlog may last.
 _AFTER_PARTITION = 10.0

@@ -43,13 +43,13 @@ from gossamer.peers.state.records import (
     written_at,
 )
 
-from ._conflict_resolution import RegistryView
 from ._earlier_peers import outgrown_owner
 from ._entry import Decision, Entry
 from ._own_records import OwnRecords
 from ._remote_op_format import RemoteOp, RemoteOpKind, removal_tail
 from ._remote_op_queue import OwnerReminders, RemoteOpQueue
 from ._tombstones import InstanceTombstones
+from ._view import RegistryView
 from ._write_api import decided, reported
 
 

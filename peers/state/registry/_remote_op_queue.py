@@ -39,7 +39,6 @@ from gossamer.peers.state.records import (
     with_names,
 )
 
-from ._conflict_resolution import RegistryView
 from ._entry import Entry
 from ._overrides import corrected_override
 from ._remote_op_format import (
@@ -51,6 +50,7 @@ from ._remote_op_format import (
     report_tail,
 )
 from ._tombstones import InstanceTombstones
+from ._view import RegistryView
 
 # In seconds. A lost change waits less than this for anti-entropy.
 _SETTLE = 10.0

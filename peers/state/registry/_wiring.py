@@ -45,7 +45,6 @@ from gossamer.peers.state.records import (
 )
 
 from ._change_notifier import ChangeNotifier, Subscriptions
-from ._conflict_resolution import RegistryView
 from ._find_instance import InstanceFinder
 from ._leases import ForwardedHeartbeats
 from ._mass_loss import AcceptedLosses, PreservedInstances, SuspectedPartition
@@ -60,6 +59,7 @@ from ._remote_op_queue import RemoteOpQueue
 from ._self_preservation import SelfPreservation
 from ._statistics import HasCounters
 from ._tombstones import InstanceTombstones
+from ._view import RegistryView
 from ._write_api import InstanceActions
 
 

@@ -41,7 +41,6 @@ from gossamer.peers.state.records import (
     write_tail,
 )
 
-from ._conflict_resolution import RegistryView
 from ._earlier_peers import shows_large
 from ._entry import NO_DECISION, Decision, Entry
 from ._leases import ForwardedHeartbeats
@@ -50,6 +49,7 @@ from ._record_builder import check_size, whole_tail, with_portable_checks
 from ._remote_op_format import RemoteOpKind, removal_tail, report_tail
 from ._remote_op_queue import RemoteOpQueue
 from ._tombstones import InstanceTombstones
+from ._view import RegistryView
 
 
 class InstanceActions:

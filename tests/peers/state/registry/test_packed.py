@@ -141,7 +141,7 @@ def test_an_instance_that_cannot_be_unpacked_costs_only_itself() -> None:
     registry = mesh["b"].registry
     with (
         patch(f"{_REGISTRY}._packed.show", fail),
-        patch(f"{_REGISTRY}._conflict_resolution.show", fail),
+        patch(f"{_REGISTRY}._view.show", fail),
     ):
         first = registry.lookup("orders")
         registry.handle_all((), mesh.now)

@@ -12,7 +12,6 @@ from gossamer.gossip.util._record_quarantine import SET_ASIDE_LIMIT
 from gossamer.peers.model import Instance, Registration
 from gossamer.peers.state.records._record_format import Record, decode_record
 from gossamer.peers.state.registry._change_notifier import ChangeNotifier
-from gossamer.peers.state.registry._conflict_resolution import RegistryView
 from gossamer.peers.state.registry._entry import Owner
 from gossamer.peers.state.registry._lookup_index import LookupIndex
 from gossamer.peers.state.registry._mass_loss import SuspectedPartition
@@ -20,6 +19,7 @@ from gossamer.peers.state.registry._overrides import show
 from gossamer.peers.state.registry._reconcile import OwnRecordReconciler
 from gossamer.peers.state.registry._record_reader import SLICE
 from gossamer.peers.state.registry._self_preservation import SelfPreservation
+from gossamer.peers.state.registry._view import RegistryView
 
 Step = Callable[[InstantMesh], object]
 
@@ -350,7 +350,7 @@ def test_an_instance_that_fails_after_its_owner_died_hides_no_other() -> None:
             raise PlantedError("planted")
         return show(subject, *rest)
 
-    with patch("gossamer.peers.state.registry._conflict_resolution.show", fail):
+    with patch("gossamer.peers.state.registry._view.show", fail):
         mesh.run(20)
     assert [(each.id, each.verified) for each in mesh["b"].registry.lookup("orders")] == [
         ("good", False)

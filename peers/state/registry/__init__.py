@@ -9,7 +9,8 @@ From a received record to the lookup:
     _record_reader        decodes the changed records (formats: ../records, _remote_op_format)
     _entry                collects all owners' records of one instance
     _packed               or keeps a plain instance as bytes, until its service is looked up
-    _conflict_resolution  picks the record that lookups show: the last writer wins
+    _view                 updates each changed instance
+    _conflict_resolution  says whether it has ended, and which of its owners wins
     _overrides            makes the instance from it, with an override or a maintenance
     _lookup_index         has the finished answers, as _snapshots
     _change_notifier      notifies subscribers and the history

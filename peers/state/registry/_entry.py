@@ -19,9 +19,6 @@ from ._remote_op_format import RemoteOp, RemoteOpKind
 # An owner vouches for its part while it is alive or suspect in the life that wrote the part.
 # If a running process takes a higher epoch, it vouches for its old part until the new one is here.
 # When an owner stops vouching, `gone_at` keeps the time.
-# An instance without a lease ended together with the owner's process.
-# An instance with a lease may still run, so it is shown until its lease has passed since `gone_at`.
-# A permanent instance does not depend on its owner.
 
 
 class OwnerStatus(Enum):
@@ -32,10 +29,6 @@ class OwnerStatus(Enum):
     """The owner was declared dead. Only this standing may be the result of a network fault."""
     GONE = "gone"
     """The owner left, began a later life, or is not known."""
-
-
-Rank = tuple[bool, int, bool, int, str]
-"""The place of a record among those of its instance; it ends with the name of the owner."""
 
 
 @slotted
@@ -84,21 +77,6 @@ class Owner:
         if member.epoch == self.epoch:
             self.nonce = member.nonce
         return member.epoch if member.nonce == self.nonce else self.epoch
-
-    def rank(self, record: Record) -> Rank:
-        """Return a record's rank for the last-writer-wins rule; lookups show the highest."""
-        if not record.permanent:
-            return self.standing is OwnerStatus.HERE, record.stamp, False, 0, self.name
-        if self.is_verified:
-            return True, record.stamp, True, -record.held_since, self.name
-        # Of the copies that nobody vouches for, the latest has the latest results of checks.
-        return True, record.stamp, False, max(record.held_since, record.updated_ms), self.name
-
-    def shown_until(self, record: Record) -> float:
-        """Return the time until which an instance is shown, if it is not preserved."""
-        if self.standing is OwnerStatus.HERE or record.permanent:
-            return inf
-        return 0.0 if record.ttl_ms is None else self.gone_at + record.ttl_ms / 1000
 
 
 # The death of an older life says nothing about the life that wrote the part, so it does not make
@@ -174,6 +152,10 @@ class Entry:
         """The records by owner; read only."""
         held = self._held
         return {held[0]: held[1]} if isinstance(held, tuple) else held
+
+    def has_owner(self, name: str) -> bool:
+        """Whether a peer has a record, even one beyond the limit."""
+        return name in self.records or any(owner == name for _, owner in self.waiting)
 
     @property
     def alone(self) -> tuple[str, Record] | None:

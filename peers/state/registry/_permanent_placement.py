@@ -1,7 +1,7 @@
 """Permanent instances: which peer has each in its part, so that none depends on a single peer.
 
 All copies of a registration have its stamp. So a removal or a later registration wins over all of
-them, and lookups show the same instance whichever copy they choose (`Owner.rank`).
+them, and lookups show the same instance whichever copy they choose (`Rank`).
 The keeper is the owner that is here and has had its copy for the longest time. It runs the checks.
 
 - If there is no keeper, a peer copies the record into its own part. All peers order the living ones
@@ -45,6 +45,7 @@ from gossamer.peers.state.records import (
     write_tail,
 )
 
+from ._conflict_resolution import rank
 from ._entry import Entry
 from ._own_records import OwnRecords
 from ._reconcile import Notify, Outdated
@@ -216,13 +217,13 @@ class PermanentInstances:
     def _best(self, subject: InstanceKey, entry: Entry) -> tuple[str, Record] | None:
         """Return the first in rank of the permanent records that have not ended, with its owner."""
         ranks = [
-            owner.rank(record)
+            rank(owner, record)
             for name, record in entry.records.items()
             if record.permanent
             and not (entry.has_ended(record) or self._tombstones.ending(subject, name, record))
             and (owner := self._view.owner(name)) is not None
         ]
-        return (name := max(ranks)[-1], entry.records[name]) if ranks else None
+        return (name := max(ranks).owner, entry.records[name]) if ranks else None
 
     def _is_keeper(self, name: str) -> bool:
         owner = self._view.owner(name)

@@ -39,6 +39,7 @@ from gossamer.peers.state.records import (
     written_at,
 )
 
+from ._conflict_resolution import rank
 from ._entry import Entry, Owner, OwnerStatus, make_wait
 from ._packed import PackedInstance, PackedRecords
 from ._quarantine import QuarantinedRecords
@@ -345,7 +346,7 @@ class InstanceRecords:
         owner = self._owners.setdefault(NO_PEER, Owner(NO_PEER, 0, OwnerStatus.GONE))
         if subject in owner.stamps:
             key = instance_key_in(owner.values, subject)
-            if owner.rank(decode_record(owner.values[key])) >= owner.rank(record):
+            if rank(owner, decode_record(owner.values[key])) >= rank(owner, record):
                 return
             self._forget(NO_PEER, subject)
             del owner.values[key]

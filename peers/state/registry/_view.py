@@ -1,19 +1,8 @@
-"""Conflict resolution: which record of each instance lookups show, by last-writer-wins.
+"""The view: keeps lookups up to date with the owner states and the members of the core.
 
-Registration, status and override are LWW registers (Shapiro and others, 2011), ordered by stamps.
-Unlike in a plain LWW register, an owner's liveness counts before its stamp: see `Owner.rank`.
-
-The records of all owners compete, unless they were removed.
-A record counts while its owner is here. Without its owner, it counts until its lease ends, or as
-long as self-preservation keeps the owner's instances.
-A record whose owner is here wins over one whose owner is away; then the higher (stamp, owner) wins.
-A permanent record counts, and wins, as if its owner were here.
-The service's own status is its last report, whichever peer wrote it; an override hides it.
-
-The view is a function of the parts, the members and the time. It reads the parts and the members
-from the core, and events only say which of them changed. So the order of events does not matter.
-The cost is one step per changed instance, and one per changed service; many changes are handled in
-slices (_record_reader.py).
+Events only say what changed. The view reads the current records, and asks _conflict_resolution.py
+which of them to show. The cost is one step per changed instance and one per changed service; large
+changes are read in slices (_record_reader.py).
 """
 
 from collections.abc import Callable, Collection, Container, Iterable, Mapping
@@ -39,7 +28,8 @@ from gossamer.peers.state.records import (
     written_at,
 )
 
-from ._entry import Decision, Entry, Owner, OwnerStatus, Rank, Variants, plain
+from ._conflict_resolution import Remembered, resolve, shown_until
+from ._entry import Decision, Entry, Owner, OwnerStatus, Variants, plain
 from ._hide_until_synced import ReturningOwners
 from ._lookup_index import LookupIndex
 from ._overrides import Expiries, Maintenances, show
@@ -93,7 +83,7 @@ class RegistryView:
         self.backlog = Backlog()
         self.returns = ReturningOwners(mesh, self.backlog)
         # The results of the slices of a part so far; lookups show them after the last slice.
-        self._found: dict[InstanceKey, Shown | None] = {}
+        self._pending: dict[InstanceKey, Shown | None] = {}
         self._is_reading_on = False
         self.may_be_ready: Callable[[], bool] = lambda: True
         """False if this peer will not be ready before it has read what arrives now."""
@@ -111,7 +101,7 @@ class RegistryView:
             limit=owners_limit,
             observe=observe,
             arrived=arrived,
-            touch=self._resolve,
+            touch=self._touch,
             show=self._show,
             tombstones=tombstones,
         )
@@ -123,7 +113,7 @@ class RegistryView:
                 limit=writers_limit,
                 reports=family == REPORTS,
                 observe=observe,
-                touch=self._resolve,
+                touch=self._touch,
                 tombstones=tombstones,
                 unpack=self._packed.unpack,
             )
@@ -288,7 +278,7 @@ class RegistryView:
                     count -= 1
                 elif not self._keeps(owner, subject[0]) and (entry := self.entry(subject)):
                     record = entry.records.get(name)
-                    count -= record is not None and now >= owner.shown_until(record)
+                    count -= record is not None and now >= shown_until(owner, record)
         return count
 
     def apply(self, name: str, keys: Iterable[str], now: float) -> None:
@@ -352,16 +342,16 @@ class RegistryView:
         finally:
             self._is_reading_on = False
         if unread.has_instances:
-            if not unread.is_atomic and len(self._found) >= SHOWN_SLICE:
-                self._show_found(now)
+            if not unread.is_atomic and len(self._pending) >= SHOWN_SLICE:
+                self._show_pending(now)
             return None
         if unread:
             self.backlog.postpone(name)
-        self._show_found(now)
+        self._show_pending(now)
         return name if had_instances or not unread else None
 
-    def _show_found(self, now: float) -> None:
-        found, self._found = self._found, {}
+    def _show_pending(self, now: float) -> None:
+        found, self._pending = self._pending, {}
         if not self._quarantine.attempt("registry", self.services.show_all, found):
             for subject in found:  # one by one, all but one can be shown
                 self._update(self.variants.spellings(subject), now)
@@ -469,7 +459,7 @@ class RegistryView:
             self.backlog.add(owner.name, now).is_stale = True
 
     # Called while a record is read. An error leads to the record, which `RecordReader` takes out.
-    def _resolve(self, subject: InstanceKey, now: float) -> None:
+    def _touch(self, subject: InstanceKey, now: float) -> None:
         self.touched[subject] = None
         entry = self._entries.get(subject)
         if entry is not None:
@@ -514,9 +504,9 @@ class RegistryView:
 
     def _show(self, name: InstanceKey, shown: Shown | None) -> None:
         if self._is_reading_on:
-            self._found[name] = shown
+            self._pending[name] = shown
         else:
-            self._found.pop(name, None)
+            self._pending.pop(name, None)
             self.services.show(name, shown)
 
     def _needs_entry(self, subject: InstanceKey, owner: str) -> bool:
@@ -541,52 +531,44 @@ class RegistryView:
                 decision = self._maintenances.decide(name, entry, decision, self._owners)
                 verified = not only.is_remembered
                 return show(subject, name, record, None, decision, verified, self.region), inf
-        due = inf
-        best: Rank | None = None
-        records = entry.records
-        for name, record in records.items():
-            if entry.has_ended(record) or self._tombstones.ending(subject, name, record):
-                continue
-            owner = self._process_of(subject, name, record)
-            if owner is None or subject in self.returns.hidden.get(name, ()):
-                continue
-            until = owner.shown_until(record)
-            if now >= until and not self._keeps(owner, subject[0]):
-                continue
-            if now < until < due:
-                due = until
-            rank: Rank = (*owner.rank(record)[:-1], name)
-            best = max(best, rank) if best else rank
-        if best is None:
+        winner = resolve(entry, self._owners, self._remembered(subject, entry), now)
+        if winner is None:
             return None, inf
-        name = best[-1]
-        decision = self._tombstones.last_decision(subject, records[name], entry.decision(), now)
-        expiry = self._expiries.of(subject, decision, now)
-        if expiry is not None:
-            ends = expiry.at
-            if ends <= now and self._is_awaited(entry, decision.stamp):
-                ends = expiry.latest
-            if ends <= now:
-                decision = Decision(decision.stamp, None)
-            else:
-                due = min(due, ends)
-        record = records[name]
-        # A fast path, since nearly every instance has one owner and no reports.
-        is_alone = len(records) == 1 and not entry.reports
-        own = None if is_alone else entry.report(record.place, record)
-        own = self._tombstones.later_report(subject, entry, record, now) or own
-        verified = best[0] and self._owners[name].is_verified
-        decision = self._maintenances.decide(name, entry, decision, self._owners)
-        return show(subject, name, record, own, decision, verified, self.region), due
+        record = entry.records[winner.owner]
+        decision, expires_at = self._override(subject, entry, record, now)
+        decision = self._maintenances.decide(winner.owner, entry, decision, self._owners)
+        report = self._tombstones.later_report(subject, entry, record, now)
+        if report is None and alone is None:
+            report = entry.report(record.place, record)
+        shown = show(subject, winner.owner, record, report, decision, winner.verified, self.region)
+        return shown, min(winner.valid_until, expires_at)
 
-    def _process_of(self, subject: InstanceKey, name: str, record: Record) -> Owner | None:
-        """Return the owner whose process an instance ends with; None if it has ended there."""
-        owner, process = self._owners[name], record.lives_with
-        if not process:
-            return owner  # the usual case
-        if owner.standing is not OwnerStatus.HERE or not self.is_registered(subject, process):
-            return None
-        return self._owners[process]
+    def _remembered(self, subject: InstanceKey, entry: Entry) -> Remembered:
+        records, ending = entry.records, self._tombstones.ending
+        processes = [
+            self._owners.get(record.lives_with or name) for name, record in records.items()
+        ]
+        return Remembered(
+            tombstoned=[name for name, record in records.items() if ending(subject, name, record)],
+            syncing=[name for name in records if subject in self.returns.hidden.get(name, ())],
+            preserved=[
+                owner.name for owner in processes if owner and self._keeps(owner, subject[0])
+            ],
+        )
+
+    def _override(
+        self, subject: InstanceKey, entry: Entry, record: Record, now: float
+    ) -> tuple[Decision, float]:
+        """Return the decision on the override that applies now, and when that expires."""
+        decision = self._tombstones.last_decision(subject, record, entry.decision(), now)
+        expiry = self._expiries.of(subject, decision, now)
+        if expiry is None:
+            return decision, inf
+        if now < expiry.at:
+            return decision, expiry.at
+        if now < expiry.latest and self._is_awaited(entry, decision.stamp):
+            return decision, expiry.latest
+        return Decision(decision.stamp, None), inf
 
     def is_registered(self, subject: InstanceKey, name: str) -> bool:
         """Whether the part of an owner has an instance."""

@@ -6,6 +6,7 @@ import pytest
 from gossamer.gossip import Member, Status
 from gossamer.peers.model import Override
 from gossamer.peers.state.records._record_format import Record
+from gossamer.peers.state.registry._conflict_resolution import shown_until
 from gossamer.peers.state.registry._entry import NO_DECISION, Decision, Entry, Owner, OwnerStatus
 from gossamer.peers.state.registry._remote_op_format import RemoteOp, RemoteOpKind
 
@@ -143,14 +144,14 @@ def test_grace_is_counted_from_the_verdict() -> None:
     """
     owner = Owner("a", 5)
     assert not owner.update_status(member(Status.ALIVE), 80.0)
-    assert owner.shown_until(RECORD) == owner.shown_until(replace(RECORD, ttl_ms=None)) == inf
+    assert shown_until(owner, RECORD) == shown_until(owner, replace(RECORD, ttl_ms=None)) == inf
     assert owner.update_status(member(Status.DEAD), 100.0)
-    assert owner.shown_until(RECORD) == 120.0
-    assert owner.shown_until(replace(RECORD, ttl_ms=None)) == 0.0
+    assert shown_until(owner, RECORD) == 120.0
+    assert shown_until(owner, replace(RECORD, ttl_ms=None)) == 0.0
     # A leave or a new life that is reported afterwards does not extend this.
     assert owner.update_status(member(Status.LEFT, since=110.0), 110.0)
     assert owner.update_status(member(Status.ALIVE, epoch=6, nonce=2), 115.0) is False
-    assert owner.shown_until(RECORD) == 120.0
+    assert shown_until(owner, RECORD) == 120.0
     assert owner.update_status(member(Status.ALIVE), 116.0)
     assert owner.update_status(None, 130.0)
-    assert owner.shown_until(RECORD) == 160.0
+    assert shown_until(owner, RECORD) == 160.0

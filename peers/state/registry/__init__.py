@@ -28,6 +28,7 @@ From `register` to the wire:
 When other things change:
 
     _reconcile            keeps this peer's records in line with those of other peers
+    _reconcile_decision   chooses its action for each record
     _earlier_peers        ends the records that earlier versions would show for large instances
     _permanent_placement  takes over the instances that belong to no peer
     _self_preservation    keeps the instances of lost peers after a mass loss; _mass_loss ends that

@@ -1,15 +1,7 @@
 """Reconciles this peer's own records with the records of other peers.
 
-For each own instance:
-- a removal with a higher stamp: the record is withdrawn, unless the service has registered or sent
-  a heartbeat since; a heartbeat does not keep values that this peer has only from its disk;
-- another owner that is here has a higher (stamp, owner): the record stays in reserve;
-- another owner has a later registration at the same place: the record takes its values;
-- a decision or a report with a higher stamp: the record adopts it, and keeps its own stamp;
-- a copy of a leased record has the same stamp, or ended with it: the record that lookups show takes
-  the next stamp. Peers remember the stamp of an ended copy, and would end it at the next restart;
-- a lease has ended: the record is withdrawn, as soon as the leases of its reserves have ended too;
-- an override has ended: the record loses it.
+_reconcile_decision.py chooses the action for each changed instance. In addition, a record is
+withdrawn when its lease and those of its standbys have expired, and loses an expired override.
 
 If a lease ended while this peer was down, another peer may continue the instance from its own disk.
 That copy is older, so this peer sends it the last decision on the override.
@@ -22,7 +14,7 @@ from dataclasses import replace
 from math import ceil, inf
 from typing import NamedTuple
 
-from gossamer.gossip import STAMP_LIMIT, Quarantine, RecordTooLarge, frozen
+from gossamer.gossip import Quarantine, RecordTooLarge, frozen
 from gossamer.peers.model import OWN_SOURCES, format_address
 from gossamer.peers.state.records import (
     ANY_PEER,
@@ -46,6 +38,7 @@ from gossamer.peers.state.records import (
 from ._earlier_peers import outgrown_owner
 from ._entry import Decision, Entry
 from ._own_records import OwnRecords
+from ._reconcile_decision import Action, Facts, decide
 from ._remote_op_format import RemoteOp, RemoteOpKind, removal_tail
 from ._remote_op_queue import OwnerReminders, RemoteOpQueue
 from ._tombstones import InstanceTombstones
@@ -349,59 +342,62 @@ class OwnRecordReconciler:
         self._reminders.instance_changed(subject, now)
 
     def _settle_record(self, subject: InstanceKey, entry: Entry, mine: Record, now: float) -> None:
-        repeated = self._own.provenance[subject].repeated
-        ending = entry.removal_of(mine)
-        if ending is not None:
-            writer, removal = ending
-            if repeated > removal.stamp:
-                self._republish(subject, mine, repeated, now)
-            elif self._was_renewed_after(subject, mine, removal):
-                # The ended record has the stamp of the removal; only a real heartbeat passes it.
-                is_alive = mine.leased and self._own.is_renewed(subject)
-                stamp = survivor_stamp(removal.stamp, has_heartbeat=is_alive)
+        writer, removal = entry.removal_of(mine) or ("", None)
+        report = entry.report(mine.place, mine) or mine.report
+        facts = self._facts(subject, entry, removal, report)
+        match decide(facts):
+            case Action.REPUBLISH:
+                self._republish(subject, mine, facts.provenance.repeated, now)
+            case Action.SURVIVE_EXPIRY:
+                assert removal is not None
+                has_heartbeat = mine.leased and self._own.is_renewed(subject)
+                stamp = survivor_stamp(removal.stamp, has_heartbeat=has_heartbeat)
                 self._amend(subject, replace(mine, stamp=stamp), now)
-            else:
+            case Action.OBEY_REMOVAL:
                 self._own.withdraw(subject, now)
                 self._notify(Withdrawn(*subject, by=writer), now)
-            return
-        if mine.lives_with and not self._view.is_registered(subject, mine.lives_with):
-            self._own.withdraw(subject, now)
-            return
-        above = self.rivals.above(subject)
-        report = entry.report(mine.place, mine) or mine.report
-        later = [report.stamp] if report.stamp > mine.report_stamp else []
-        if above is not None and not above.record.has_same_values(mine):
-            later.append(above.record.stamp)
-        if any(stamp < repeated for stamp in later):
-            self._republish(subject, mine, repeated, now)
-            return
-        if above is None and self._shares_stamp(subject, entry, mine):
-            self._amend(subject, replace(mine, stamp=tie_break_stamp(mine.stamp)), now)
-            return
+            case Action.END_WITH_PROCESS:
+                self._own.withdraw(subject, now)
+            case Action.BREAK_TIE:
+                self._amend(subject, replace(mine, stamp=tie_break_stamp(mine.stamp)), now)
+            case Action.MERGE:
+                self._merge(subject, entry, report, now)
+                if not facts.is_standby and len(entry.records) > 1:
+                    self._end_outgrown(subject, entry, now)
+
+    def _facts(
+        self, subject: InstanceKey, entry: Entry, removal: RemoteOp | None, report: StatusReport
+    ) -> Facts:
+        mine, active = entry.records[self._me], self.rivals.above(subject)
+        superseded_by = [report.stamp] if report.stamp > mine.report_stamp else []
+        if active is not None and not active.record.has_same_values(mine):
+            superseded_by.append(active.record.stamp)
+        twins = [
+            name
+            for name, record in entry.records.items()
+            if name != self._me and (record.stamp, record.place) == (mine.stamp, mine.place)
+        ]
+        return Facts(
+            mine,
+            self._own.provenance[subject],
+            heartbeat_ms=self._own.leases.renewed_ms(subject),
+            removal=removal,
+            process_ended=not self._view.is_registered(subject, mine.lives_with or self._me),
+            superseded_by=tuple(superseded_by),
+            is_standby=active is not None,
+            has_live_twin=any(map(self._view.is_here, twins)),
+            has_withdrawn_twin=self._tombstones.was_withdrawn(subject, mine),
+            is_tombstoned=self._tombstones.ending(subject, self._me, mine) is not None,
+        )
+
+    def _merge(self, subject: InstanceKey, entry: Entry, report: StatusReport, now: float) -> None:
+        mine = entry.records[self._me]
         self.rivals.note(subject, mine, now)
         mine = self._follow(subject, entry, mine, now)
         decision = self._view.decision_for(subject, entry, mine.registered_ms)
         if decision != entry.decision():
             self._unconfirmed[subject] = None
         self.adopt(subject, mine, decision, report, now)
-        if above is None and len(entry.records) > 1:
-            self._end_outgrown(subject, entry, now)
-
-    def _shares_stamp(self, subject: InstanceKey, entry: Entry, mine: Record) -> bool:
-        """Whether the end of another owner's copy covers an own leased record, or would."""
-        if not mine.leased or mine.stamp >= STAMP_LIMIT:
-            return False
-        if self._own.provenance[subject].may_be_outdated(mine.stamp):
-            return False
-        if self._tombstones.was_withdrawn(subject, mine):
-            # A record of an earlier life may be the very one that was withdrawn.
-            is_resumed = self._tombstones.ending(subject, self._me, mine) is not None
-            return not is_resumed or self._own.provenance[subject].taken_from is not None
-        return any(
-            (each.stamp, each.place) == (mine.stamp, mine.place) and self._view.is_here(name)
-            for name, each in entry.records.items()
-            if name != self._me
-        )
 
     def _end_outgrown(self, subject: InstanceKey, entry: Entry, now: float) -> None:
         """End the records that earlier peers would show in place of a large own one."""
@@ -449,16 +445,6 @@ class OwnRecordReconciler:
             self._own.unpublished += 1
         return self._own.get(subject) or mine
 
-    # Whether the service sent heartbeats here after those at the peer where its lease ended.
-    def _was_renewed_after(self, subject: InstanceKey, mine: Record, removal: RemoteOp) -> bool:
-        lapsed = removal.lapsed_ms
-        if lapsed is None:
-            return False
-        if mine.leased and self._own.provenance[subject].may_be_outdated(mine.stamp):
-            return False  # its service gets `NotFound`, and registers its present values
-        return not mine.leased or lapsed < self._own.leases.renewed_ms(subject)
-
-    # The service has registered here again, with the same values, after the other peer's stamp.
     def _republish(self, subject: InstanceKey, mine: Record, stamp: int, now: float) -> None:
         tail = mine.tail
         if read_tail(tail).report_stamp:

@@ -1,10 +1,7 @@
 """A bridge: ties a peer's core, the *inner* one, to an *outer* core in the mesh of all bridges.
 
 Events only note what has changed. A tick does the work, in slices, and acts on both cores.
-
-A name belongs to the one that claimed it first: a region's name among the meshes, and among the
-names that the bridges of one mesh were given. A bridge that comes later is refused: it exports and
-imports nothing, and says why. It takes the name when the first has been gone for `_FREE_AFTER`.
+It exports and imports only while it has the name of its region; see _claims.py.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -34,6 +31,7 @@ from gossamer.peers.state.kv import KeyValueStore
 from gossamer.peers.state.records import RecordRefused, RecordUnknown
 from gossamer.peers.state.registry import Registry
 
+from ._claims import CONFLICT, Claim, decide, mesh_contest, name_contest
 from ._exports import BridgeSettings, Exports
 from ._format import (
     BRIDGE,
@@ -60,7 +58,6 @@ _ALLOWANCE = 200
 # In seconds.
 _REVIEW_EVERY = 1.0
 _NEXT_SLICE = 0.001
-_FREE_AFTER = 20.0
 # A bridge that was alone has its members' records by then, or knows that it lacks them.
 _MET_FOR = 1.5
 # A process that was stopped for so long has old imports, until its outer core has caught up.
@@ -68,12 +65,6 @@ _STOPPED, _SYNCED_AFTER = 10.0, 5.0
 _PROBLEMS_MOST = 8
 # Below this share of its part, the imports are in the way of no local record.
 _FILLING = 1 / 3
-_CONFLICT = "region-conflict"
-# A forgotten --join makes two meshes of one region; a new name would hide that mistake.
-_TWO_MESHES = (
-    "if both are one region, connect them with 'gossamer join' and correct --join;"
-    " else give each mesh its own --region"
-)
 _TWO_NAMESAKES = "give the later one its own --region, or else its own --name and a --join"
 # Without names, which not every token may read.
 _PARTIAL = Reason(
@@ -115,28 +106,6 @@ def _regions_in(
         if key.startswith(f"{family}\n"):
             with suppress(RecordRefused):
                 yield region_in(key), key
-
-
-class _Claim:
-    """This bridge's claim to a name."""
-
-    def __init__(self) -> None:
-        self.since = 0
-        self.refusal: Reason | None = None
-        self._free_at = -inf
-
-    def review(
-        self, allies: Sequence[int], rival: tuple[int, bool, Reason] | None, moment: int, now: float
-    ) -> None:
-        """Claim the name, or yield.
-
-        `rival` has the first other claim, whether it wins a tie, and the reason to give then.
-        """
-        self.since = min((each for each in (self.since, *allies) if each), default=0)
-        if rival is not None and (not self.since or (rival[0], not rival[1]) < (self.since, True)):
-            self.since, self.refusal, self._free_at = 0, rival[2], now + _FREE_AFTER
-        elif self.since or now >= self._free_at:
-            self.since, self.refusal = self.since or moment, None
 
 
 class _Side:
@@ -188,10 +157,10 @@ class Bridge:
         store = start_store() if settings.key_prefixes else None
         self._exports = Exports(settings, inner, self._registry, store, self._wake)
         self._exports.packer.room = Capacity(*(x // 2 for x in outer.parts[outer.name].limit))
-        self._is_complete = self._is_undecided = False
+        self._is_complete = False
         self._incarnation = 0
         self._resumed_at = self._alone_at = -inf
-        self._name, self._mesh = _Claim(), _Claim()
+        self._name, self._mesh = Claim(), Claim()
         self._mesh_ids: tuple[int, ...] = ()
         self._regions: dict[str, ImportedRegion] = {}
         # By the other peers of this mesh that have them: the keys of records, without packs.
@@ -249,7 +218,7 @@ class Bridge:
         """Publish an earlier life's imports at once: other peers replace them by this part."""
         records: dict[str, bytes] = {}
         before = _read(read_bridge, life.records.get(BRIDGE))
-        # Rather too early than too late: other bridges copy the imports that were lost last.
+        # Underestimate the time of the loss: bridges prefer the newest copy.
         heard = (before.since if before else 0) or 1
         if life.age < inf:
             heard = max(heard, self._inner.clock.time(now - life.age))
@@ -296,7 +265,7 @@ class Bridge:
         is_done = self._export(exporters, refusal, effects if is_ready else None, now)
         if is_joined:
             self._publish_state(exporters, siblings, refusal, now)
-        if is_joined and not self._is_undecided:
+        if is_joined and not self._mesh.is_undecided:
             is_done &= self._import(exporters, siblings, refusal, now)
         if not is_done:
             self._wake()
@@ -340,61 +309,24 @@ class Bridge:
     def _review_claims(
         self, exporters: Sequence[Exporter], siblings: Mapping[str, BridgeState], now: float
     ) -> None:
-        region = self._settings.region
-        named = sorted(
-            (each.since, each.region, name)
-            for name, each in siblings.items()
-            if each.since and self._lives(name)
-        )
-        rival = None
-        for since, other, name in reversed(named):
-            if other != region:
-                text = (
-                    f"bridge {self._inner.name} is refused: it names its region {region}, but"
-                    f" {name} of the same mesh was first with {other}; give both the same --region"
-                )
-                rival = since, other < region, Reason(_CONFLICT, text)
-        # Later than all known claims, whatever the clocks say.
-        moment = max([self._inner.clock.time(now), *(each[0] + 1 for each in named)])
-        self._name.review([x[0] for x in named if x[1] == region], rival, moment, now)
-
-        ids = self._inner.mesh_ids
-        if not self._name.since or {*ids}.isdisjoint(self._mesh_ids):
-            self._mesh = _Claim()
-        self._mesh_ids, self._is_undecided = ids, False
-        if not self._name.since or not self._outer.joined:
-            return
-        claims = [x for x in exporters if x.header.region == region and x.header.since]
-        claims.sort(key=lambda each: (each.header.since, each.header.mesh_ids), reverse=True)
-        allies = [x.header.since for x in claims if self._is_ally(x.header)]
-        rival = None
-        for header, member, is_current in claims:
-            has_ended = not is_current or member.status is Status.LEFT or member.definite
-            if has_ended or self._is_ally(header):
-                continue
-            # One that this process has heard is no earlier life of this region, even if it is cut
-            # off now. One that it has not heard may be dead without anybody knowing yet.
-            if member.heard == -inf:
-                if member.status.living and not (self._mesh.since or self._mesh.refusal or allies):
-                    self._is_undecided = True
-            else:
-                text = (
-                    f"bridge {self._inner.name} is refused: another mesh, with the bridge"
-                    f" {header.peer} at {format_address(member.address)}, was first with the name"
-                    f" {region}; {_TWO_MESHES}"
-                )
-                rival = header.since, header.mesh_ids < ids, Reason(_CONFLICT, text)
-        self._is_undecided &= rival is None
-        moment = max([self._outer.clock.time(now), *(x.header.since + 1 for x in exporters)])
-        if not self._is_undecided:
-            self._mesh.review(allies, rival, moment, now)
+        me, region, mesh_ids = self._inner.name, self._settings.region, self._inner.mesh_ids
+        live = {name: state for name, state in siblings.items() if self._lives(name)}
+        contest = name_contest(me, region, live)
+        self._name = decide(self._name, contest, self._inner.clock.time(now), now)
+        has_moved = {*mesh_ids}.isdisjoint(self._mesh_ids)
+        self._mesh_ids = mesh_ids
+        if has_moved or not self._name.since or self._mesh.is_undecided:
+            self._mesh = Claim()
+        if self._name.since and self._outer.joined:
+            contest = mesh_contest(me, region, mesh_ids, exporters)
+            self._mesh = decide(self._mesh, contest, self._outer.clock.time(now), now)
 
     def _name_taken(self) -> Reason | None:
         if not self._outer.aside:
             return None
         where = "" if self._outer.rival is None else f" at {format_address(self._outer.rival)}"
         return Reason(
-            _CONFLICT,
+            CONFLICT,
             f"bridge {self._inner.name} is refused: a bridge{where} was first with this name in a"
             f" region {self._settings.region}; {_TWO_NAMESAKES}",
         )
@@ -446,9 +378,9 @@ class Bridge:
             if not (is_current and member.status.living):
                 continue
             found += (
-                Reason(_CONFLICT, f"in region {header.region}, {each.text}")
+                Reason(CONFLICT, f"in region {header.region}, {each.text}")
                 for each in header.reasons
-                if each.code == _CONFLICT and header.peer not in siblings
+                if each.code == CONFLICT and header.peer not in siblings
             )
             is_ally = header.region == region and self._is_ally(header)
             if is_ally and header.settings != self._settings.checksum:
@@ -463,7 +395,7 @@ class Bridge:
         if refusal is None and self._outer.rival is not None:
             where = format_address(self._outer.rival)
             text = f"a bridge at {where} also has the name {name} in a region {region}"
-            found.append(Reason(_CONFLICT, f"{text}; {_TWO_NAMESAKES}"))
+            found.append(Reason(CONFLICT, f"{text}; {_TWO_NAMESAKES}"))
         before, self.problems = self.problems, (*found[:_PROBLEMS_MOST],)
         for each in self.problems:
             if each not in before:

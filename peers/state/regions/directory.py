@@ -1,12 +1,7 @@
 """What a peer knows of all regions, from the records of its own region's bridges.
 
-- A region is *up* while a living bridge has a complete copy, and news of it. Answers follow the
-  copies of all such bridges, and change only if the rows do.
-- Without a living bridge that has a complete copy, the region is *lost* for this peer. Its last
-  answers stay, unverified, also when the bridges' parts are dropped. Only a peer that never had
-  better copies reads those of dead bridges, or of its disk.
-- A lost region ends when an operator gives it up, and returns when it is up again. A copy that is
-  still lost then is older than the answers, and does not count until its bridge has news.
+- _status.py decides whether a region is up, lost or given up, and which copies count. Responses
+  follow all of these copies, and change only if the rows do.
 - The name of the own region is that of its bridges, and stays while they are down.
 - When the bridges' parts are dropped, one peer reminds newcomers of this name and of the lost
   regions, though not of their instances: those would take the room of its own.
@@ -56,7 +51,6 @@ from ._format import (
     BridgeState,
     Pack,
     RegionState,
-    counted,
     encode_given_up,
     own_region,
     read_bridge,
@@ -66,6 +60,7 @@ from ._format import (
     region_in,
     region_key,
 )
+from ._status import LONG_AGO, BridgeCopy, Choice, Memory, RegionStatus, decide
 from ._subscribers import RegionSubscription, Subscribers
 
 __all__ = ["Answers", "Directory", "RegionSubscription", "Report"]
@@ -79,8 +74,6 @@ REGIONS_MOST = 256
 # The order of regions follows a round trip only if it changes by this share, and by these
 # milliseconds. Else the jitter of the links, or the death of a bridge, would change answers.
 _DRIFT, _DRIFT_MS = 0.2, 5
-# The moment since which a bridge sends no news, if this peer has not heard of the bridge itself.
-_LONG_AGO = 1
 _NO_BRIDGE = Reason(
     "no-bridge",
     "no bridge of this peer's own region answers, so the other regions seem lost, though they may"
@@ -111,7 +104,7 @@ class _Copy:
 
 @slotted
 class _Known:
-    """All that this peer knows of another region."""
+    """All that this peer knows of another region; `Memory` explains some fields."""
 
     copies: dict[str, _Copy] = field(default_factory=dict)
     shown: OtherRegion | None = None
@@ -122,15 +115,36 @@ class _Known:
     fading: dict[str, float] = field(default_factory=dict)
     """Until when those of them count that are no longer among the best."""
     was_complete: bool = False
-    """Whether the answers come from complete copies of bridges that lived."""
     stale: dict[str, None] = field(default_factory=dict)
     """The services whose packs have changed."""
     lost: int = 0
-    is_guessed: bool = False
-    """Whether `lost` comes from copies of an unknown age, such as those on the disk."""
+    is_estimate: bool = False
     given_up: int = 0
     reported: str = ""
     distance: float = inf
+
+    def fade_out(self, best: Sequence[str], now: float, *, was_up: bool) -> None:
+        """Keep the sources that are no longer among the best, until the others have caught up."""
+        ends: dict[str, float] = {}
+        if self.lost and self.was_complete:  # no other copy can catch up with these
+            ends = dict.fromkeys([*self.sources, *self.fading], inf)
+        elif was_up and not self.lost:
+            dropped = (bridge for bridge in self.sources if bridge not in best)
+            ends = {bridge: self.fading.get(bridge, now + _FADES) for bridge in dropped}
+        self.fading = {name: end for name, end in ends.items() if now < end and name in self.copies}
+
+    def use(self, best: Choice) -> None:
+        """Follow the best copies and the fading ones, or keep the last responses."""
+        if best.state is None or not best.is_used:
+            self.sources = []
+            return
+        sources = sorted({*best.bridges, *self.fading})
+        if sources != self.sources:
+            self.stale.update(dict.fromkeys(self.shown.services if self.shown else ()))
+            for bridge in sources:
+                self.stale.update(dict.fromkeys(self.copies[bridge].packs))
+        self.sources, self.state = sources, best.state
+        self.was_complete |= best.is_complete
 
 
 class Directory:
@@ -339,10 +353,10 @@ class Directory:
         self._is_due, self._wakes_at = False, inf
         self._writers.clear()
         doubts, self._doubts = self._doubts, self._own_doubts()
-        ended = cache(lambda bridge: self._ended(bridge, now))
+        ended = cache(lambda bridge: self._silent_since(bridge, now))
         self._read_name(ended)
         for name, known in list(self._known.items()):
-            self._judge(name, known, ended, now)
+            self._update_status(name, known, ended, now)
         changes = [(each.shown, self._follow(each)) for each in self._known.values() if each.shown]
         self._list_regions(is_changed=doubts != self._doubts)
         self._remind(now)
@@ -388,14 +402,14 @@ class Directory:
     def _own_doubts(self) -> tuple[Reason, ...]:
         return with_effect(self._registry.reasons, Effect.UNCONFIRMED)
 
-    def _ended(self, bridge: str, now: float) -> int:
+    def _silent_since(self, bridge: str, now: float) -> int:
         """Return the moment since which a bridge sends this peer no news; 0 while it does."""
         if bridge == self._mesh.name:
             return 0
         member, part = self._mesh.members.get(bridge), self._mesh.parts.get(bridge)
         since = now
         if member is None or part is None or isinstance(member, MemberFromDisk):
-            return _LONG_AGO
+            return LONG_AGO
         if not member.status.living:
             since = member.since
         elif part.epoch >= member.epoch and not self._gossip.isolated:  # it would accuse nobody
@@ -406,7 +420,7 @@ class Directory:
             since = member.since  # it is back, but its copy is still the old one
         if bridge in self._bridges:
             self._absent.add(bridge)
-        return int(max(_LONG_AGO, self._mesh.clock.time(now) - (now - since) * 1000))
+        return int(max(LONG_AGO, self._mesh.clock.time(now) - (now - since) * 1000))
 
     def _read_name(self, ended: Callable[[str], int]) -> None:
         living = {name: each for name, each in sorted(self._bridges.items()) if not ended(name)}
@@ -430,67 +444,39 @@ class Directory:
         self._own_bridges = tuple(name for name, each in living.items() if each.accepted)
         self._problems = tuple(dict.fromkeys(problems))
 
-    def _judge(self, name: str, known: _Known, ended: Callable[[str], int], now: float) -> None:
-        """Decide whether a region is up, lost or given up, and whose copies count."""
-        known.copies = {x: each for x, each in known.copies.items() if each.state or each.packs}
-        states = {x: (each.state, not ended(x)) for x, each in known.copies.items() if each.state}
-        best = counted({x: y for x, y in states.items() if y[0].lost != known.copies[x].outdated})
-        # A bridge that died before another has an older copy.
-        last = max(map(ended, best), default=0)
-        best = [each for each in best if ended(each) == last]
-        state = min((states[x][0] for x in best), key=lambda x: x.left_out_count, default=None)
-        is_complete = state is not None and state.complete and not last
-        is_worse = known.was_complete or bool(known.shown and state and not state.complete)
-        is_kept = state is None or (is_worse and not is_complete)
-        was_up = not known.lost
-        self._date(known, None if is_kept else state, last, now)
-        is_given_up = (
-            known.lost <= known.given_up
-            or any(x.given_up and (lives or x is state) for x, lives in states.values())
-            # A newcomer knows only roughly when the last bridge died.
-            or (known.given_up and last and not (known.shown and known.was_complete))
-        )
-        if known.lost and is_given_up:
-            if known.shown is not None:
-                self._tell(name, known, "given-up", f"the lost region {name} was given up")
+    def _update_status(
+        self, name: str, known: _Known, ended: Callable[[str], int], now: float
+    ) -> None:
+        known.copies = {key: copy for key, copy in known.copies.items() if copy.state or copy.packs}
+        copies = {
+            bridge: BridgeCopy(copy.state, ended(bridge), copy.state.lost == copy.outdated)
+            for bridge, copy in known.copies.items()
+            if copy.state
+        }
+        is_shown = known.shown is not None
+        memory = Memory(is_shown, known.was_complete, known.lost, known.is_estimate, known.given_up)
+        verdict = decide(copies, memory, self._mesh.clock.time(now))
+        known.lost, known.is_estimate = verdict.lost_since, verdict.is_estimate
+        if memory.lost_since and not verdict.lost_since:
+            for copy in known.copies.values():
+                copy.outdated = (copy.state.lost or None) if copy.state else None
+        is_evicted = not known.copies and len(self._known) > REGIONS_MOST
+        if verdict.status is RegionStatus.GIVEN_UP:
+            if is_shown:
+                self._report_change(name, known, "given-up", f"the lost region {name} was given up")
             self._hide(name, known)
-            return
-        if (known.shown is None and not (state and (state.complete or state.lost))) or (
-            not known.copies and len(self._known) > REGIONS_MOST
-        ):
+        elif verdict.status is RegionStatus.UNKNOWN or is_evicted:
             known.lost = 0
             self._hide(name, known)
-            return
-        if not known.lost and known.given_up:
-            self._mesh.withdraw(region_key(GIVEN_UP, name), now)
-        before = known.sources if was_up and not known.lost else []
-        ends = {x: known.fading.get(x, now + _FADES) for x in before if x not in best}
-        if known.lost and known.was_complete:  # no other copy can catch up with these
-            ends = dict.fromkeys([*known.sources, *known.fading], inf)
-        known.fading = {x: end for x, end in ends.items() if now < end and x in known.copies}
-        self._wakes_at = min([self._wakes_at, *known.fading.values()])
-        sources = [] if is_kept else sorted({*best, *known.fading})
-        if sources and sources != known.sources:
-            known.stale.update(dict.fromkeys(known.shown.services if known.shown else ()))
-            for each in sources:
-                known.stale.update(dict.fromkeys(known.copies[each].packs))
-        known.sources, known.was_complete = sources, known.was_complete or is_complete
-        if state is not None and not is_kept:
-            known.state = state
-        self._show(name, known)
+        else:
+            if verdict.status is RegionStatus.UP and known.given_up:
+                self._mesh.withdraw(region_key(GIVEN_UP, name), now)
+            known.fade_out(verdict.best.bridges, now, was_up=not memory.lost_since)
+            known.use(verdict.best)
+            self._wakes_at = min([self._wakes_at, *known.fading.values()])
+            self._show(name, known)
 
-    def _date(self, known: _Known, state: RegionState | None, ended: int, now: float) -> None:
-        """Set since when a region is lost; the first moment stays, or answers would change."""
-        if state is not None and not (state.lost or ended):
-            for each in known.copies.values() if known.lost else ():
-                each.outdated = (each.state.lost or None) if each.state else None
-            known.lost = 0
-        elif not known.lost or (known.is_guessed and state is not None and ended != _LONG_AGO):
-            known.is_guessed = ended == _LONG_AGO and not known.was_complete
-            since = 0 if state is None else state.lost or ended
-            known.lost = since if since > _LONG_AGO else self._mesh.clock.time(now)
-
-    def _tell(self, name: str, known: _Known, change: str, text: str) -> None:
+    def _report_change(self, name: str, known: _Known, change: str, text: str) -> None:
         # Until it has joined, a peer with a disk would call all regions lost.
         if change != known.reported and self._registry.readiness.joined:
             known.reported = change
@@ -516,11 +502,11 @@ class Directory:
                 f" may be gone; if it is gone for good, run gossamer accept-loss --region {name}"
             )
             reasons += (Reason("region-lost", text),)
-            self._tell(name, known, "lost", text)
+            self._report_change(name, known, "lost", text)
         elif known.reported in ("", "appeared"):
-            self._tell(name, known, "appeared", f"the region {name} has appeared")
+            self._report_change(name, known, "appeared", f"the region {name} has appeared")
         else:
-            self._tell(name, known, "returned", f"the region {name} is back")
+            self._report_change(name, known, "returned", f"the region {name} is back")
         if before is None or before.reasons != reasons:
             self._index += 1
             region = before or OtherRegion(name, (), self._index)

@@ -156,7 +156,9 @@ class Bridge:
         """Whether it has once exported and imported all that there was, or was refused."""
         store = start_store() if settings.key_prefixes else None
         self._exports = Exports(settings, inner, self._registry, store, self._wake)
-        self._exports.packer.room = Capacity(*(x // 2 for x in outer.parts[outer.name].limit))
+        self._exports.packer.room = Capacity(
+            *(limit // 2 for limit in outer.parts[outer.name].limit)
+        )
         self._is_complete = False
         self._incarnation = 0
         self._resumed_at = self._alone_at = -inf
@@ -227,10 +229,10 @@ class Bridge:
             if state is None or not state.complete or name in self._regions:
                 continue
             if name != self._settings.region:
-                keys = [each for each in life.records if each.startswith(f"{PACK}\n{name}\n")]
+                keys = [pack for pack in life.records if pack.startswith(f"{PACK}\n{name}\n")]
                 state = state._replace(lost=state.lost or heard, bridges=())
                 self._add(name).inherit(state, keys)
-                records |= {each: life.records[each] for each in keys} | {key: state.encode()}
+                records |= {pack: life.records[pack] for pack in keys} | {key: state.encode()}
         is_named = BRIDGE in self._inner.parts[self._inner.name].records
         if records and not is_named and before and before.region == self._settings.region:
             records[BRIDGE] = BridgeState(
@@ -270,24 +272,27 @@ class Bridge:
         if not is_done:
             self._wake()
         if not self.has_started:
-            read = {each.member.name for each in exporters if each.is_current}
-            has_all = all(x in read or not y.status.living for x, y in self._outer.members.items())
+            read = {bridge.member.name for bridge in exporters if bridge.is_current}
+            has_all = all(
+                name in read or not member.status.living
+                for name, member in self._outer.members.items()
+            )
             self.has_started = refusal is not None or (is_done and self._is_complete and has_all)
         self._flush()
 
     def _exporters(self) -> list[Exporter]:
-        found = []
+        exporters = []
         for name, part in sorted(self._outer.parts.items()):
             member = self._outer.members.get(name)
             header = _read(read_header, part.records.get(HEADER))
             if header is not None and member is not None:
-                found.append(Exporter(header, member, part.epoch >= member.epoch))
-        return found
+                exporters.append(Exporter(header, member, part.epoch >= member.epoch))
+        return exporters
 
     def _siblings(self) -> Iterator[tuple[str, BridgeState]]:
         for name, keys in [*self._notices.items()]:
             records = self._inner.parts[name].records if name in self._inner.parts else {}
-            for key in [each for each in keys if each not in records]:
+            for key in [key for key in keys if key not in records]:
                 del keys[key]
             if not keys:
                 del self._notices[name]
@@ -344,12 +349,14 @@ class Bridge:
             exports.siblings.follow({})
         else:
             parts = self._outer.parts
-            allies = (x.member.name for x in exporters if self._is_ally(x.header))
-            exports.siblings.follow({x: Source(parts[x].records, is_living=True) for x in allies})
+            allies = (bridge.member.name for bridge in exporters if self._is_ally(bridge.header))
+            exports.siblings.follow(
+                {name: Source(parts[name].records, is_living=True) for name in allies}
+            )
             if doubts := Effect.MAYBE_PARTITIONED in effects:
                 text = f"the bridges of region {region} may be cut off from some of its peers"
                 reasons = (Reason("loss", text),)
-            heard = (each.status is Status.ALIVE for each in inner.members.values())
+            heard = (member.status is Status.ALIVE for member in inner.members.values())
             is_cut_off = inner.isolated or (doubts and not any(heard))
             is_done = exports.work(
                 _ALLOWANCE, now, is_cut_off=is_cut_off, is_new=not self._is_complete
@@ -372,15 +379,15 @@ class Bridge:
         self, exporters: Sequence[Exporter], siblings: Mapping[str, BridgeState],
         refusal: Reason | None, now: float,
     ) -> None:  # fmt: skip
-        found = [] if refusal is None else [refusal]
+        problems = [] if refusal is None else [refusal]
         region, name = self._settings.region, self._inner.name
         for header, member, is_current in exporters:
             if not (is_current and member.status.living):
                 continue
-            found += (
-                Reason(CONFLICT, f"in region {header.region}, {each.text}")
-                for each in header.reasons
-                if each.code == CONFLICT and header.peer not in siblings
+            problems += (
+                Reason(CONFLICT, f"in region {header.region}, {reason.text}")
+                for reason in header.reasons
+                if reason.code == CONFLICT and header.peer not in siblings
             )
             is_ally = header.region == region and self._is_ally(header)
             if is_ally and header.settings != self._settings.checksum:
@@ -389,17 +396,17 @@ class Bridge:
                     f"the bridges {one} and {two} differ in --export, --export-keys or --routed,"
                     " and other regions see what either exports; give both the same"
                 )
-                found.append(Reason("bridge-settings", text))
+                problems.append(Reason("bridge-settings", text))
         if refusal is None and self._exports.packer.left_out[1]:
-            found.append(_PARTIAL)
+            problems.append(_PARTIAL)
         if refusal is None and self._outer.rival is not None:
             where = format_address(self._outer.rival)
             text = f"a bridge at {where} also has the name {name} in a region {region}"
-            found.append(Reason(CONFLICT, f"{text}; {_TWO_NAMESAKES}"))
-        before, self.problems = self.problems, (*found[:_PROBLEMS_MOST],)
-        for each in self.problems:
-            if each not in before:
-                self._report(each)
+            problems.append(Reason(CONFLICT, f"{text}; {_TWO_NAMESAKES}"))
+        before, self.problems = self.problems, (*problems[:_PROBLEMS_MOST],)
+        for problem in self.problems:
+            if problem not in before:
+                self._report(problem)
         life = self._incarnation, self._inner.epoch
         state = BridgeState(region, self._name.since, refusal is None, self.problems, *life)
         if state.since or refusal is not None or not siblings:
@@ -413,11 +420,11 @@ class Bridge:
         if refusal is not None:
             self._forget([*self._regions], now)
             return True
-        exporters = [each for each in exporters if not self._is_ally(each.header)]
+        exporters = [exporter for exporter in exporters if not self._is_ally(exporter.header)]
         offered: dict[str, list[Exporter]] = {}
-        for each in exporters:
-            if each.header.since:
-                offered.setdefault(each.header.region, []).append(each)
+        for exporter in exporters:
+            if exporter.header.since:
+                offered.setdefault(exporter.header.region, []).append(exporter)
         states: dict[str, dict[str, tuple[RegionState, bool]]] = {}
         given_up: dict[str, int] = {}
         for owner, keys in self._notices.items():
@@ -428,16 +435,24 @@ class Bridge:
                     states.setdefault(name, {})[owner] = state, is_fresh
             for name, key in _regions_in([*keys], GIVEN_UP):
                 given_up[name] = max(given_up.get(name, 0), _read(read_given_up, records[key]) or 0)
-        wanted = {x.header.region for x in exporters if x.header.complete and x.is_fresh}
-        for name, found in states.items():
-            if any(each.complete and not each.given_up for each, _ in found.values()):
+        wanted = {
+            bridge.header.region
+            for bridge in exporters
+            if bridge.header.complete and bridge.is_fresh
+        }
+        for name, copies in states.items():
+            if any(state.complete and not state.given_up for state, _ in copies.values()):
                 wanted.add(name)
         for name in sorted(wanted - {self._settings.region, *self._regions}):
             if len(self._regions) < REGIONS_MOST:
                 self._add(name)
         # The parts of dead bridges may still have a region that was given up.
         long_ago = now - inner.config.part_for
-        over = [x for x, y in self._regions.items() if y.given_up_at < long_ago and x not in wanted]
+        over = [
+            name
+            for name, region in self._regions.items()
+            if region.given_up_at < long_ago and name not in wanted
+        ]
         self._forget(over, now)
         for name, region in self._regions.items():
             region.review(offered.get(name, ()), states.get(name, {}), given_up.get(name, 0), now)
@@ -461,7 +476,7 @@ class Bridge:
     def _forget(self, names: Sequence[str], now: float) -> None:
         for name in names:
             own = self._inner.parts[self._inner.name].records
-            keys = [each for each in own if each.startswith(f"{PACK}\n{name}\n")]
+            keys = [key for key in own if key.startswith(f"{PACK}\n{name}\n")]
             self._publish(self._inner, dict.fromkeys([*keys, self._regions.pop(name).key]), now)
 
     @staticmethod
@@ -470,7 +485,11 @@ class Bridge:
         changes = {key: value for key, value in records.items() if own.get(key) != value}
         # Removals come first in one change, but a row that moves must not be missing meanwhile.
         # A state comes last, since it speaks of the packs.
-        packs = {key: x for key, x in changes.items() if x is not None and key.startswith(PACK)}
+        packs = {
+            key: value
+            for key, value in changes.items()
+            if value is not None and key.startswith(PACK)
+        }
         if None in changes.values() and core.parts[core.name].admits([*packs.items()]):
             core.publish_all(packs, now)
             changes = {key: value for key, value in changes.items() if key not in packs}

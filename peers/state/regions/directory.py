@@ -210,10 +210,10 @@ class Directory:
     def other(self, name: str) -> OtherRegion:
         """Return another region; an unknown one is empty."""
         others = self.others
-        for each in others:
-            if each.name == name:
-                return each
-        names = ", ".join(filter(None, [self.name, *(each.name for each in others)]))
+        for region in others:
+            if region.name == name:
+                return region
+        names = ", ".join(filter(None, [self.name, *(region.name for region in others)]))
         hint = f"it knows {names}" if others else "no bridge has told it of another one"
         if (known := self._known.get(name)) and known.lost:
             hint = "it was lost and given up, and returns if its bridges do"
@@ -229,36 +229,39 @@ class Directory:
         every, time = self._all, self._mesh.clock.time(now)
         if every.own.name is None:
             return []
-        sizes = [each.instances for each in every.own.each_service(ALL_NAMESPACES)]
+        sizes = [service.instances for service in every.own.each_service(ALL_NAMESPACES)]
         counts, bridges = (len(sizes), sum(sizes)), self._own_bridges
         problems = self._problems
         if every.others and not bridges and not self._doubts:
             problems += (_NO_BRIDGE,)
-        found = [RegionInfo(every.own.name, "up", 0.0, 0.0, *counts, bridges, True, problems)]
-        for each in every.others:
-            known = self._known.get(each.name) or _Known()
+        regions = [RegionInfo(every.own.name, "up", 0.0, 0.0, *counts, bridges, True, problems)]
+        for region in every.others:
+            known = self._known.get(region.name) or _Known()
             state, lost = known.state, known.lost
-            found.append(
+            regions.append(
                 RegionInfo(
-                    each.name,
+                    region.name,
                     "lost" if lost else "up",
                     None if state.rtt is None or lost else state.rtt / 1000,
                     max(0, time - lost) / 1000 if lost else 0.0,
-                    len(sizes := each.sizes()),
+                    len(sizes := region.sizes()),
                     sum(sizes),
                     bridges=() if lost else state.bridges,
-                    reasons=each.reasons,
+                    reasons=region.reasons,
                     left_out=state.left_out,
                     left_out_count=state.left_out_count,
                 )
             )
-        return found
+        return regions
 
     def freeze(self, reason: Reason) -> None:
         """Keep all answers as they are, unverified and with one more reason."""
         self._is_frozen = True
         self._doubts += (reason,)
-        others = [x.doubted((*x.reasons, reason), x.index, verified=False) for x in self.others]
+        others = [
+            region.doubted((*region.reasons, reason), region.index, verified=False)
+            for region in self.others
+        ]
         self._all = AllRegions(self._all.own, others, self._first, self._unknown_index)
 
     # Actions
@@ -320,7 +323,7 @@ class Directory:
         if value is not None:
             service, rows = read_pack(value)
             copy.service_of[key] = service
-            size = sum(each.state != GONE for each in rows)
+            size = sum(row.state != GONE for row in rows)
             copy.packs.setdefault(service, {})[key] = value, size
             known.stale[service] = None
 
@@ -357,7 +360,9 @@ class Directory:
         self._read_name(ended)
         for name, known in list(self._known.items()):
             self._update_status(name, known, ended, now)
-        changes = [(each.shown, self._follow(each)) for each in self._known.values() if each.shown]
+        changes = [
+            (known.shown, self._follow(known)) for known in self._known.values() if known.shown
+        ]
         self._list_regions(is_changed=doubts != self._doubts)
         self._remind(now)
         for region, services in changes:
@@ -368,31 +373,37 @@ class Directory:
         me, wanted = self._mesh.name, {}
         own = self._gossip.parts[me].records
         # Without those that the bridge of this peer has replaced.
-        mine = {key: each for key, each in self._reminders.items() if own.get(key) == each}
+        mine = {key: value for key, value in self._reminders.items() if own.get(key) == value}
 
         def is_missed(key: str, owners: Mapping[str, bool]) -> bool:
             """`owners` have the key, and say whether it is a reminder; then the first one stays."""
             if key not in mine:
                 return not owners and key not in own
-            return all(is_reminder and x >= me for x, is_reminder in owners.items())
+            return all(is_reminder and name >= me for name, is_reminder in owners.items())
 
-        lost = {x: each for x, each in self._known.items() if each.lost and each.shown}
+        lost = {name: known for name, known in self._known.items() if known.lost and known.shown}
         for name, known in lost.items():
-            owners = {x: not y.state.complete for x, y in known.copies.items() if y.state}
+            owners = {
+                name: not copy.state.complete for name, copy in known.copies.items() if copy.state
+            }
             if is_missed(key := region_key(REGION, name), owners):
                 wanted[key] = RegionState(lost=known.lost, reasons=(_NO_COPY,)).encode()
         if lost and self.name is not None and self._is_named:
             reminder = BridgeState(self.name, 0, accepted=False)
-            if is_missed(BRIDGE, {x: each == reminder for x, each in self._bridges.items()}):
+            if is_missed(
+                BRIDGE, {name: state == reminder for name, state in self._bridges.items()}
+            ):
                 wanted[BRIDGE] = reminder.encode()
         if self._doubts or wanted.keys() <= mine.keys():
             self._reminds_at = inf
         elif self._reminds_at == inf:
             # The first members by name go first, so that few of a large mesh publish.
-            before = sum(x < me and each.status.living for x, each in self._gossip.members.items())
+            before = sum(
+                name < me and member.status.living for name, member in self._gossip.members.items()
+            )
             self._reminds_at = now + 1 + before.bit_length()
         if now < self._reminds_at:
-            wanted = {key: each for key, each in wanted.items() if key in mine}
+            wanted = {key: value for key, value in wanted.items() if key in mine}
             self._wakes_at = min(self._wakes_at, self._reminds_at)
         with suppress(RecordTooLarge):
             if wanted != mine:
@@ -423,7 +434,7 @@ class Directory:
         return int(max(LONG_AGO, self._mesh.clock.time(now) - (now - since) * 1000))
 
     def _read_name(self, ended: Callable[[str], int]) -> None:
-        living = {name: each for name, each in sorted(self._bridges.items()) if not ended(name)}
+        living = {name: state for name, state in sorted(self._bridges.items()) if not ended(name)}
         before, name = self.name, own_region(living.values())
         if name is None and not self._is_named:
             name = own_region(self._bridges.values())
@@ -431,7 +442,7 @@ class Directory:
             self._is_named, self.name = name is not None, name or self._setting
         if self.name is not None and self.name != before:
             self._report(self.name, "named", "info", f"this peer is in the region {self.name}")
-        problems = [problem for each in living.values() for problem in each.problems]
+        problems = [problem for state in living.values() for problem in state.problems]
         if self._setting not in (None, self.name):
             text = (
                 f"this peer has the setting region {self._setting}, but the bridges of its mesh"
@@ -441,7 +452,7 @@ class Directory:
             if differs not in self._problems:
                 self._report(str(self.name), "differs", "warning", text)
         # A refused bridge carries nothing, so it cannot stand in for another.
-        self._own_bridges = tuple(name for name, each in living.items() if each.accepted)
+        self._own_bridges = tuple(name for name, state in living.items() if state.accepted)
         self._problems = tuple(dict.fromkeys(problems))
 
     def _update_status(
@@ -521,12 +532,12 @@ class Directory:
         assert region is not None
         # A region that is new, or has new reasons, changes all its answers at once anyway.
         is_sliced = region in self.others
-        copies = [known.copies[each].packs for each in known.sources]
+        copies = [known.copies[bridge].packs for bridge in known.sources]
         for service in known.stale if copies else ():
-            found = [each[service].values() for each in copies if service in each]
-            packs = frozenset(value for each in found for value, _ in each)
+            by_copy = [copy[service].values() for copy in copies if service in copy]
+            packs = frozenset(value for copy in by_copy for value, _ in copy)
             # Right if the copies agree; else one of them changes soon, and the rows are counted.
-            size = max((sum(rows for _, rows in each) for each in found), default=0)
+            size = max((sum(rows for _, rows in copy) for copy in by_copy), default=0)
             before = region.services.get(service)
             old = frozenset[bytes]() if before is None else before.packs
             if packs == old:
@@ -554,11 +565,11 @@ class Directory:
     def _list_regions(self, *, is_changed: bool) -> None:
         """Let readers see the regions, if their names, reasons or order have changed."""
         ranked = sorted(
-            (bool(each.lost), each.distance, name, each.shown)
-            for name, each in self._known.items()
-            if each.shown is not None and name != self.name
+            (bool(known.lost), known.distance, name, known.shown)
+            for name, known in self._known.items()
+            if known.shown is not None and name != self.name
         )
-        before, others = self._all, [each[-1] for each in ranked]
+        before, others = self._all, [row[-1] for row in ranked]
         if is_changed or before.own.name != self.name or others != list(before.others):
             self._unknown_index = self._index = self._index + 1
             own = before.own

@@ -95,7 +95,7 @@ def exclusion(
         return Exclusion.REMOVED
     if name in remembered.tombstoned:
         return Exclusion.TOMBSTONED
-    is_here = owners[name].standing is OwnerStatus.HERE
+    is_here = owners[name].status is OwnerStatus.HERE
     if record.lives_with and not (is_here and entry.has_owner(process)):
         return Exclusion.PROCESS_ENDED
     if name in remembered.syncing:
@@ -107,7 +107,7 @@ def exclusion(
 
 def shown_until(owner: Owner, record: Record) -> float:
     """Return when a record stops counting because its owner is gone."""
-    if owner.standing is OwnerStatus.HERE or record.permanent:
+    if owner.status is OwnerStatus.HERE or record.permanent:
         return inf
     if record.ttl_ms is None:
         return 0.0  # it ended with the owner's process
@@ -119,7 +119,7 @@ def rank(owner: Owner, record: Record, editor: str = "") -> Rank:
     """Return the rank of an owner's record, or of an `editor`'s record that depends on it."""
     name = editor or owner.name
     if not record.permanent:
-        return Rank(owner.standing is OwnerStatus.HERE, record.stamp, False, 0, name)
+        return Rank(owner.status is OwnerStatus.HERE, record.stamp, False, 0, name)
     if owner.is_verified:  # the longest holder wins, so that checks stay where they run
         return Rank(True, record.stamp, True, -record.held_since, name)
     # Of the copies without a live owner, the newest has the latest check results.

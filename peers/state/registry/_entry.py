@@ -26,18 +26,18 @@ class OwnerStatus(Enum):
 
     HERE = "here"
     LOST = "lost"
-    """The owner was declared dead. Only this standing may be the result of a network fault."""
+    """The owner was declared dead. Only this status may be the result of a network fault."""
     GONE = "gone"
     """The owner left, began a later life, or is not known."""
 
 
 @slotted
 class Owner:
-    """An owner's standing, and the records of its part that this peer has read."""
+    """An owner's status, and the records of its part that this peer has read."""
 
     name: str
     epoch: int
-    standing: OwnerStatus = OwnerStatus.HERE
+    status: OwnerStatus = OwnerStatus.HERE
     gone_at: float = inf
     read_epoch: int = -1
     """The epoch of the records in `values` and `stamps`; differs from `epoch` while they change."""
@@ -53,22 +53,22 @@ class Owner:
     """The number of its other instances; see _packed.py."""
 
     def update_status(self, member: Member | None, now: float) -> bool:
-        """Derive the standing from the member; return whether anything about it changed."""
-        before = self.standing, self.gone_at, self.is_remembered
+        """Derive the status from the member; return whether anything about it changed."""
+        before = self.status, self.gone_at, self.is_remembered
         self.is_remembered = isinstance(member, MemberFromDisk)
         epoch = self._epoch_as(member)
-        self.standing = _standing(member, epoch)
-        if self.standing is OwnerStatus.HERE:
+        self.status = _status_of(member, epoch)
+        if self.status is OwnerStatus.HERE:
             self.gone_at = inf
         elif self.gone_at == inf:
             judged = member is not None and not member.status.living and member.epoch == epoch
             self.gone_at = min(member.since, now) if member is not None and judged else now
-        return before != (self.standing, self.gone_at, self.is_remembered)
+        return before != (self.status, self.gone_at, self.is_remembered)
 
     @property
     def is_verified(self) -> bool:
         """Whether the owner vouches for its part, and not only by this peer's disk."""
-        return self.standing is OwnerStatus.HERE and not self.is_remembered
+        return self.status is OwnerStatus.HERE and not self.is_remembered
 
     def _epoch_as(self, member: Member | None) -> int:
         """Return the epoch of the part, or the member's if the same process has raised it."""
@@ -80,8 +80,8 @@ class Owner:
 
 
 # The death of an older life says nothing about the life that wrote the part, so it does not make
-# the standing LOST.
-def _standing(member: Member | None, epoch: int) -> OwnerStatus:
+# the status LOST.
+def _status_of(member: Member | None, epoch: int) -> OwnerStatus:
     if member is None or member.epoch > epoch:
         return OwnerStatus.GONE
     if member.status.living:
@@ -171,7 +171,7 @@ class Entry:
         held = self._held
         if isinstance(held, tuple):
             return held[1].permanent
-        return any(each.permanent for each in held.values())
+        return any(record.permanent for record in held.values())
 
     def admit(self, owner: str, record: Record, me: str, limit: int) -> bool:
         """Add a record.
@@ -205,7 +205,7 @@ class Entry:
 
     def remove(self, owner: str) -> None:
         """Remove an owner's record, if it is there and does not wait."""
-        self._held = {name: each for name, each in self.records.items() if name != owner}
+        self._held = {name: record for name, record in self.records.items() if name != owner}
 
     @property
     def empty(self) -> bool:
@@ -216,9 +216,7 @@ class Entry:
         """Return the latest removal that ends a record, with its writer; None if none does."""
         if not self.remote_ops:
             return None  # the usual case
-        ending = [
-            (each.stamp, writer) for writer, each in self.remote_ops.items() if each.ends(record)
-        ]
+        ending = [(op.stamp, writer) for writer, op in self.remote_ops.items() if op.ends(record)]
         if not ending:
             return None
         writer = max(ending)[1]
@@ -259,10 +257,10 @@ class Entry:
             rank = (record.override_stamp, True, owner)
             if rank > best_rank and not self.has_ended(record) and owner not in without:
                 best, best_rank = Decision(record.override_stamp, record.override), rank
-        for writer, each in self.remote_ops.items():
-            rank = (each.stamp, False, writer)
-            if each.kind is not RemoteOpKind.REMOVE and rank > best_rank and writer not in without:
-                best, best_rank = Decision(each.stamp, each.override), rank
+        for writer, op in self.remote_ops.items():
+            rank = (op.stamp, False, writer)
+            if op.kind is not RemoteOpKind.REMOVE and rank > best_rank and writer not in without:
+                best, best_rank = Decision(op.stamp, op.override), rank
         return best
 
     def report(self, place: Place, of: Record | None = None) -> StatusReport | None:
@@ -276,20 +274,20 @@ class Entry:
         cut off from the instance.
         """
         best: tuple[int, bool, str] | None = None
-        found: StatusReport | None = None
+        latest: StatusReport | None = None
         for owner, record in self.records.items():
             rank = (record.report_stamp, True, owner)
             competes = record.place == place and not self.has_ended(record)
             if of is not None and record is not of and record.checks and of.permanent:
                 competes = competes and record.status == "OUT_OF_SERVICE"
             if competes and (best is None or rank > best):
-                best, found = rank, record.report
+                best, latest = rank, record.report
         if best is not None:
-            for writer, each in self.reports.items():
-                rank = (each.stamp, False, writer)
-                if rank > best and self.concerns(each, place):
-                    best, found = rank, each.report
-        return found
+            for writer, op in self.reports.items():
+                rank = (op.stamp, False, writer)
+                if rank > best and self.concerns(op, place):
+                    best, latest = rank, op.report
+        return latest
 
     def concerns(self, report: RemoteOp, place: Place) -> bool:
         """Whether a report is about the service at a place, and not another one with its id."""
@@ -300,13 +298,12 @@ class Entry:
         """Return the stamp of the latest deregistration that left no earlier record, or 0."""
         return max(
             (
-                each.stamp
-                for each in self.remote_ops.values()
-                if each.kind is RemoteOpKind.REMOVE
-                and each.lapsed_ms is None
+                op.stamp
+                for op in self.remote_ops.values()
+                if op.kind is RemoteOpKind.REMOVE
+                and op.lapsed_ms is None
                 and all(
-                    record.stamp >= each.stamp or each.ends(record)
-                    for record in self.records.values()
+                    record.stamp >= op.stamp or op.ends(record) for record in self.records.values()
                 )
             ),
             default=0,
@@ -371,5 +368,7 @@ class Variants:
     def services(self, service: str) -> list[str]:
         """Return all spellings of a service."""
         name = one_name(service)
-        found = [each for group in self._groups.values() for each, _ in group]
-        return list(dict.fromkeys([service, *(each for each in found if one_name(each) == name)]))
+        known = [spelling for group in self._groups.values() for spelling, _ in group]
+        return list(
+            dict.fromkeys([service, *(other for other in known if one_name(other) == name)])
+        )

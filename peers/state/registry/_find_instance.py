@@ -86,7 +86,7 @@ class InstanceFinder:
         owner = self._view.owner(name)
         if owner is None:
             return 0
-        if owner.standing is not OwnerStatus.GONE:
+        if owner.status is not OwnerStatus.GONE:
             return len(owner.stamps) + owner.packed
         shown = map(self._view.find, self._view.instances_of(name))
         return sum(each is not None and each.owner == name for each in shown)

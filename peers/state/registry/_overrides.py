@@ -197,7 +197,7 @@ class Maintenances:
         if record.permanent:
             return decision
         for other, each in entry.records.items():
-            is_here = owners[other].standing is OwnerStatus.HERE
+            is_here = owners[other].status is OwnerStatus.HERE
             if is_here and each.place == record.place and other not in self._of:
                 return decision
         return found[1]

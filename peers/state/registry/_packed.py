@@ -236,4 +236,4 @@ class PackedRecords:
         return found is not None
 
     def _may_pack(self, subject: InstanceKey, owner: Owner) -> bool:
-        return owner.standing is OwnerStatus.HERE and not self._needs_entry(subject, owner.name)
+        return owner.status is OwnerStatus.HERE and not self._needs_entry(subject, owner.name)

@@ -52,7 +52,7 @@ from ._reconcile import Notify, Outdated
 from ._remote_op_format import decode_remote_op
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
-from ._write_api import adopted, decided, reported
+from ._write_api import with_override, with_owner, with_report
 
 # In seconds. The first peer waits for `_FIRST`; the second, the next two, the next four and so on
 # each wait one `_STEP` longer.
@@ -269,10 +269,10 @@ class PermanentInstances:
         )  # `instance_changed` ends this, if the copy succeeds
         if mine is not None and not mine.permanent:
             return  # another service has the id here
-        record = decided(theirs, entry.decision())
+        record = with_override(theirs, entry.decision())
         with suppress(RecordTooLarge):  # else the report's writer keeps it
-            record = reported(record, entry.report(theirs.place, theirs) or theirs.report)
-        record = held_from(adopted(record, owner, self._me), self._mesh.clock.time(now))
+            record = with_report(record, entry.report(theirs.place, theirs) or theirs.report)
+        record = held_from(with_owner(record, owner, self._me), self._mesh.clock.time(now))
         try:
             self._own.check_capacity(subject)
             self._own.publish(subject, record, now)
@@ -304,7 +304,7 @@ class PermanentInstances:
         if not is_same and entry.report(theirs.place, theirs) == theirs.report:
             with suppress(RecordTooLarge):
                 record = replace(mine, tail=write_tail(mine.tail, checks=theirs.checks))
-                record = reported(record, theirs.report)
+                record = with_report(record, theirs.report)
                 if record != mine:  # outputs may have been shortened
                     self._own.amend(subject, record, now)
 

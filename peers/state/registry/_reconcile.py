@@ -43,7 +43,7 @@ from ._remote_op_format import RemoteOp, RemoteOpKind, removal_tail
 from ._remote_op_queue import OwnerReminders, RemoteOpQueue
 from ._tombstones import InstanceTombstones
 from ._view import RegistryView
-from ._write_api import decided, reported
+from ._write_api import with_override, with_report
 
 
 @frozen
@@ -189,14 +189,14 @@ class CompetingOwners:
         entry = self._view.entry(subject)
         if entry is None or len(entry.records) == 1:
             return None
-        found = [
+        earlier = [
             (record.stamp, name)
             for name, record in entry.records.items()
             if not self.are_one(mine, CompetingOwner(name, record))
             and self._view.is_here(name)
             and not entry.has_ended(record)
         ]
-        return CompetingOwner(max(found)[1], entry.records[max(found)[1]]) if found else None
+        return CompetingOwner(max(earlier)[1], entry.records[max(earlier)[1]]) if earlier else None
 
 
 class OwnRecordReconciler:
@@ -294,12 +294,12 @@ class OwnRecordReconciler:
         record = mine
         if report.stamp > mine.report_stamp:
             try:
-                record = reported(record, report)
+                record = with_report(record, report)
             except TailTooLarge:
                 # There is no room for the report, but the operator's decision must not wait for it.
                 self._own.unpublished += 1
         if decision.stamp > mine.override_stamp:
-            record = decided(record, decision)
+            record = with_override(record, decision)
         if record.override is not None and self._view.is_over(subject, record.override_stamp, now):
             record = replace(record, override=None)
         if record is not mine and self._amend(subject, record, now):
@@ -332,7 +332,7 @@ class OwnRecordReconciler:
         elif entry is not None and (inherited := self._own.provenance[subject].inherited):
             # If the instance was registered anew at another peer, that record has the decision.
             decided_ms = written_at(inherited.stamp)
-            if any(each.registered_ms > decided_ms for each in entry.records.values()):
+            if any(record.registered_ms > decided_ms for record in entry.records.values()):
                 self._own.provenance.set(subject, inherited=None)
         if entry is not None and (lapsed := self._own.provenance[subject].lapsed):
             self._send_last_decision(subject, entry, lapsed, now)
@@ -423,9 +423,9 @@ class OwnRecordReconciler:
         The other owner may be gone already. The stamp stays below that of its record.
         """
         stamp, name = max(
-            (each.stamp, name)
-            for name, each in entry.records.items()
-            if each.place == mine.place and not entry.has_ended(each)
+            (record.stamp, name)
+            for name, record in entry.records.items()
+            if record.place == mine.place and not entry.has_ended(record)
         )
         # A file or a container defines its instance here, and would register it again.
         is_defined = mine.source != "process" and mine.source in OWN_SOURCES
@@ -453,8 +453,8 @@ class OwnRecordReconciler:
 
     # An override that was set while this peer was away applies when the instance registers again.
     def _keep_override(self, subject: InstanceKey, entry: Entry) -> None:
-        for each in entry.remote_ops.values():
-            if each.owner == self._me and each.kind is not RemoteOpKind.REMOVE:
+        for op in entry.remote_ops.values():
+            if op.owner == self._me and op.kind is not RemoteOpKind.REMOVE:
                 decision = self._view.decision_for(subject, entry, inf)
                 if decision.stamp:
                     self._own.provenance.set(subject, inherited=decision)
@@ -510,9 +510,9 @@ class OwnRecordReconciler:
         if self._clock.time(now) - renewed_ms >= 2 * mine.ttl_ms or not any(
             name != self._me
             and self._view.is_here(name)
-            and each.has_same_values(mine)
-            and not entry.has_ended(each)
-            for name, each in entry.records.items()
+            and record.has_same_values(mine)
+            and not entry.has_ended(record)
+            for name, record in entry.records.items()
         ):
             return False
         self._own.leases.renew(subject, ceil(mine.ttl_ms * _RECHECK_SHARE), now, renewed_ms)
@@ -522,9 +522,9 @@ class OwnRecordReconciler:
         entry = self._view.entry(subject)
         records = {} if entry is None else entry.records
         earlier = [
-            (each.stamp, name)
-            for name, each in records.items()
-            if each.stamp < mine.stamp and each.place == mine.place
+            (record.stamp, name)
+            for name, record in records.items()
+            if record.stamp < mine.stamp and record.place == mine.place
         ]
         if earlier:
             return max(earlier)[1]
@@ -558,5 +558,5 @@ def _following(mine: Record, theirs: Record, me: str) -> Record:
         override_stamp=mine.override_stamp,
         tail=tail,
     )
-    record = reported(record, max(mine.report, theirs.report, key=lambda each: each.stamp))
+    record = with_report(record, max(mine.report, theirs.report, key=lambda each: each.stamp))
     return record if record.given_ip else located(record, mine.ip_at(me), me)

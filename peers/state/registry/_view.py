@@ -161,9 +161,9 @@ class RegistryView:
         entries = self._entries.values()
         tables = {
             "entries": len(entries) + len(self._packed),
-            "competing": sum(len(each.records) for each in entries) + len(self._packed),
-            "waiting": sum(len(each.waiting) for each in entries)
-            + sum(each.waiting for each in self._remote_ops.values()),
+            "competing": sum(len(entry.records) for entry in entries) + len(self._packed),
+            "waiting": sum(len(entry.waiting) for entry in entries)
+            + sum(family.waiting for family in self._remote_ops.values()),
             "deadlines": len(self._due) + len(self._expiries),
         }
         return tables | self.services.kept()
@@ -176,7 +176,7 @@ class RegistryView:
             "refused_records": self._reading.refused,
             "unknown_records": self._reading.unknown,
             "refused_owners": self._instances.waiting,
-            "refused_writers": sum(each.beyond for each in self._remote_ops.values()),
+            "refused_writers": sum(family.beyond for family in self._remote_ops.values()),
             "unread_records": len(self.backlog),
         }
 
@@ -195,10 +195,12 @@ class RegistryView:
 
         Of several spellings, return the one that `owner` has registered, or that lookups show.
         """
-        found = self.variants.spellings(subject)
-        if len(found) == 1:
-            return found[0]  # the usual case
-        return next((each for each in found if owner and self.is_registered(each, owner)), found[0])
+        spellings = self.variants.spellings(subject)
+        if len(spellings) == 1:
+            return spellings[0]  # the usual case
+        return next(
+            (key for key in spellings if owner and self.is_registered(key, owner)), spellings[0]
+        )
 
     def find_at(self, subject: InstanceKey, name: str) -> Instance | None:
         """Return the instance that an owner has registered, even if lookups do not show it."""
@@ -217,7 +219,7 @@ class RegistryView:
         """
         entry = self.entry(subject)
         records = {} if entry is None else entry.records
-        gone = [(each.stamp, name) for name, each in records.items() if not each.leased]
+        gone = [(record.stamp, name) for name, record in records.items() if not record.leased]
         return self.find_at(subject, max(gone)[1]) if gone else None
 
     def decision_for(self, subject: InstanceKey, entry: Entry, registered_ms: float) -> Decision:
@@ -251,7 +253,7 @@ class RegistryView:
     def is_here(self, name: str) -> bool:
         """Whether an owner vouches for its part; see `OwnerStatus`."""
         owner = self._owners.get(name)
-        return owner is not None and owner.standing is OwnerStatus.HERE
+        return owner is not None and owner.status is OwnerStatus.HERE
 
     def instances_of(self, name: str) -> Collection[InstanceKey]:
         """Return the instances in an owner's part, which must not change during the iteration."""
@@ -268,7 +270,7 @@ class RegistryView:
         count = self.services.instances
         for name in self.backlog:
             owner, has_part = self._owners[name], name in self._mesh.parts
-            if has_part and owner.standing is OwnerStatus.HERE:
+            if has_part and owner.status is OwnerStatus.HERE:
                 continue
             for subject in self.instances_of(name):
                 shown = self.services.shown(plain(subject))
@@ -351,9 +353,9 @@ class RegistryView:
         return name if had_instances or not unread else None
 
     def _show_pending(self, now: float) -> None:
-        found, self._pending = self._pending, {}
-        if not self._quarantine.attempt("registry", self.services.show_all, found):
-            for subject in found:  # one by one, all but one can be shown
+        pending, self._pending = self._pending, {}
+        if not self._quarantine.attempt("registry", self.services.show_all, pending):
+            for subject in pending:  # one by one, all but one can be shown
                 self._update(self.variants.spellings(subject), now)
 
     def _read(self, name: str, unread: PendingRecords, most: int, now: float) -> None:
@@ -397,10 +399,10 @@ class RegistryView:
         if part is None or owner is None or part.epoch != owner.epoch:
             self.apply(name, (), now)
             return
-        was_lost = owner.standing is OwnerStatus.LOST
+        was_lost = owner.status is OwnerStatus.LOST
         if self._update_owner_status(owner, now):
-            if was_lost and owner.standing is OwnerStatus.HERE:
-                hidden = {each for each in self.instances_of(name) if self.find(each) is None}
+            if was_lost and owner.status is OwnerStatus.HERE:
+                hidden = {key for key in self.instances_of(name) if self.find(key) is None}
                 self.returns.hide(name, hidden, now)
             self._refresh_all(owner, now)
 
@@ -442,7 +444,7 @@ class RegistryView:
     def _enter(self, name: str, epoch: int, now: float) -> None:
         owner = self._owners.setdefault(name, Owner(name, epoch))
         owner.epoch = epoch
-        owner.standing, owner.gone_at = OwnerStatus.HERE, inf
+        owner.status, owner.gone_at = OwnerStatus.HERE, inf
         self._update_owner_status(owner, now)
         self._refresh_all(owner, now)
 
@@ -525,7 +527,7 @@ class RegistryView:
         if alone is not None and not self._tombstones.has(subject) and not self.returns.hidden:
             name, record = alone
             only = self._owners[name]
-            if only.standing is OwnerStatus.HERE and not record.override and not record.lives_with:
+            if only.status is OwnerStatus.HERE and not record.override and not record.lives_with:
                 self._expiries.forget(subject)
                 decision = Decision(record.override_stamp, None)
                 decision = self._maintenances.decide(name, entry, decision, self._owners)
@@ -591,9 +593,9 @@ class RegistryView:
         me = self._mesh.name
         if me in entry.records or me in entry.remote_ops:
             return False
-        writers = [name for name, each in entry.records.items() if each.override_stamp == stamp]
-        writers += [name for name, each in entry.remote_ops.items() if each.stamp == stamp]
-        return any(self._owners[name].standing is OwnerStatus.HERE for name in writers)
+        writers = [name for name, record in entry.records.items() if record.override_stamp == stamp]
+        writers += [name for name, op in entry.remote_ops.items() if op.stamp == stamp]
+        return any(self._owners[name].status is OwnerStatus.HERE for name in writers)
 
     def _keeps(self, owner: Owner, service: str) -> bool:
-        return owner.standing is OwnerStatus.LOST and self._is_preserved(owner.name, service)
+        return owner.status is OwnerStatus.LOST and self._is_preserved(owner.name, service)

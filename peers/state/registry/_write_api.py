@@ -225,12 +225,12 @@ class InstanceActions:
         report = report or entry.report(theirs.place, theirs) or theirs.report
         if theirs.permanent:
             if mine is None or mine.stamp != theirs.stamp:
-                copy = theirs if report == theirs.report else reported(theirs, report)
+                copy = theirs if report == theirs.report else with_report(theirs, report)
                 copy = held_from(copy, max(self._clock.time(now), theirs.held_since + 1))
-                self._own.publish(subject, adopted(copy, shown.owner, self._me), now)
+                self._own.publish(subject, with_owner(copy, shown.owner, self._me), now)
         elif mine is None or not mine.has_same_values(record):
-            reserve = replace(reported(theirs, report), stamp=standby_stamp(theirs.stamp))
-            reserve = adopted(reserve, shown.owner, self._me)
+            reserve = replace(with_report(theirs, report), stamp=standby_stamp(theirs.stamp))
+            reserve = with_owner(reserve, shown.owner, self._me)
             self._own.publish(subject, reserve, now)
         self._own.repeat(subject, stamp, now)
         return True
@@ -303,13 +303,13 @@ class InstanceActions:
         report = entry.report(theirs.place) or theirs.report
         try:
             # No peer runs its checks any more.
-            record = checked(reported(theirs, report), (), 0)
+            record = with_checks(with_report(theirs, report), (), 0)
         except TailTooLarge:
             # The report's stamp is lost, so an older report may win at other peers. That is less
             # harm than losing a service that sends heartbeats.
             record = replace(theirs, status=report.status)
         record = replace(
-            adopted(renewed(record, 0), owner, self._me),
+            with_owner(renewed(record, 0), owner, self._me),
             stamp=takeover_stamp(theirs.stamp, self._own.provenance[subject].repeated),
             override=decision.override,
             override_stamp=decision.stamp,
@@ -347,7 +347,7 @@ class InstanceActions:
             kind = RemoteOpKind.CLEAR if override is None else RemoteOpKind.STATUS
             self._remote_ops.write(subject, kind, stamp, override, owner, now)
         else:
-            self._own.amend(subject, decided(mine, Decision(stamp, override)), now)
+            self._own.amend(subject, with_override(mine, Decision(stamp, override)), now)
 
     def report(
         self,
@@ -375,9 +375,9 @@ class InstanceActions:
             return
         record = mine
         if is_news:
-            record = reported(record, StatusReport(self._stamp(subject, now), status, output))
+            record = with_report(record, StatusReport(self._stamp(subject, now), status, output))
         if checks is not None:
-            record = checked(record, checks, self._clock.time(now))
+            record = with_checks(record, checks, self._clock.time(now))
         if record != mine:
             self._own.amend(subject, record, now)
 
@@ -453,23 +453,23 @@ def _corrected_status(
     return None
 
 
-def adopted(record: Record, owner: str, me: str) -> Record:
+def with_owner(record: Record, owner: str, me: str) -> Record:
     """Return another owner's record as that of `me`, which now looks up its host name."""
     return record if record.given_ip else located(record, record.ip_at(owner), me)
 
 
-def decided(record: Record, decision: Decision) -> Record:
+def with_override(record: Record, decision: Decision) -> Record:
     """Return a record with a decision on its override."""
     return replace(record, override=decision.override, override_stamp=decision.stamp)
 
 
-def reported(record: Record, report: StatusReport) -> Record:
+def with_report(record: Record, report: StatusReport) -> Record:
     """Return a record with a report of its service; raises `TailTooLarge`."""
     tail = write_tail(record.tail, report_stamp=report.stamp, output=report.output)
     return replace(record, status=report.status, tail=tail)
 
 
-def checked(record: Record, checks: Sequence[CheckState], time_ms: int) -> Record:
+def with_checks(record: Record, checks: Sequence[CheckState], time_ms: int) -> Record:
     """Return a record with new check results; raises `TailTooLarge`.
 
     A check with an unchanged status keeps the time since when it has that status.

@@ -109,7 +109,7 @@ def test_an_owner_stands_by_its_own_life(state: Member | None, standing: OwnerSt
     """An owner verifies its instances only while it is alive, in the life that wrote the part."""
     owner = Owner("a", 5)
     owner.update_status(state, 100.0)
-    assert owner.standing is standing
+    assert owner.status is standing
 
 
 @pytest.mark.parametrize(
@@ -134,7 +134,7 @@ def test_a_process_vouches_for_its_part_in_a_higher_epoch(
     owner.update_status(member(Status.ALIVE), 80.0)
     for epoch in (6, 9):
         owner.update_status(member(status, epoch, nonce=nonce), 100.0)
-        assert owner.standing is standing
+        assert owner.status is standing
 
 
 def test_grace_is_counted_from_the_verdict() -> None:

@@ -4,6 +4,7 @@ from itertools import takewhile
 from pathlib import Path
 
 import pytest
+from campaigns.events import KINDS
 from campaigns.exploring import (
     Breach,
     Event,
@@ -16,7 +17,7 @@ from campaigns.exploring import (
     try_in_order,
 )
 from campaigns.plans import all_plans, sixes
-from campaigns.small_world import KINDS, SmallWorld
+from campaigns.small_world import SmallWorld
 from manual import manual_page
 from virtual import promises
 from virtual.promises import ALL, LIMITS, LIVES
@@ -182,6 +183,21 @@ def test_what_was_acknowledged_holds_or_the_answer_is_degraded(trace: str, peers
     """Peers agreed on something wrong after these events, or gave a wrong answer for a moment."""
     assert find_skipped(Plan(read_trace(trace), peers)) == []
     assert broken_rule(trace, peers) is None
+
+
+@pytest.mark.long
+@pytest.mark.xfail(reason="endings are local timers, and seeds found a second mesh", strict=False)
+@pytest.mark.parametrize(
+    "trace",
+    [
+        "lease 0, leave 0, wait",
+        "install 2, snooze 1, leave 2, wait",
+        "put 0, install 1, register 2, reseed",
+    ],
+)
+def test_a_fresh_peer_agrees_after_peers_have_come_and_gone(trace: str) -> None:
+    assert find_skipped(Plan(read_trace(trace), 3)) == []
+    assert broken_rule(trace, 3) is None
 
 
 def test_the_first_plans_have_every_kind_of_events() -> None:

@@ -14,10 +14,13 @@ from math import inf
 from time import monotonic, process_time
 from typing import Any, NamedTuple
 
-from campaigns.small_world import KINDS, SERVICE, SHARED, SmallWorld
+from campaigns.events import KINDS, SHARED
+from campaigns.small_world import SERVICE, SmallWorld
 from campaigns.two_regions import REGION_KINDS, TwoRegions
 from gossamer.gossip import decode
 from gossamer.peers.state.disk.memory import MemoryDirectory
+from gossamer.peers.state.kv._chunks import CHUNKS
+from gossamer.peers.state.records import family_of
 from gossamer.simulations import SimulatedPeer
 
 ALL_KINDS = {**KINDS, **REGION_KINDS}
@@ -184,7 +187,11 @@ def _show_disk(disk: MemoryDirectory) -> object:
 
 
 def _show_records(records: Mapping[str, bytes]) -> object:
-    return [(key, decode(value) if value else None) for key, value in sorted(records.items())]
+    # The key of a chunk is the digest of its bytes.
+    return [
+        (key, decode(value) if value and family_of(key) != CHUNKS else None)
+        for key, value in sorted(records.items())
+    ]
 
 
 def _find_large(value: Any) -> Iterator[int]:

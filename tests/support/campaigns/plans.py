@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterator
 from itertools import chain, combinations, combinations_with_replacement
 from random import Random
 
+from campaigns.events import KINDS
 from campaigns.exploring import Event, Plan, Trace, read_trace
-from campaigns.small_world import KINDS
 from campaigns.two_regions import BRIDGES, PEERS, REGION_KINDS
 
 _SIX = 6
@@ -38,6 +38,12 @@ _SITUATIONS = (
     (3, "swap 0, wait", "race, cut, crash, freeze 1, replace, lose 1", 2),
     (2, "register 0, maintain 0", "serve 0, cut 0, restart, replace 0, override 1, share", 2),
     (3, "cut 2, broadcast 0", "broadcast, crash 0, restart, replace 0, wait", 2),
+    (3, "lease 0, leave 0", "heartbeat 1, override 2, rename, wait", 2),
+    (3, "install 2, snooze 1", "leave 2, crash 2, rename 0, wait", 2),
+    (3, "put 0, install 1, register 2", "reseed, rename, delete 2, retire 0, race", 2),
+    (3, "share 0, attach 1, bulk 0, unplug 0, wait", "accept 1, share 2, rename, restart 0", 2),
+    (2, "rival 0, rival 1", "yield, cut 0, restart 0, crash 1", 2),
+    (2, "put 0, install 0, wait, crash 0, delete 1, retire 1, holidays", "restart, wait", 3),
 )
 # The same for two regions: the first events, and those of which any two may follow.
 _IN_REGIONS = (

@@ -4,9 +4,8 @@ Wherever a promise is not checked, `excuses` names the limit in `docs/explanatio
 """
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import NamedTuple
 
 from virtual.answers import DATABASE, KEY, STOCK, UNOWNED, Answers, Places, Topic, latest
 from virtual.disks import Disks
@@ -32,8 +31,10 @@ from virtual.promises import (
 )
 from virtual.sleeping import sleep
 from virtual.world import HOUR, SERVICE, Fact, ModelledWorld
-from virtual.written_keys import KEYS, TAKEN_OVER_WITHIN
+from virtual.written_keys import TAKEN_OVER_WITHIN
 
+from campaigns.events import KINDS, PAUSE, SHOP, WAIT
+from campaigns.fresh_peer import check_fresh_peer
 from campaigns.ledgers import Broadcasts, Maintenances, Swaps
 from gossamer.gossip import (
     Address,
@@ -45,15 +46,13 @@ from gossamer.gossip import (
     Status,
 )
 from gossamer.peers import NotFound, Registration
+from gossamer.peers.state.assembly import PeerState
 from gossamer.peers.state.disk.memory import MemoryDirectory
 from gossamer.peers.state.registry import Outdated, OwnChange
 from gossamer.peers.state.registry._record_reader import SLICE
 from gossamer.simulations import (
     Carrier,
-    Duplication,
     Kind as Transport,
-    Lag,
-    Loss,
     Packet,
     Rule,
     SimulatedPeer,
@@ -63,18 +62,9 @@ from gossamer.simulations import (
 )
 
 SEED = 1
-# In seconds of virtual time. After an event, so that datagrams arrive, but no suspicion ends.
-PAUSE = 0.5
-# Long enough for leases to end, for deaths to be declared, and for doubts to be reported.
-WAIT = 40.0
-# Longer than peers keep the records of a member that is gone.
-_OVER_AN_HOUR = HOUR + 200.0
-SHOP = "shop"
-"""The service, and the id, of an instance that registers at several peers."""
 # A decision that changes nothing may lose to one that is so little earlier.
 _AT_ONCE = 0.1
 _SLEEP = 25.0
-_LATE = 1.5
 _SHORT = 0.01
 # By then, a new process knows a member, which still checks its name.
 _READY = 0.02
@@ -254,12 +244,21 @@ class SmallWorld(ModelledWorld):
         self.note_decision(peer, what, DATABASE, value)
         self.done["decisions"] += 1
 
+    def attempt(self, who: int, action: Callable[[PeerState, float], object]) -> None:
+        """Make a change that has no model: only the comparison with a fresh peer judges it."""
+        if (peer := self._running(who)) is not None:
+            with suppress(NotFound):
+                action(self.registries.peer_state(peer), peer.now)
+                self.done["other changes"] += 1
+            peer.drain()
+
     def swap(self, *who: int) -> None:
         """Let some peers, or all, try a compare-and-set at the same moment."""
         peers = [*filter(None, map(self._running, who or range(len(self.peers))))]
         if not peers:
             return
         faults = sum(count for kind, count in self.happened.items() if KINDS[kind].is_fault)
+        faults += self.happened["reseed"]  # it hits several peers
         faults -= self.happened["heal"] + self.happened["thaw"]
         # As kv.md says: two halves, or the loss of both holders of a write. One fault is neither.
         may_fork = faults > (len(self.peers) > 2) or len(self.meshes()) > 1 or self.done["joins"]
@@ -305,8 +304,8 @@ class SmallWorld(ModelledWorld):
 
     def _may_differ(self, peer: SimulatedPeer, topic: Topic) -> bool:
         """Return whether a peer may show an earlier decision than the latest one."""
-        if topic == ("override", DATABASE) and self.happened["retire"]:
-            return True  # an override ends with its instance
+        if topic == ("override", DATABASE) and self.happened.keys() & {"retire", "snooze"}:
+            return True  # an override ends with its instance, or expires
         # Such a process has no time in common with the others.
         is_wrong = any(each.skew and each.name in self._began_apart for each in self.peers)
         return is_wrong and self.excuses(CLOCKS)
@@ -409,6 +408,36 @@ class SmallWorld(ModelledWorld):
             missing = [e for e in self._strangers(peer) if peer.name in e.gossip.members]
             self.home[peer.name] = self.home[(missing or [peer])[0].name]
         self._begin(peer, MemoryDirectory())
+
+    def rename(self, who: int) -> None:
+        """Replace a peer by one with a new name and an empty disk, at the same address."""
+        old = self.peers[who]
+        if not self._mates(old):
+            return  # that would be a new mesh
+        if old.running:
+            old.crash()
+        new = self.peers[who] = self.mesh.add(start=False, address=old.address)
+        self.home[new.name] = self.home[old.name]
+        self._begin(new, MemoryDirectory())
+
+    def reseed(self) -> None:
+        """Restart the seeds of the last peer together, without disks; they know only each other."""
+        *seeds, member = self.peers
+        if len(self.meshes()) > 1 or not all(self._is_member(member, seed) for seed in seeds):
+            return
+        member.gossip.join(self.seeds(member), member.now)
+        member.drain()
+        self.mesh.run_for(PAUSE)
+        for seed in seeds:
+            seed.crash()
+        for seed in seeds:
+            self._begin(seed, MemoryDirectory(), seeds=[other.address for other in seeds])
+            self.answers.readers[seed.gossip].others = None  # it cannot know what it lacks
+
+    def _is_member(self, peer: SimulatedPeer, other: SimulatedPeer) -> bool:
+        row = peer.gossip.members.get(other.name)
+        is_current = row is not None and row.status.living and row.epoch == other.gossip.epoch
+        return is_current and peer.state is State.RUNNING and self._reaches(peer, other)
 
     def _overlook(self, peer: SimulatedPeer) -> None:
         """Expect nothing of the instances of a peer that moves: they may stay or end."""
@@ -517,7 +546,12 @@ class SmallWorld(ModelledWorld):
             self.disks.of[twin] = self.disks.of[peer].copy()
 
     def _begin(
-        self, peer: SimulatedPeer, disk: MemoryDirectory, *, kept: Sequence[str] = ()
+        self,
+        peer: SimulatedPeer,
+        disk: MemoryDirectory,
+        *,
+        kept: Sequence[str] = (),
+        seeds: Sequence[Address] = (),
     ) -> None:
         """Start a process with a disk that has the instances `kept`."""
         before = None if peer.state is State.NEW else peer.gossip
@@ -526,7 +560,7 @@ class SmallWorld(ModelledWorld):
         self.disks.of[peer] = disk
         # On a copy: the process must still find the epoch of the previous run, or none.
         epoch = disk.copy().identity.begin_epoch(int(peer.wall() * 1000))
-        peer.start(self.seeds(peer), epoch=epoch)
+        peer.start(seeds or self.seeds(peer), epoch=epoch)
         restored = dict(self.on_disk.get(disk, {}))
         self.answers.follow(peer, restored)
         self.done["restarts"] += 1
@@ -554,7 +588,12 @@ class SmallWorld(ModelledWorld):
     def settle(self) -> float:
         """As `ModelledWorld.settle`: frozen processes continue, and learn what they missed."""
         self._faulty_at = self.mesh.now
-        return super().settle()
+        took = super().settle()
+        for members in self.meshes():
+            peers = [peer for peer in members if peer.running and peer.gossip.knows_mesh]
+            if peers and all(peer.gossip.joined for peer in peers):
+                check_fresh_peer(self.mesh, self.registries, peers)
+        return took
 
     # Checks
 
@@ -691,6 +730,8 @@ class SmallWorld(ModelledWorld):
             self.facts.pop(change.id, None)
 
     def _hear(self, now: float, peer: SimulatedPeer, event: Notice) -> None:
+        if peer.name not in self.home:
+            return  # the fresh peer
         if isinstance(event, MeshLeft | Joined):
             self._unmoved.discard(peer.name)
         if isinstance(event, MeshLeft) and peer in self.peers:
@@ -712,129 +753,3 @@ class SmallWorld(ModelledWorld):
             return False  # nobody answers the loser of a name, so it has to believe what others say
         has_returned = self._returned_at.get((peer.gossip, death.member.name), 0) > self._faulty_at
         return now >= self._faulty_at + WAIT or (has_returned and not self.mesh.fabric._partitions)
-
-
-class Kind(NamedTuple):
-    """A kind of events."""
-
-    story: str
-    """A sentence in which `{}` is the peer."""
-    act: Callable[[SmallWorld, int], object]
-    is_fault: bool = False
-    """Whether members may be declared dead, and answers be in doubt, for a while after it."""
-    takes: float = PAUSE
-    after: tuple[str, ...] = ()
-    """It changes nothing unless one of these kinds has happened, to the same peer if it is not one
-    of `SHARED`."""
-
-    @property
-    def is_slow(self) -> bool:
-        """Whether it costs seconds of processor time, so that only the last event may be one."""
-        return self.takes >= HOUR
-
-
-def _spoil(story: str, fault: Callable[[], Rule]) -> Kind:
-    # It takes no time, so that it affects the first datagram of the next event.
-    return Kind(story, lambda world, who: world.spoil(who, fault()), takes=0.0)
-
-
-def _decide(story: str, act: Callable[[SmallWorld, int], object]) -> Kind:
-    return Kind(story, act, after=("register", "lease", "namesake", "clone"))
-
-
-def _permanent(story: str, what: str, value: str | None) -> Kind:
-    return Kind(story, lambda it, who: it.decide_permanent(who, what, value), after=("install",))
-
-
-KINDS: Mapping[str, Kind] = {
-    "register": Kind("{} registers an instance", SmallWorld.register),
-    "lease": Kind("{} registers an instance with a lease", SmallWorld.lease),
-    "heartbeat": Kind(
-        "{} receives a heartbeat", lambda world, who: world.heartbeat(who, 0), after=("lease",)
-    ),
-    "deregister": _decide("{} deregisters an instance", lambda it, who: it.deregister(who, 0)),
-    "override": _decide("{} overrides a status", lambda it, who: it.override(who, 0)),
-    "clear": _decide("{} clears the override", lambda it, who: it.clear(who, 0)),
-    "down": _decide("{} is told DOWN", lambda it, who: it.report(who, 0, output="")),
-    "up": _decide("{} is told UP", lambda it, who: it.report(who, 0, status="UP", output="")),
-    "share": Kind(
-        "the shop registers at {}, with its latest tag",
-        lambda world, who: world.enrol(who, changed=False),
-    ),
-    "change": Kind(
-        "the shop registers at {}, with a new tag",
-        lambda world, who: world.enrol(who, changed=True),
-        after=("share",),
-    ),
-    "fill": Kind(f"{{}} registers {SLICE + 2} instances, and writes a key", SmallWorld.fill),
-    "put": Kind("{} writes a key", lambda world, who: world.write(who, 3 * len(KEYS))),
-    "delete": Kind("{} deletes the key", lambda world, who: world.write(who, 0), after=("put",)),
-    "install": Kind("{} registers the permanent database, with a new tag", SmallWorld.install),
-    "reinstall": Kind(
-        "{} registers the permanent database, with its latest tag",
-        lambda it, who: it.install(who, changed=False),
-        after=("install",),
-    ),
-    "retire": _permanent("{} deregisters the database", "permanent", None),
-    "disable": _permanent("{} overrides the database's status", "override", "OUT_OF_SERVICE"),
-    "enable": _permanent("{} clears the database's override", "override", None),
-    "swap": Kind("{} tries a compare-and-set", SmallWorld.swap),
-    "race": Kind("all peers try a compare-and-set at once", lambda world, _: world.swap()),
-    "maintain": Kind("{} begins a maintenance", lambda it, who: it.maintain(who, wanted=True)),
-    "serve": Kind(
-        "{} ends its maintenance",
-        lambda it, who: it.maintain(who, wanted=False),
-        after=("maintain",),
-    ),
-    "broadcast": Kind("{} sends a broadcast", SmallWorld.broadcast),
-    "crash": Kind("{} crashes", lambda world, who: world.crash(who, host=False), True),
-    "unplug": Kind(
-        "the host of {} loses power", lambda world, who: world.crash(who, host=True), True
-    ),
-    "leave": Kind("{} leaves", SmallWorld.leave, True),
-    "restart": Kind("{} restarts with its disk", SmallWorld.reboot, True),
-    "replace": Kind("{} restarts with an empty disk", SmallWorld.replace, True),
-    "relocate": Kind("{} restarts with its disk on another host", SmallWorld.relocate, True),
-    "backup": Kind("the disk of {} is copied", SmallWorld.back_up),
-    "recover": Kind(
-        "{} restarts with the copy of its disk", SmallWorld.recover, True, after=("backup",)
-    ),
-    "namesake": Kind(
-        "another process takes the name of {}, and registers an instance",
-        lambda world, who: world.usurp(who, copied=False),
-        True,
-    ),
-    "clone": Kind(
-        "another process takes the name and a copy of the disk of {}, and registers an instance",
-        lambda world, who: world.usurp(who, copied=True),
-        True,
-    ),
-    "move": Kind("the host of {} gets another address", SmallWorld.move, True),
-    "freeze": Kind("{} is frozen", SmallWorld.pause, True),
-    "thaw": Kind("{} continues", SmallWorld.resume, True, after=("freeze",)),
-    "sleep": Kind("the host of {} sleeps for 25 seconds", SmallWorld.sleep, True),
-    "ahead": Kind("the clock of {} is set an hour ahead", lambda world, who: world.skew(who, 2)),
-    "behind": Kind("the clock of {} is set an hour back", lambda world, who: world.skew(who, 0)),
-    "lose": _spoil("the next datagram of {} is lost", lambda: Loss(1.0)),
-    "double": _spoil("the next datagram of {} arrives twice", lambda: Duplication(1.0)),
-    "delay": _spoil("the next datagram of {} arrives late", lambda: Lag(_LATE)),
-    "cut": Kind("the network cuts {} off", lambda world, who: world.cut(1 << who), True),
-    "mute": Kind(
-        "nothing from {} arrives any more", lambda world, who: world.cut_one_way(1 << who), True
-    ),
-    "heal": Kind("the network heals", lambda world, _: world.heal(), True, after=("cut", "mute")),
-    "wait": Kind("40 seconds pass", lambda world, _: None, takes=WAIT),
-    "hour": Kind("more than an hour passes", lambda world, _: None, takes=_OVER_AN_HOUR),
-    "outage": Kind("all hosts are off for two hours", lambda it, _: it.black_out(2 * HOUR), True),
-    "holidays": Kind(
-        "all hosts are off for three days", lambda it, _: it.black_out(72 * HOUR), True
-    ),
-    "stray": Kind(
-        "{} restarts with its disk, and with seeds of the other mesh", SmallWorld.stray, True
-    ),
-    "join": Kind("an operator joins {} to the other mesh", SmallWorld.unite, True),
-}
-
-SHARED = ("heartbeat", "deregister", "override", "clear", "down", "up", "change", "delete", "heal")
-"""Kinds of events about something that all peers share."""
-SHARED += ("reinstall", "retire", "disable", "enable")

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from virtual.promises import AGREE, APART, ENDED, KEPT, REPORTED
 from virtual.regions import Regions
 
-from campaigns.small_world import Kind
+from campaigns.events import Kind
 from gossamer.peers.state.regions._exports import GONE_FOR
 from gossamer.simulations import Guard, Lag
 

@@ -36,8 +36,9 @@ DATABASE = "database"
 """The service, and the id, of a permanent instance."""
 UNOWNED = ("key", "permanent")
 """The topics that belong to no peer, so that any disk may bring them back."""
-# In seconds: longer than a peer that has joined shows records that are only on its disk.
-_FROM_DISK = 35.0
+# In seconds: longer than a peer that has joined shows records that are only on its disk, and than
+# the values of an old disk wait.
+_FROM_DISK = 65.0
 _BEFORE: Mapping[str, str] = {"status": "UP"}
 
 

@@ -16,6 +16,7 @@ LATER = "The later decision wins"
 COPIES = "Copies that exist are used"
 NEW_HOST = "A new host is a new host"
 BROADCAST = "A process gets each [broadcast]"
+FRESH = "A fresh peer shows the same as one that has run all along"
 # In the words of kv.md.
 ONE_WRITER = "Of all writers with one stamp, exactly one succeeds"
 

@@ -54,6 +54,7 @@ from ._documents import (
     SummaryJson as SummaryJson,
 )
 from ._errors import (
+    AccessDenied as AccessDenied,
     BadInput as BadInput,
     Changed as Changed,
     ConfigError as ConfigError,
@@ -218,6 +219,7 @@ from ._registration import (
     CHECK_STATUSES as CHECK_STATUSES,
     IMPORT as IMPORT,
     OWN_SOURCES as OWN_SOURCES,
+    ChangedFields as ChangedFields,
     CheckDefinition as CheckDefinition,
     CheckRun as CheckRun,
     CheckRunJson as CheckRunJson,

@@ -70,6 +70,10 @@ class Changed(Conflict):
     """The stamp that you gave is out of date: there was another change; nothing was changed."""
 
 
+class AccessDenied(GossamerError):
+    """The peer requires another token or certificate for this; nothing was changed."""
+
+
 class TooLarge(GossamerError):
     """A record is larger than a peer accepts; nothing was changed."""
 

@@ -19,6 +19,7 @@ from gossamer.gossip import set_module
 from gossamer.peers.api_client import ApiRequest, ConnectionSettings
 from gossamer.peers.inputs import Credentials, Json, clean_token, routes
 from gossamer.peers.model import (
+    AccessDenied,
     BadInput,
     Conflict,
     EventFields,
@@ -36,13 +37,14 @@ from gossamer.peers.model import (
     full_name,
 )
 from gossamer.peers.model.api import Condition
+from gossamer.peers.sdk.delegation import Delegation, delegated
+from gossamer.peers.sdk.loops import in_thread
 
 from . import _requests as requests
 from ._attached_kv import AttachedKeyValues, AwaitedKeyValues
 from ._attached_services import AttachedServices
 from ._attachment_state import AttachedWatch, Attachment, request_method, seconds
-from ._failover import AccessDenied, PeerFailover
-from ._leases import running_loop
+from ._failover import PeerFailover
 from ._peer_connection import EarlierRelease
 from ._replica import lasting
 
@@ -122,6 +124,17 @@ class AttachedMethods(AttachedServices):
     # For the keeper of a web server, which attaches in the same way.
     def _how_attached(self) -> tuple[Callable[..., Any], Json]:
         return attach, self._attachment.arguments
+
+    def _undelegated(self) -> "AttachedPeer":
+        direct = AttachedPeer(self._attachment)
+        direct._delegation = Delegation()
+        return direct
+
+    def _expects_registry(self) -> bool | None:
+        """Return None during the first attempt to reach a peer; there is no copy to wait for."""
+        if not self.is_running or self._attachment.link.failure is not None:
+            return False
+        return False if self._is_joined() else None
 
     def condition(self) -> Condition:
         """Return the state of this program: `joined` while it has a peer, with that one's reasons.
@@ -328,6 +341,7 @@ class AttachedPeer(AttachedMethods):
         self._attachment.check_wait(is_in_time, timeout, f"service {service!r} has not changed")
         return self.index(service, region=region)
 
+    @delegated
     def drain(self, *, grace: float = 10.0, timeout: float | None = None) -> None:
         """End the instances of this program without failing a call, as `Peer.drain` does."""
         self._drain(grace, timeout)
@@ -384,7 +398,7 @@ class AttachedPeer(AttachedMethods):
         return AsyncAttachedPeer(self._attachment)
 
     async def __aexit__(self, *_: object) -> None:
-        await _in_thread(self.close)
+        await in_thread(self.close)
 
 
 class AsyncAttachedPeer(AttachedMethods):
@@ -442,7 +456,7 @@ class AsyncAttachedPeer(AttachedMethods):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> None:
         """End the instances of this program without failing a call, as `Peer.drain` does."""
-        await _in_thread(partial(self._drain, grace, timeout))
+        await in_thread(partial(AttachedPeer(self._attachment).drain, grace=grace, timeout=timeout))
 
     async def secure(
         self,
@@ -452,7 +466,7 @@ class AsyncAttachedPeer(AttachedMethods):
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> None:
         """Wait until all changes at the present peer survive its end, as `Peer.secure` does."""
-        await _in_thread(partial(self._secure, durable, replicas, timeout), may_abandon=True)
+        await in_thread(partial(self._secure, durable, replicas, timeout), may_abandon=True)
 
     async def replicated(
         self,
@@ -462,14 +476,14 @@ class AsyncAttachedPeer(AttachedMethods):
     ) -> tuple[str, ...]:
         """Return the names of that many other peers, once they hold an instance of its peer."""
         ask = partial(self._replicate, instance, peers, monotonic() + seconds(timeout))
-        while not (found := await _in_thread(ask, may_abandon=True)):
+        while not (found := await in_thread(ask, may_abandon=True)):
             pass  # the peer has waited 5 s
         return found
 
     async def query(self, name: str, payload: bytes | str = b"", **choices: Any) -> "QueryResult":
         """Ask members through the peer, with the arguments of `Peer.query`."""
         request = requests.query(name, payload, **choices)
-        return await _in_thread(partial(self._attachment.ask, request), may_abandon=True)
+        return await in_thread(partial(self._attachment.ask, request), may_abandon=True)
 
     async def left(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
         """Wait until this program is no longer attached."""
@@ -481,17 +495,6 @@ class AsyncAttachedPeer(AttachedMethods):
         seconds(timeout)
         self.request_leave()
         await self.left(timeout)
-
-
-async def _in_thread(call: Callable[[], Result], *, may_abandon: bool = False) -> Result:
-    if hasattr(running_loop(), "run_sync_soon"):
-        import trio
-
-        with trio.CancelScope(shield=not may_abandon):
-            return await trio.to_thread.run_sync(call, abandon_on_cancel=may_abandon)
-    import asyncio
-
-    return await asyncio.to_thread(call)
 
 
 def attach(

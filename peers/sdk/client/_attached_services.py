@@ -43,6 +43,7 @@ from gossamer.peers.model import (
     one_name,
     read_region,
 )
+from gossamer.peers.sdk.delegation import delegated
 
 from . import _requests as requests
 from ._attachment_state import AttachedWatch, Attachment, is_name, request_method, seconds
@@ -81,6 +82,7 @@ class AttachedServices:
 
     def __init__(self, attachment: Attachment) -> None:
         self._attachment = attachment
+        self._delegation = attachment.delegation
         self._replica = replica = attachment.replica
         self._up, self._every, self._rules = replica.up, replica.every, replica.rules
         self._chooser: Chooser | None = None
@@ -266,6 +268,7 @@ class AttachedServices:
         """
         return self.register_or_replace(service, **fields)[0]
 
+    @delegated
     def register_or_replace(
         self,
         service: str | Registration = "",
@@ -328,6 +331,7 @@ class AttachedServices:
             reported = {"name": UNNAMED, "ttl": min(within, 86_400.0)}
             given["checks"] = [*(given.get("checks") or ()), reported]
 
+    @delegated
     def report(
         self,
         service: str,
@@ -346,6 +350,7 @@ class AttachedServices:
                 lease.fields["status"] = status
         return instance
 
+    @delegated
     def deregister(self, service: str, id: str, **fields: "Unpack[DeregisterFields]") -> Instance:
         """Deregister an instance of any owner, as `Peer.deregister` does.
 
@@ -363,6 +368,12 @@ class AttachedServices:
                 raise
             leases.end(*subject)
         return instance
+
+    def _withdraw(self, service: str, id: str) -> None:
+        """Stop renewing an instance, which stays if another program renews it."""
+        leases = self._attachment.begin_leases()
+        with leases.lock:
+            leases.end(service, id)
 
     def _end_all(self, drain: float | None) -> Sequence[Instance]:
         """Deregister the instances of this program; return those that a peer has answered for."""

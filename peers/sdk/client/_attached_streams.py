@@ -18,12 +18,19 @@ from gossamer.gossip import set_module
 from gossamer.peers.api_client import STREAM_TIMEOUT, ApiRequest, EventStream
 from gossamer.peers.api_client.blocking import Connection, why
 from gossamer.peers.inputs import Json
-from gossamer.peers.model import BadInput, EventFilter, GossamerError, HistoryEvent, WaitTimeout
+from gossamer.peers.model import (
+    AccessDenied,
+    BadInput,
+    EventFilter,
+    GossamerError,
+    HistoryEvent,
+    WaitTimeout,
+)
 from gossamer.peers.model.broadcasts import Broadcast
 
 from ._attachment_state import AttachedFollowing, Attachment, Found, seconds
 from ._broadcasts import EachOnce, stream
-from ._failover import AccessDenied, Unreachable, read_reply
+from ._failover import Unreachable, read_reply
 from ._requests import events_line, read_event
 
 _AHEAD = 1000

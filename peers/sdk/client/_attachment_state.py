@@ -23,15 +23,18 @@ from gossamer.peers.api_client.blocking import Connection, why
 from gossamer.peers.inputs import routes
 from gossamer.peers.model import (
     KV_KEY_BYTES,
+    AccessDenied,
     BadInput,
     GossamerError,
     Reason,
     Unavailable,
     WaitTimeout,
 )
+from gossamer.peers.sdk.delegation import Delegation
+from gossamer.peers.sdk.loops import running_loop
 
-from ._failover import AccessDenied, NoAnswer, PeerFailover, Unreachable, read_reply
-from ._leases import Leases, running_loop
+from ._failover import NoAnswer, PeerFailover, Unreachable, read_reply
+from ._leases import Leases
 from ._peer_connection import EarlierRelease, PeerConnection
 from ._replica import Replica, Topic
 from ._requests import Result
@@ -53,6 +56,7 @@ class Attachment:
         self.peers = peers
         self.access = access
         self.replica = Replica()
+        self.delegation = Delegation()
         self.is_closed = False
         self.leases: Leases | None = None
         self.leaving: threading.Thread | None = None

@@ -24,6 +24,7 @@ from gossamer.peers.api_client import (
 )
 from gossamer.peers.inputs import Server, read_server, split_addresses
 from gossamer.peers.model import (
+    AccessDenied,
     BadInput,
     Changed,
     Conflict,
@@ -44,10 +45,6 @@ class Unreachable(Unavailable):
 
 class NoAnswer(GossamerError):
     """A peer received a request and did not answer; it may have made the change."""
-
-
-class AccessDenied(GossamerError):
-    """The peer requires another token or certificate for this; nothing was changed."""
 
 
 _EXCEPTIONS: Mapping[ErrorKind, type[GossamerError]] = {

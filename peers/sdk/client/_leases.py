@@ -27,7 +27,6 @@ from gossamer.peers.model import (
     CheckFields,
     CheckPlan,
     CheckStatus,
-    CheckTarget,
     GossamerError,
     IdTaken,
     Instance,
@@ -36,6 +35,7 @@ from gossamer.peers.model import (
     Unavailable,
     split_name,
 )
+from gossamer.peers.sdk.checks import ProgramCheck
 
 from . import _requests as requests
 from ._failover import refusal
@@ -367,9 +367,8 @@ class LocalCheck:
         self.result: tuple[CheckStatus, str] | None = None
         """The status and its output; None until the check has decided."""
         self.is_stopped = False
-        self._target = CheckTarget(instance.address, instance.port, ip=instance.ip)
+        self._call = partial(ProgramCheck(plan.check, plan.timeout).run, instance)
         self._changed = changed
-        self._await = _awaiting(plan.timeout)
         self._stopped = threading.Event()
         self._running: threading.Thread | None = None
         threading.Thread(target=self._run, name="gossamer checks", daemon=True).start()
@@ -386,7 +385,7 @@ class LocalCheck:
             good, bad = (0, bad + 1) if status == "critical" else (good + 1, 0)
             is_decided = good >= self.plan.rise or bad >= self.plan.fall
             if is_decided and (self.result is None or self.result[0] != status):
-                self.result = status, output[:1024]
+                self.result = status, output
                 if not self.is_stopped:
                     self._changed()
             self._stopped.wait(self.plan.every)
@@ -401,58 +400,3 @@ class LocalCheck:
             self._running.start()
         self._running.join(self.plan.timeout)
         return results[0] if results else ("critical", f"no answer in {self.plan.timeout:g} s")
-
-    def _call(self) -> tuple[CheckStatus, str]:
-        check: Any = self.plan.check
-        try:
-            if isinstance(check, Check):
-                found: object = _run_in_trio(partial(check.run, self._target), self.plan.timeout)
-            elif inspect.isawaitable(found := check()):
-                found = self._await(found)
-        except BaseException as error:  # noqa: BLE001 - any error of the program fails its check
-            is_warning = any(each.__name__ == "CheckWarning" for each in type(error).__mro__)
-            return "warning" if is_warning else "critical", str(error) or type(error).__name__
-        if found is False:
-            return "critical", "the check returned False"
-        return "passing", found if isinstance(found, str) else ""
-
-
-def _run_in_trio(run: Callable[[], Any], timeout: float) -> object:
-    import trio
-
-    return trio.run(_bounded_in_trio, run, timeout)
-
-
-async def _bounded_in_trio(run: Callable[[], Any], limit: float) -> object:
-    import trio
-
-    with trio.move_on_after(limit):
-        return await run()
-    raise TimeoutError(f"no answer in {limit:g} s")
-
-
-def running_loop() -> Any:
-    """Return the loop of asyncio or the token of trio, if this thread runs one; else None."""
-    if (trio := sys.modules.get("trio")) is not None and trio.lowlevel.in_trio_task():
-        return trio.lowlevel.current_trio_token()
-    asyncio = sys.modules.get("asyncio")
-    return None if asyncio is None else asyncio._get_running_loop()
-
-
-def _awaiting(timeout: float) -> Callable[[Any], object]:
-    """Return a function for other threads that awaits on this thread's loop, or on a new one."""
-    loop = running_loop()
-
-    def wait(rest: Any) -> object:
-        if hasattr(loop, "run_sync_soon"):
-            import trio
-
-            return trio.from_thread.run(_bounded_in_trio, lambda: rest, timeout, trio_token=loop)
-        import asyncio
-
-        bounded = asyncio.wait_for(rest, timeout)
-        if loop is None:
-            return asyncio.run(bounded)
-        return asyncio.run_coroutine_threadsafe(bounded, loop).result()
-
-    return wait

@@ -25,9 +25,17 @@ from typing import Any, Generic
 from gossamer.peers.api_client import ApiRequest, ConnectionSettings, Reply, may_fail_over
 from gossamer.peers.api_client.blocking import Connection, why
 from gossamer.peers.inputs import Json, Server, routes
-from gossamer.peers.model import FAILOVER, GossamerError, Instance, KeyValue, Reason, Unavailable
+from gossamer.peers.model import (
+    FAILOVER,
+    AccessDenied,
+    GossamerError,
+    Instance,
+    KeyValue,
+    Reason,
+    Unavailable,
+)
 
-from ._failover import AccessDenied, NoAnswer, PeerFailover, Unreachable, read_reply, refusal
+from ._failover import NoAnswer, PeerFailover, Unreachable, read_reply, refusal
 from ._replica import TOPICS_MOST, Replica, Topic
 from ._requests import Result
 

@@ -8,6 +8,7 @@ from ._blocking import (
     ThreadedPeer as ThreadedPeer,
     ThreadedWatch as ThreadedWatch,
     await_start as await_start,
+    blocking_view as blocking_view,
     end as end,
     run_in_thread as run_in_thread,
     start_peer as start_peer,

@@ -170,6 +170,14 @@ class ThreadedPeer(PeerMethods, BlockingProxy):
         """The key-value store."""
         return ThreadedKeyValues(self._target.kv, self._bridge)
 
+    # For the web helpers; an attached program has them too.
+
+    def _expects_registry(self) -> bool | None:
+        return self._bridge.call(self._target._expects_registry, at_end=False)
+
+    def _withdraw(self, service: str, id: str) -> None:
+        self._bridge.call(partial(self._target._withdraw, service, id))
+
     def close(self) -> None:
         """Leave gracefully, and end the peer's thread; a second call has no effect.
 
@@ -177,6 +185,13 @@ class ThreadedPeer(PeerMethods, BlockingProxy):
         """
         atexit.unregister(self.close)
         self._end()
+
+
+def blocking_view(peer: Peer | PeerMethods) -> ThreadedPeer:
+    """Return a second handle of a peer, without delegates; its `close` does nothing."""
+    if isinstance(peer, Peer):
+        return ThreadedPeer(peer, ThreadBridge(peer.name), lambda: None)
+    return ThreadedPeer(peer._target, peer._bridge, lambda: None)
 
 
 def start_peer(config: PeerConfig, *, network: Network | None = None) -> ThreadedPeer:

@@ -36,6 +36,9 @@ import trio
 
 from gossamer.peers.model import BadInput, WaitTimeout, hide_self
 from gossamer.peers.model.api import Operation, Operations, Runs
+from gossamer.peers.runtime.peer import runs_trio
+from gossamer.peers.sdk.delegation import DELEGATED, Delegation
+from gossamer.peers.sdk.loops import in_thread
 
 from ._thread_bridge import RAISE, ThreadBridge
 
@@ -56,6 +59,23 @@ class ThreadProxy(Generic[Target_co]):
         self._target = target
         self._bridge = bridge
 
+    @cached_property
+    def _delegation(self) -> Delegation:
+        return Delegation()
+
+    def _offer(self, name: str, method: Callable[..., Result]) -> Callable[..., Result]:
+        """Return a bound method as users get it, and keep it for the next access."""
+        offered = method
+        if name in DELEGATED:
+            route = self._delegation.route
+
+            def call(*args: Any, **kwargs: Any) -> Any:
+                return route(name, method)(*args, **kwargs)
+
+            offered = update_wrapper(call, method)
+        self.__dict__[name] = offered
+        return offered
+
 
 class BlockingProxy:
     """Methods that wait block the calling thread."""
@@ -74,6 +94,12 @@ class AsyncioProxy:
 
     @staticmethod
     async def _wait(begin: Callable[[], Future[Result]]) -> Result:
+        if runs_trio():  # the handle of an ASGI application under a trio server
+            outcome = begin()
+            try:
+                return await in_thread(outcome.result, may_abandon=True)
+            finally:
+                outcome.cancel()
         import asyncio
 
         return await asyncio.wrap_future(begin())
@@ -124,9 +150,7 @@ class ProxiedMethod(Generic[Target, Given, Result]):
     def __get__(self, here: ThreadProxy[Target] | None, kind: type) -> Callable[..., Result]:
         if here is None:
             return self._method
-        # The next access finds it in the object, at the cost of the method itself.
-        bound = here.__dict__[self._name] = self._bind(here._target, here._bridge)
-        return bound
+        return here._offer(self._name, self._bind(here._target, here._bridge))
 
     def _bind(self, target: Target, bridge: ThreadBridge) -> Callable[..., Result]:
         if self._row.runs is Runs.READS:
@@ -194,8 +218,8 @@ class ProxiedAsyncMethod(Generic[Target, Given, Result]):
     def __get__(self, here: Any, kind: type) -> Callable[..., Any]:
         if here is None:
             return self._describe()
-        bound = here.__dict__[self._name] = self._bind(here._target, here._bridge, here._wait)
-        return bound
+        proxy: ThreadProxy[Target] = here
+        return proxy._offer(self._name, self._bind(here._target, here._bridge, here._wait))
 
     def _bind(
         self,

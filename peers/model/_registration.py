@@ -186,6 +186,9 @@ class Registration(Copyable):
     permanent: bool | None = None
     """None means no, or in a change without `ttl`, as it is."""
     region_address: str | None = None
+    guest: bool = False
+    """Whether the service has failed over from its host's peer, so that the maintenance of this
+    peer does not apply to it. A change keeps the present value."""
 
     @property
     def full_name(self) -> str:

@@ -12,6 +12,9 @@ The stream has one JSON object a line. A topic comes whole at first, and then on
     {"shared": TOPIC}                          another client has the instance that it dropped
     {"synced": [REASON], "region": NAME}       apply all since the last one; also a sign of life
 
+**Failover.** The first line has `unfound` while a new peer without seeds has no other member, and
+`synced` has `maintenance` while the peer is in maintenance.
+
 **Regions.** A second line in a topic `service:` or `namespace:` is a value of `?region=`. With `*`,
 a removed instance is named by the lines REGION and ID, and `regions` of a service is their order.
 The topic `regions:` has the list of `/v1/regions` in its first line, anew with each sign of life.
@@ -140,9 +143,13 @@ class FollowMount:
         services: SubscribeInRegion,
         keys: Subscribe,
         is_new: Callable[[], bool],
+        in_maintenance: Callable[[], bool],
+        is_only_member: Callable[[], bool],
     ) -> None:
         """`is_new` says whether the peer has begun a mesh so lately that another may find it."""
         self.is_new = is_new
+        self.in_maintenance = in_maintenance
+        self._is_only_member = is_only_member
         self.holders: dict[str, set[_Session]] = {}
         """The sessions that renew an instance, by its topic."""
         self.kv = kv
@@ -189,6 +196,8 @@ class FollowMount:
                 for topic in added:
                     session.add(topic)
                 hello = {**self._hello, "session": session.id, "resumed": resumed is not None}
+                if self.is_new() and self._is_only_member():
+                    hello["unfound"] = True
                 if not _may_see_peer():
                     hello["peer"] = ""
                 is_paused = await session.stream(hello, wake, send)
@@ -440,7 +449,11 @@ class _Session:
                 yield _refusal(error if isinstance(error, HttpError) else as_http(error))
         if not _may_see_peer():
             reasons = tuple(Reason(each.code, "see the peer's info") for each in reasons)
-        yield {"synced": show_reasons(_lasting(reasons))["reasons"], "region": self._catalog.region}
+        yield {
+            "synced": show_reasons(_lasting(reasons))["reasons"],
+            "region": self._catalog.region,
+            **({"maintenance": True} if self._mount.in_maintenance() else {}),
+        }
 
     def _read(self, text: str) -> tuple[_Line, Iterable[_Line]]:
         topic = self._topics[text]

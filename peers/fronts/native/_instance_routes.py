@@ -75,6 +75,7 @@ REGISTRATION = Contract(
     headers=(
         IF_MATCH,
         Parameter("If-None-Match", "Register only a new instance.", Literal["*"]),
+        Parameter("X-Gossamer-Guest", "`true`: the maintenance of this peer does not apply."),
     ),
     body=RegistrationJson,
     answer=InstanceJson,
@@ -126,6 +127,7 @@ def read_registration(request: Request, present: Instance | None, catalog: Catal
         # Only documents from the registry have an owner: this one edits an instance.
         is_change="owner" in body,
         stamp=read_stamp(request, present),
+        guest=(request.header(b"x-gossamer-guest") or b"").lower() == b"true",
         **wishes,
     )
 

@@ -12,7 +12,7 @@ from functools import partial, wraps
 from ipaddress import ip_address
 from math import inf
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Unpack, cast
+from typing import TYPE_CHECKING, Any, Unpack, cast, get_args
 
 from gossamer.peers.api_client import ApiRequest, Reply
 from gossamer.peers.inputs import Json, routes
@@ -304,14 +304,19 @@ class AttachedServices:
                 earlier = leases.own.get((present.service, present.id))
             else:
                 self._complete(given, has_check=plan is not None)
-            instance, is_new = self._attachment.ask(registration(service, given))
+            # After a failover during the request, the lease registers again.
+            life, is_own = link.life, earlier is not None or not is_change
+            request = registration(service, leases.to_send(given) if is_own else given)
+            instance, is_new = self._attachment.ask(request)
             if instance.permanent or instance.ttl is None:
                 leases.end(instance.service, instance.id)
             elif earlier is not None:
                 kept = {**earlier.fields, **given, "service": earlier.fields["service"]}
+                if leases.are_held_back:  # the change has copied the status of the maintenance
+                    kept["status"] = earlier.fields.get("status")
                 leases.keep(Lease(instance, kept, earlier.life), None, is_change=True)
             elif not is_change:
-                lease = Lease(instance, {**given, "service": service}, link.life)
+                lease = Lease(instance, {**given, "service": service}, life)
                 leases.keep(lease, plan, is_change=False)
         return instance, is_new
 
@@ -342,10 +347,14 @@ class AttachedServices:
         namespace: str | None = None,
     ) -> Instance:
         """Set the service's own status, as `Peer.report` does; the next peer gets it too."""
-        request = requests.report(full_name(service, namespace), id, status, output=output)
+        subject = check_subject(full_name(service, namespace), id)
         leases = self._attachment.begin_leases()
         with leases.lock:
-            instance = self._attachment.ask(request)
+            is_held = (
+                status in get_args(KnownStatus) and subject in leases.own and leases.are_held_back
+            )
+            sent = "OUT_OF_SERVICE" if is_held else status
+            instance = self._attachment.ask(requests.report(*subject, sent, output=output))
             if (lease := leases.own.get((instance.service, instance.id))) is not None:
                 lease.fields["status"] = status
         return instance

@@ -263,7 +263,9 @@ class Attachment:
         link = self.connected()
         assert link.server is not None
         try:
-            connection = Connection(link.server, self.access, self.access.timeout)
+            connection = Connection(
+                link.server, link.settings_for(link.server), self.access.timeout
+            )
         except OSError as error:
             raise Unreachable(f"no peer answers at {link.server.written} ({why(error)})") from None
         connection.socket.settimeout(timeout)

@@ -179,6 +179,17 @@ class Leases:
         life = self._link.life
         return all(each.life == life or each.has_failed for each in list(self.own.values()))
 
+    @property
+    def are_held_back(self) -> bool:
+        """Whether the host is in maintenance, and its own peer is not there to enforce that."""
+        return self._link.is_guest and self._replica.host_in_maintenance
+
+    def to_send(self, fields: Json) -> Json:
+        """Return the fields of a registration, with the status that the current peer must get."""
+        if self.are_held_back and not fields.get("permanent"):
+            return {**fields, "status": "OUT_OF_SERVICE"}
+        return fields
+
     def _follow(self, lease: Lease, before: Topic | None) -> None:
         one = lease.instance
         text = f"instance:{one.service}\n{one.id}\n{one.address}:{one.port}"
@@ -209,7 +220,9 @@ class Leases:
             return
         found, own = topic.instance, lease.instance
         is_own = found is not None and (found.address, found.port) == (own.address, own.port)
-        lease.seen = found if is_own else None
+        # Maintenance shows as an override, which must not be restored as an operator's.
+        if self._link.is_guest or not self._replica.host_in_maintenance:
+            lease.seen = found if is_own else None
         if found is None:
             lease.due = 0.0
             self.wake()
@@ -287,7 +300,7 @@ class Leases:
         with self.lock:
             if self.own.get(subject) is not lease:
                 return
-            life, fields = self._link.life, {**lease.fields}
+            life, fields = self._link.life, self.to_send({**lease.fields})
             service = fields.pop("service")
             try:
                 if lease.seen is not None and lease.seen.override is not None:

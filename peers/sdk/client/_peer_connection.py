@@ -6,6 +6,7 @@ the resumed stream has caught up, so a program reads what it has written.
 
 - A peer is used only after it has begun a stream, which it does only while it is ready.
 - After an error or a silence the next peer follows; after a round of failures, a pause.
+- It returns to the first peer of the list, as `_first_peer.py` describes.
 - While the last round has failed, nobody waits: requests fail at once.
 - A proxy does not pass on the empty line. Then each request costs a new connection.
 """
@@ -36,6 +37,7 @@ from gossamer.peers.model import (
 )
 
 from ._failover import NoAnswer, PeerFailover, Unreachable, read_reply, refusal
+from ._first_peer import ReturnProbe, as_guest
 from ._replica import TOPICS_MOST, Replica, Topic
 from ._requests import Result
 
@@ -48,6 +50,8 @@ _CONNECT = 2.0
 _INTERRUPT = 1.0
 _INTERRUPT_AGAIN = 0.05
 _PAUSE_LEAST, _PAUSE_MOST = 0.05, 1.0
+# Before a return to a first peer that has refused a request, for example because it is full.
+_RETURN_AFTER_REFUSAL = 10.0
 # Topics that one request adds or drops; their names fit into a body of 64 KiB.
 _NAMES_BYTES = 24 * 1024
 _NAMES_MOST = 256
@@ -110,6 +114,9 @@ class PeerConnection:
         self._patience = _INTERRUPT
         self._is_closed = False
         self._is_attached = False
+        self._first = peers.configured[0]
+        self._probe: ReturnProbe | None = None
+        self._return_delay = 0.0
         self.life = ""
         """Differs for each peer, and after its restart."""
         self.peer: str | None = None
@@ -126,6 +133,15 @@ class PeerConnection:
         self._thread = threading.Thread(target=self._run, name="gossamer attach", daemon=True)
 
     # For other threads
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether the current peer is another one than the first."""
+        return self.server not in {None, self._first}
+
+    def settings_for(self, server: Server) -> ConnectionSettings:
+        """Return how to connect to a peer."""
+        return self._access if server == self._first else as_guest(self._access)
 
     def start(self) -> None:
         """Begin to connect."""
@@ -184,7 +200,17 @@ class PeerConnection:
         with suppress(OSError):  # it has rung already, or is closed
             self._bell.send(b".")
 
+    def _stop_probe(self) -> None:
+        probe, self._probe = self._probe, None
+        if probe is not None:
+            probe.stop()
+
+    @property
+    def _may_return(self) -> bool:
+        return self._probe is not None and self._probe.has_succeeded
+
     def _close_sockets(self) -> None:
+        self._stop_probe()
         for each in (self._connection, self._alarm, self._bell):
             if each is not None:
                 each.close()
@@ -217,12 +243,17 @@ class PeerConnection:
             try:
                 while not self._is_closed:
                     self._use(server)
+                    if self._may_return:
+                        self._stop_probe()
+                        self._peers.prefer(self._first)
+                        return None
             except (*_BROKEN, GossamerError) as error:
                 errors.append((server, error))
             if self._is_closed:
                 return None
             if self._is_attached:
                 self._is_attached, self.peer = False, None
+                self._stop_probe()
                 self._peers.pass_over(server)
                 text = f"this program has lost its peer at {_describe(errors[-1:])}"
                 log.warning("%s", text)
@@ -271,6 +302,8 @@ class PeerConnection:
                     connection.close()
                     self._session = None
                     connection = self._connect(server)
+                if self._may_return and not self._answered:
+                    return
                 for _ in range(min(len(self._jobs), _JOBS_MOST)):
                     if connection.is_reusable:
                         self._ask(connection, self._jobs.popleft())
@@ -280,7 +313,8 @@ class PeerConnection:
             connection.close()
 
     def _connect(self, server: Server) -> Connection:
-        self._connection = Connection(server, self._access, min(_CONNECT, self._access.timeout))
+        timeout = min(_CONNECT, self._access.timeout)
+        self._connection = Connection(server, self.settings_for(server), timeout)
         return self._connection
 
     def _ask(self, connection: Connection, job: PendingRequest[Any]) -> None:
@@ -307,6 +341,8 @@ class PeerConnection:
         except GossamerError as error:
             job.refusals += 1
             if may_fail_over(reply) and job.refusals < len(self._peers.in_order()):
+                if error.field and connection.server == self._first:
+                    self._return_delay = _RETURN_AFTER_REFUSAL
                 job.was_sent = was_sent
                 self._jobs.appendleft(job)
                 raise
@@ -338,7 +374,8 @@ class PeerConnection:
         heard = monotonic()
         patience = self._patience + 2 * (heard - began)
         while not self._is_closed:
-            if is_synced and not is_interrupted and (self._jobs or self._has_new_topics):
+            has_work = self._jobs or self._has_new_topics or self._may_return
+            if is_synced and has_work and not is_interrupted:
                 connection.socket.sendall(b"\r\n")
                 is_interrupted, heard = True, monotonic()
             left = heard + (patience if is_interrupted else _SILENCE) - monotonic()
@@ -405,6 +442,8 @@ class PeerConnection:
                 self.shared.add(line["shared"])
         elif "synced" in line:
             self._replica.region = line.get("region")
+            if not self.is_guest:
+                self._replica.host_in_maintenance = bool(line.get("maintenance"))
             self._replica.apply(batch, line["synced"])
             batch.clear()
             if not self._is_behind:
@@ -429,7 +468,7 @@ class PeerConnection:
                 }
                 if any(each.region for each in self._replica.topics.values()):
                     self._has_new_topics = self._is_behind = True
-        if self._is_attached and self.life == hello["life"]:
+        if self._is_attached and (self.life, self.server) == (hello["life"], connection.server):
             return
         self._peers.prefer(connection.server)
         self._patience = _INTERRUPT
@@ -438,6 +477,9 @@ class PeerConnection:
         self.server, self.local_host = connection.server, connection.local_host
         self.peer, self.life = hello["peer"] or connection.server.written, hello["life"]
         self._is_attached, self.failure = True, None
+        if self.is_guest and self._probe is None:
+            delay, self._return_delay = self._return_delay, 0.0
+            self._probe = ReturnProbe(self._first, self._access, delay, self._ring)
         self._moved()
 
 

@@ -133,6 +133,8 @@ class Replica:
         """Why no peer sends anything; None while one does."""
         self.region: str | None = None
         """The region of the peer."""
+        self.host_in_maintenance = False
+        """Whether the first peer of the list was in maintenance when it last said."""
         self.has_regions = False
         """Whether the peer has said that it takes topics of regions."""
         self.own: set[tuple[str, str]] = set()

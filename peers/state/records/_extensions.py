@@ -23,6 +23,7 @@ This version knows these items, in this order:
     portable_checks text: the definitions of a permanent instance's checks, which only the code
                     for checks reads
     region_address  text: the HOST:PORT at which other regions call it; empty if it has none
+    guest           true if it has failed over to its owner, whose maintenance then does not apply
 
 A missing item, or one of another type, reads as its default; one of another type is kept.
 A record whose items all have their defaults has no tail.
@@ -82,6 +83,7 @@ class RecordExtensions(NamedTuple):
     held_since: int = 0
     portable_checks: str = ""
     region_address: str = ""
+    guest: bool = False
 
 
 _DEFAULT = RecordExtensions()
@@ -127,6 +129,8 @@ def _read(tail: bytes) -> RecordExtensions:
         known = known._replace(portable_checks=items[12])
     if len(items) > 13:
         known = known._replace(region_address=_region_address(items[13]))
+    if len(items) > 14:
+        known = known._replace(guest=items[14] is True)
     return known
 
 
@@ -147,6 +151,7 @@ def write_tail(
     held_since: int | None = None,
     portable_checks: str | None = None,
     region_address: str | None = None,
+    guest: bool | None = None,
     large: bool = False,
 ) -> bytes:
     """Return a copy of a tail with new values for the given items.
@@ -161,7 +166,7 @@ def write_tail(
     given = (
         *(source, report_stamp, output, renewed, lives_with),
         *(flat, scheme, foreign, results, ip, resolved_by, held_since, portable_checks),
-        region_address,
+        *(region_address, guest),
     )
     for position, value in enumerate(given):
         if value is not None:

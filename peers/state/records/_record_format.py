@@ -172,7 +172,7 @@ class Record:
             and dict(self.metadata) == dict(other.metadata)
             and (self.weight, self.zone, self.ttl_ms) == (other.weight, other.zone, other.ttl_ms)
             and (self.source, self.scheme) == (other.source, other.scheme)
-            and self.foreign == other.foreign
+            and (self.foreign, self.guest) == (other.foreign, other.guest)
             and (self.given_ip, self.region_address) == (other.given_ip, other.region_address)
             and dict(self.ports) == dict(other.ports)
             and (self.permanent, self.portable_checks) == (other.permanent, other.portable_checks)
@@ -217,6 +217,11 @@ class Record:
     def region_address(self) -> str | None:
         """The `HOST:PORT` at which other regions call it; None if it has none."""
         return read_tail(self.tail).region_address or None
+
+    @property
+    def guest(self) -> bool:
+        """Whether it has failed over to its owner, whose maintenance then does not apply."""
+        return read_tail(self.tail).guest
 
     @property
     def foreign(self) -> str:

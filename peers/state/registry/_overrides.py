@@ -188,17 +188,18 @@ class Maintenances:
         """Return the owner's maintenance as a decision, or else `decision`.
 
         If another owner that is here and in service has registered the same instance too, it stays
-        in service. So does a permanent instance, which does not run on its owner's host.
+        in service. So do permanent instances and guests, which do not run on their owner's host.
         """
         found = self._of.get(name)
         if found is None:
             return decision  # the usual case
         record: Record = entry.records[name]
-        if record.permanent:
+        if record.permanent or record.guest:
             return decision
         for other, each in entry.records.items():
             is_here = owners[other].status is OwnerStatus.HERE
-            if is_here and each.place == record.place and other not in self._of:
+            is_in_service = is_here and other not in self._of
+            if is_in_service and each.place == record.place and not each.guest:
                 return decision
         return found[1]
 

@@ -549,6 +549,7 @@ def _following(mine: Record, theirs: Record, me: str) -> Record:
         lives_with="" if theirs.leased else mine.lives_with,
         checks=mine.checks,
         held_since=mine.held_since,
+        guest=mine.guest,
         portable_checks=mine.portable_checks,
     )
     record = replace(

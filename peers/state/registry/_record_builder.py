@@ -190,6 +190,7 @@ def _tail(wanted: Registration, address: str, home: str | None, time_ms: int) ->
         checks=[CheckState(name, "starting", "", time_ms / 1000) for name in wanted.checked],
         held_since=max(time_ms, 1) if _is_permanent(wanted) else None,
         region_address=check_region_address(wanted.region_address),
+        guest=True if wanted.guest and not wanted.permanent else None,
     )
 
 

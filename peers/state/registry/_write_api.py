@@ -128,6 +128,7 @@ class InstanceActions:
             record = replace(record, tail=whole_tail(record.tail, foreign=theirs.foreign))
         if wanted.is_change:
             record = _keep_permanence(record, wanted, theirs)
+            record = replace(record, tail=whole_tail(record.tail, guest=theirs.guest))
         process = theirs.lives_with or shown.owner
         has_process = not (record.leased or theirs.leased or record.permanent or theirs.permanent)
         if wanted.is_change and has_process and process != self._me:

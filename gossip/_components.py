@@ -36,6 +36,7 @@ from .replication import AbsentOwners, HeartbeatForwarder, LocalState, Replicas,
 from .sync import (
     AntiEntropy,
     ContactPings,
+    DeathConfirmations,
     Exchanges,
     Fetches,
     FirstCopy,
@@ -157,6 +158,9 @@ class Components:
         )
         self.exchanges = Exchanges(context, sync_context, now)
         self.contacts = ContactPings(context, self.broadcaster, self.seeds)
+        self.death_confirmations = DeathConfirmations(
+            context, self.membership.quorum, self.contacts, self.exchanges
+        )
         self.fetches = Fetches(context, self.exchanges)
         self.missing = MissingParts(
             context, self.replicas, self.exchanges, self.fetches, self.paths

@@ -16,6 +16,7 @@ from .admission import EarlierMesh, Given, MeshIds, as_given
 from .context import Context, Exchange, Identity, MeshClock
 from .envelope import BRIDGE_CLUSTER, ChecksumSeal, Seal
 from .join import SplitCoordinator
+from .membership import Quorum
 from .replication import WriteAck
 from .state import (
     VERSION_LENGTH,
@@ -179,9 +180,9 @@ class Gossip:
         return self._context.table.rows
 
     @property
-    def dropped(self) -> Mapping[str, float]:
-        """By name: when a member that never answered was dropped, unless it is listed again."""
-        return self._components.membership.dropped
+    def quorum(self) -> Quorum:
+        """Which members count towards a majority; read only."""
+        return self._components.membership.quorum
 
     @property
     def parts(self) -> Mapping[str, OwnerState]:
@@ -419,6 +420,7 @@ class Gossip:
         first = table.rows.get(table.ring[0])
         self._components.mesh_ids.share([self._context.me.nonce if first is None else first.nonce])
         self._components.joining.acquainted()
+        self.quorum.has_joined = True
         self._components.coordinates.is_new = False
         self._components.local_member.name_conflict.joined(now)
 
@@ -501,6 +503,7 @@ class Gossip:
         Peers that join through it get with `Joined` how many are still lost after they have come.
         """
         self._components.admission.lost, self._components.admission.lost_names = lost, names
+        self.quorum.is_partition_suspected = lost > 0
 
     def withdraw(self, key: str, now: float) -> bool:
         """Remove a record; return whether it existed."""

@@ -286,8 +286,9 @@ class InboundDatagrams(Component):
             self._healing.reborn(row, now)
 
     def _compare_digest(self, digest: bytes, row: Member | None, now: float) -> None:
-        """Compare a living member's digest with ours, for anti-entropy."""
+        """Compare a living member's digest with ours."""
         if row is not None and row.status.living:
+            self._membership.quorum.on_digest(row, digest, now)
             self._anti_entropy.on_digest(row, digest, now)
 
     def _answer_unaddressed(self, packet: DatagramBody, sender: Address, now: float) -> None:

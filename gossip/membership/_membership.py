@@ -35,10 +35,11 @@ from gossamer.gossip.state import (
     read_tail,
     update_about,
 )
-from gossamer.gossip.util import BoundedMap, Metric, measured
+from gossamer.gossip.util import Metric, measured
 
 from ._local_member import LocalMember
 from ._probe_order import ProbeOrder, probing_zone
+from ._quorum import Quorum
 from ._round_trips import RoundTrips
 from ._statistics import MEMBERS
 from ._suspicions import DeferredSuspicions, Suspicions
@@ -50,8 +51,6 @@ Channel = Literal["rumor", "exchange", "direct", "met"]
 
 `direct` is a datagram from the member itself, and `met` an exchange with it.
 """
-# Dropped members whose names are kept.
-_DROPPED = 256
 
 
 class Membership(Component):
@@ -79,7 +78,8 @@ class Membership(Component):
         self.suspicions = Suspicions(
             context, broadcaster, probe_order, time_is_over=self._declare_timed_out
         )
-        self._tombstones = Tombstones(context, left_by=left_by)
+        self.quorum = Quorum(context)
+        self._tombstones = Tombstones(context, self.quorum, left_by=left_by)
         self._deferred = DeferredSuspicions(context, broadcaster, self._suspect_by_hearsay)
         self.unreached = Unreached(context)
         self.unverified_members = UnverifiedMembers(
@@ -89,7 +89,6 @@ class Membership(Component):
             enlist=self._add_verified,
             drop=self._drop_unverified,
         )
-        self.dropped = BoundedMap[str, float](_DROPPED)
         self.removals = Removals(context, broadcaster, turn=self._apply)
 
     def merge(
@@ -250,10 +249,18 @@ class Membership(Component):
             for row in self._table
         ]
 
+    def nonvoters(self) -> set[bytes]:
+        """Return those of `table_updates` that are about learners and confirmed deaths."""
+        is_voter = self.quorum.is_voter
+        rows = (row for row in self._table if row.status is not Status.LEFT)
+        updates = {encoded_update(row) for row in rows if not is_voter(row.name)}
+        return updates if is_voter(self._me.name) else {*updates, self._me.update().encode()}
+
     def reap(self, now: float) -> None:
         """Remove members that have been gone for long, and expired tombstones."""
         self._local_member.name_conflict.reap(now)
         self._tombstones.reap(now)
+        self.quorum.promote_learners(now)
 
     def metrics(self) -> Iterator[Metric]:
         """Return the number of members by status, and the sizes of the tables."""
@@ -294,10 +301,14 @@ class Membership(Component):
         self, update: MemberUpdate, payload: bytes, source: str, age: int, now: float
     ) -> None:
         """List a member that was gone before this peer knew it, as long as others do."""
-        config = self._config
+        if update.status is Status.LEFT:
+            is_listed = age < self._config.left_for
+        else:
+            # A minority lists its dead voters for longer, and a peer that joins it must count them.
+            is_listed = age < self._config.dead_for or not self.quorum.has_joined
         if update.name == self._me.name:
             self._local_member.on_update(update, now)
-        elif age < (config.left_for if update.status is Status.LEFT else config.dead_for):
+        elif is_listed:
             self.merge(update, payload, source, "exchange", now)
             row = self._table.get(update.name)
             if row is not None and not row.status.living:
@@ -313,7 +324,6 @@ class Membership(Component):
             self._tombstones.spare(update.name)
             return Outcome.DECLINED
         row = self._put(update, payload, now)
-        self.dropped.pop(row.name, None)
         if channel != "met" and row.status.living:
             self.unverified_members.listed(row)
         if update.status is Status.SUSPECT:
@@ -334,7 +344,7 @@ class Membership(Component):
         self.suspicions.end(row.name)
         self._probe_order.remove(row.name)
         self._table.remove(row.name)
-        self.dropped.keep(row.name, now)
+        self.quorum.drop(row.name, now)
         self._clock.forget(row.name)
         self._tombstones.spare(row.name)
         self._events.append(MemberForgotten(row.name))
@@ -399,7 +409,11 @@ class Membership(Component):
         table = self._table
         before = table.digest
         foreign = len(table.foreign)
+        listed = table.rows.get(update.name)
+        status = None if listed is None else listed.status
         row = table.put(update, now)
+        if row.status is not status:
+            self.quorum.member_changed(row, status, now)
         self.unreached.note(row, now)
         if len(table.foreign) > foreign:
             self._events.append(MemberOutOfReach(row))

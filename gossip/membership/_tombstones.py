@@ -29,6 +29,8 @@ from gossamer.gossip.state import (
 )
 from gossamer.gossip.util import BoundedMap
 
+from ._quorum import Quorum
+
 # Dead members, and members that left, are kept up to these numbers, however recent they are.
 # The small side of a partition has declared almost the whole mesh dead, and must find it again.
 _DEAD_LIMIT = 10_000
@@ -44,10 +46,11 @@ class Tombstones(Component):
     Without it, a late update about the ended epoch would bring the member back.
     """
 
-    def __init__(self, context: Context, *, left_by: Callable[[str], int]) -> None:
+    def __init__(self, context: Context, quorum: Quorum, *, left_by: Callable[[str], int]) -> None:
         """`left_by` returns the epoch of an absent owner's part, or -1 if there is none."""
         super().__init__(context)
         self._clock = context.clock
+        self._quorum = quorum
         self._left_by = left_by
         # By name: last epoch, time of forgetting, and whether the member had left.
         self._tombstones = BoundedMap[str, tuple[int, float, bool]](_TOMBSTONE_LIMIT)
@@ -92,6 +95,7 @@ class Tombstones(Component):
         is_due = self._periods * _CHECKED_A_PERIOD >= len(table.dead) + len(table.left)
         if is_due:
             self._periods = 0
+        needed = self._quorum.dead_voters if self._quorum.keeps_dead_voters else ()
         for names, kept_for, limit in (
             (table.dead, config.dead_for, _DEAD_LIMIT),
             (table.left, config.left_for, _LEFT_LIMIT),
@@ -102,7 +106,8 @@ class Tombstones(Component):
             # heard of them.
             for name in list(names):
                 row = table.rows[name]
-                if now - row.since >= kept_for or len(names) > limit:
+                has_expired = now - row.since >= kept_for and name not in needed
+                if has_expired or len(names) > limit:
                     self._forget(row, now)
         ended = takewhile(lambda each: now - each[1][1] >= config.tombstone_for, tombstones.items())
         for name, _ in list(ended):
@@ -110,6 +115,7 @@ class Tombstones(Component):
 
     def _forget(self, row: Member, now: float) -> None:
         self._table.remove(row.name)
+        self._quorum.forget(row.name)
         self._clock.forget(row.name)
         self._unlisted.pop(row.name, None)
         self._tombstones.keep(row.name, (row.epoch, now, row.status is Status.LEFT))

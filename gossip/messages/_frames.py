@@ -202,7 +202,7 @@ class Hello:
 
 @slotted
 class Members:
-    """[6, [update, ...], [seconds since it was gone, or 0, ...]]: updates about members.
+    """[6, [update, ...], [seconds since it was gone, or 0, ...], nonvoters]: a member list.
 
     Without the ages, each newcomer would start a new countdown for dead members, and a mesh with
     many newcomers would never forget them.
@@ -211,10 +211,15 @@ class Members:
     KIND: ClassVar[int] = 6
     updates: list[object]
     ages: list[object]
+    nonvoters: int = 0
+    """Bit N is set if member N does not vote; little-endian bytes on the wire, missing if 0."""
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
-        return [6, self.updates, self.ages]
+        items: list[object] = [6, self.updates, self.ages]
+        if self.nonvoters:
+            items.append(self.nonvoters.to_bytes((self.nonvoters.bit_length() + 7) // 8, "little"))
+        return items
 
 
 @slotted
@@ -501,6 +506,13 @@ def _ask(items: list[object]) -> Ask:
     )
 
 
+def _members(items: list[object]) -> Members:
+    updates = array(items[0])
+    bits = items[2] if len(items) > 2 and type(items[2]) is bytes else b""
+    nonvoters = int.from_bytes(bits[: (len(updates) + 7) // 8], "little")
+    return Members(updates, array(items[1]), nonvoters)
+
+
 def _heads(items: list[object]) -> Heads:
     mask, heads = items[:2]
     return Heads(None if mask is None else blob(mask, BUCKETS // 8), array(heads))
@@ -586,7 +598,7 @@ _READERS: dict[int, tuple[int, Callable[[list[object]], Frame]]] = {
     Open.KIND: (1, lambda items: Open(blob(items[0], _UPDATE_SIZE), _greeting(items))),
     Busy.KIND: (1, lambda items: Busy(whole(items[0], _BUSY_LIMIT))),
     Hello.KIND: (1, _hello),
-    Members.KIND: (2, lambda items: Members(array(items[0]), array(items[1]))),
+    Members.KIND: (2, _members),
     Heads.KIND: (2, _heads),
     Want.KIND: (1, lambda items: Want(array(items[0]))),
     PartEntries.KIND: (1, lambda items: PartEntries(array(items[0]))),

@@ -1,6 +1,7 @@
 """Push-pull sync over streams, and the anti-entropy that starts it."""
 
 from ._anti_entropy import AntiEntropy as AntiEntropy, ContactPings as ContactPings
+from ._death_confirmations import DeathConfirmations as DeathConfirmations
 from ._fetches import Fetches as Fetches, MissingParts as MissingParts
 from ._first_copy import FirstCopy as FirstCopy
 from ._open_exchanges import SILENCE as SILENCE, Exchanges as Exchanges, explain as explain

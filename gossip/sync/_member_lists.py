@@ -66,8 +66,10 @@ class MemberExchange:
         self._sent = True
         listed = self._membership.table_updates(now)
         ages = iter([age for _, age in listed])
+        nonvoters = self._membership.nonvoters()
         for batch in batches([update for update, _ in listed]):
-            self._put(Members([*batch], [next(ages) for _ in batch]))
+            bits = sum(1 << index for index, update in enumerate(batch) if update in nonvoters)
+            self._put(Members([*batch], [next(ages) for _ in batch], bits))
 
     def merge(
         self,
@@ -96,8 +98,11 @@ class MemberExchange:
         known = {row.encoded for row in self._table}
         received: list[_Listed] = []
         accusations: list[_Listed] = []
-        for row, listed_age in zip(updates, ages, strict=True):
-            if type(row) is bytes and row in known:
+        nonvoters: list[MemberUpdate] = []
+        for index, (row, listed_age) in enumerate(zip(updates, ages, strict=True)):
+            is_known = type(row) is bytes and row in known
+            is_nonvoter = frame.nonvoters >> index & 1
+            if is_known and not is_nonvoter:
                 continue
             try:
                 payload = blob(row, _UPDATE_SIZE)
@@ -106,11 +111,17 @@ class MemberExchange:
             except Malformed:
                 self._counters.add("refused_member")
                 continue
+            if is_nonvoter:
+                nonvoters.append(update)
+            if is_known:
+                continue
             is_accusation = update.status in _ACCUSED and update.name in self._table.rows
             (accusations if is_accusation else received).append((update, payload, age))
         steps = [received[at : at + _STEP_MEMBERS] for at in range(0, len(received), _STEP_MEMBERS)]
         # Accusations stay together, since their number decides whether they are believed.
-        return [partial(self._merge, each, sender, silently) for each in (*steps, accusations)]
+        merges = [partial(self._merge, step, sender, silently) for step in (*steps, accusations)]
+        adoption = partial(self._membership.quorum.adopt_nonvoters, nonvoters)
+        return [*merges, adoption] if nonvoters else [*merges]
 
     def _merge(self, received: list[_Listed], sender: str, silently: bool, now: float) -> None:
         self._broadcaster.muted = silently

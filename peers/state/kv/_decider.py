@@ -10,8 +10,7 @@ it can take the first one's place. `compare_and_set.py` has the side of the peer
 
 These items are frozen; a later version adds items behind them.
 
-- A peer takes part only if it is ready, and hears at least half of the members. Those that
-  it dropped because they never answered count too, if others failed at that time: that is a cut.
+- A peer takes part only if it is ready, and has a quorum (gossip/membership/_quorum.py).
 - Both peers must see the same order as the asking one. So a decider that the mesh has given up, and
   that does not know it yet, is not asked.
 - The decider must have the `latest` write that the other two know.
@@ -33,7 +32,6 @@ from gossamer.gossip import (
     Gossip,
     Malformed,
     Member,
-    Status,
     decode,
     encode,
 )
@@ -47,8 +45,6 @@ from ._store import KeyValueStore
 SETTLE = 1.0
 # In seconds: a member that has been dead for longer is not just restarting.
 _LOST = 10.0
-# In seconds: members that are lost within this time may be behind the same cut.
-_SAME_CUT = 120.0
 _PAIRS_KEPT = 256
 
 
@@ -184,29 +180,16 @@ class Decider:
             return "is not ready"
         if not gossip.members and now < self._alone_from:
             return "has just started, and has not met another peer"
-        statuses = [each.status for each in gossip.members.values()]
-        heard, members = 1 + statuses.count(Status.ALIVE), 1 + len(statuses)
-        members += self._dropped_in_cut() - statuses.count(Status.LEFT)
-        if 2 * heard < members:
-            return f"hears only {heard} of {members} members, itself included"
+        if not (votes := gossip.quorum.votes()).has_quorum:
+            return (
+                f"hears only {votes.heard} of {votes.voters} members that count (if the others are"
+                " gone for good, run 'gossamer forget --dead')"
+            )
         return None
 
     def is_cut_off(self, now: float) -> bool:
-        """Whether more than half of the members have been dead for so long that no wait helps."""
-        members = [each for each in self._gossip.members.values() if each.status is not Status.LEFT]
-        lost = sum(each.status is Status.DEAD and now > each.since + _LOST for each in members)
-        return 2 * lost + self._dropped_in_cut() > len(members) + 1
-
-    def _dropped_in_cut(self) -> int:
-        """Count the dropped members that may exist; invented ones alone must not stop writes."""
-        if not (dropped := self._gossip.dropped):
-            return 0
-        members = self._gossip.members.values()
-        failed = [each.since for each in members if each.status in (Status.SUSPECT, Status.DEAD)]
-        if not failed:
-            return 0
-        first, last = min(failed) - _SAME_CUT, max(failed) + _SAME_CUT
-        return sum(first < when < last for when in dropped.values())
+        """Whether more than half of the voters have been dead for so long that no wait helps."""
+        return self._gossip.quorum.is_outvoted_since(now - _LOST)
 
     def answer_bytes(self, data: bytes, now: float) -> bytes:
         """Return the answer to a member's question; raises `Malformed`."""

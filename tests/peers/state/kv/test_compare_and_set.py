@@ -167,7 +167,7 @@ async def test_a_dropped_member_stops_counting_when_the_dead_are_removed(autojum
         never_heard(peer, "peer-2")
         mesh.cut([0])
         await trio.sleep(60)
-        assert list(peer._gossip.dropped) == ["peer-2"]
+        assert list(peer._gossip.quorum.dropped) == ["peer-2"]
         peer.forget("peer-1")
         assert await outcome(peer, "a", "1", 0) == "written"
 
@@ -177,10 +177,10 @@ async def test_a_dropped_member_that_returns_counts_once(autojump_clock):
         peer = mesh.peers[0]
         never_heard(peer, "peer-2")
         mesh.cut([0])
-        await until(lambda: peer._gossip.dropped, 30)
+        await until(lambda: peer._gossip.quorum.dropped, 30)
         mesh.heal()
         await until(lambda: alive(peer) == 3, 60)
-        assert not peer._gossip.dropped
+        assert not peer._gossip.quorum.dropped
 
 
 async def test_if_both_halves_succeed_the_loser_is_a_conflict(autojump_clock):

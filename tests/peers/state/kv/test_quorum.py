@@ -1,0 +1,131 @@
+"""Which side may decide a compare-and-set while members come and go."""
+
+from itertools import count
+
+import pytest
+import trio
+from virtual.firewalls import rejecting
+from virtual.whole_peers import alive, until
+
+from gossamer import Unavailable
+from gossamer.testing import memory_mesh
+
+pytestmark = pytest.mark.long
+_NUMBERS = count()
+
+
+async def decided(peers):
+    """Return the share of conditional writes that succeed; their keys have various deciders."""
+    written = 0
+    for peer in peers * 3:
+        try:
+            await peer.kv.put(f"key-{next(_NUMBERS)}", "1", cas=0)
+            written += 1
+        except Unavailable as error:
+            assert "gossamer forget --dead" in str(error)  # noqa: PT017
+    return written / (3 * len(peers))
+
+
+def ips(*numbers):
+    return [f"10.9.0.{number}" for number in numbers]
+
+
+async def start(mesh, *numbers, seed=1):
+    join = [f"{ips(seed)[0]}:7940"]
+    peers = [await mesh.start(ip=ip, join=join if mesh.peers else ()) for ip in ips(*numbers)]
+    await trio.sleep(3)
+    return peers
+
+
+def rejected(mesh, side):
+    return rejecting(mesh.network.fabric, side)
+
+
+def dropped(mesh, side):
+    return mesh.network.cut(side, [ip for ip in ips(*range(1, 20)) if ip not in side])
+
+
+@pytest.mark.parametrize("lasting", [1, 3])
+async def test_killed_programs_stop_counting(lasting, autojump_clock):
+    async with memory_mesh(lasting) as mesh:
+        for _ in range(8):
+            await (await mesh.start()).joined()
+            await trio.sleep(1.5)
+            mesh.crash(-1)
+        await trio.sleep(30)
+        assert await decided(mesh.peers[:lasting]) == 1
+        assert await decided([await mesh.start()]) == 1
+
+
+@pytest.mark.parametrize("partition", [rejected, dropped])
+async def test_a_minority_refuses_even_with_jobs_that_join_it(partition, autojump_clock):
+    async with memory_mesh(0) as mesh:
+        peers = await start(mesh, 1, 2, 3, 4, 5)
+        with partition(mesh, ips(1, 2, 6, 7)):
+            await trio.sleep(60)
+            assert peers[0]._gossip.members["peer-4"].definite == (partition is rejected)
+            assert (await decided(peers[:2]), await decided(peers[2:])) == (0, 1)
+            jobs = await start(mesh, 6, 7)
+            assert alive(peers[0]) == 4
+            assert await decided(peers[:2] + jobs) == 0
+        await mesh.agreed()
+        assert await decided(peers + jobs) == 1
+
+
+async def test_a_minority_refuses_for_longer_than_the_dead_are_listed(autojump_clock):
+    async with memory_mesh(0, protocol={"dead_for": 30.0}) as mesh:
+        peers = await start(mesh, 1, 2, 3)
+        with dropped(mesh, ips(1, 4)):
+            await trio.sleep(150)
+            assert await decided([peers[0], *await start(mesh, 4)]) == 0
+        await mesh.agreed()
+        assert await decided(mesh.peers) == 1
+
+
+async def test_members_that_were_voted_out_gain_nothing_from_one_voter(autojump_clock):
+    async with memory_mesh(0) as mesh:
+        peers = await start(mesh, 1, 2, 3, 4, 5)
+        with dropped(mesh, ips(4, 5)):
+            await trio.sleep(60)
+            dropped(mesh, ips(1, 2))
+            await trio.sleep(60)
+        await until(lambda: all(alive(peer) == 3 for peer in peers[2:]), 30)
+        await trio.sleep(2)
+        assert (await decided(peers[:2]), await decided(peers[2:])) == (1, 0)
+
+
+async def test_a_voter_that_restarts_restores_the_quorum(autojump_clock):
+    async with memory_mesh(3) as mesh:
+        await trio.sleep(3)
+        mesh.crash(1)
+        mesh.crash(2)
+        await trio.sleep(40)
+        assert await decided(mesh.peers[:1]) == 0
+        await mesh.restart(1)
+        await mesh.agreed()
+        assert await decided(mesh.peers[:2]) == 1
+
+
+async def test_workers_that_are_killed_together_can_be_replaced(autojump_clock):
+    async with memory_mesh(0) as mesh:
+        first = await start(mesh, 1)
+        for number in (2, 5, 8):
+            workers = await start(mesh, number, number + 1, number + 2)
+            await trio.sleep(30)
+            assert await decided(first + workers) == 1
+            for worker in workers:
+                worker.abort()
+
+
+async def test_replacements_of_silent_members_count_after_15_minutes(autojump_clock):
+    async with memory_mesh(0) as mesh:
+        first, *_ = await start(mesh, 1, 2, 3)
+        for number in (1, 2):
+            mesh.network.fabric.power_off(mesh.peers[number].address[0])
+            mesh.crash(number)
+        await trio.sleep(60)
+        peers = [first, *await start(mesh, 4, 5)]
+        await trio.sleep(800)
+        assert await decided(peers) == 0
+        await trio.sleep(110)
+        assert await decided(peers) == 1

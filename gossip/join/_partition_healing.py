@@ -2,11 +2,14 @@
 
 SWIM never contacts a dead member again. Serf tries to reconnect to failed ones, and so do we.
 
-In each period, a peer pings at most one member that was declared dead, or one seed at which it
+In each period, a peer pings at most one of the members that it lost last, or one seed at which it
 knows no living member. All peers together send about two pings per period to each of them.
+The other dead members get a ping of their own, so that hundreds of them delay no healing.
 An answer leads to an exchange at once, so a partition heals by itself, at a bounded rate.
 Peers ping dead members until they forget them, and seeds forever.
 """
+
+from collections.abc import Collection
 
 from gossamer.gossip.admission import MeshAdmission, Seeds
 from gossamer.gossip.context import Component, Context
@@ -22,6 +25,8 @@ from ._joining import Joining
 # exchanges, and the updates that all peers pass on, are enough for the whole mesh.
 _RETURN_WAIT = 0.02
 _LONGEST_RETURN_WAIT = 3.0
+# In probe intervals: members that died within this time were probably lost together.
+_TOGETHER = 60.0
 
 
 class PartitionHealing(Component):
@@ -59,13 +64,11 @@ class PartitionHealing(Component):
 
     def _heal(self, now: float) -> None:
         self._arm(now)
-        table = self._table
-        names = self._admission.ours(table.dead, now)
+        names = self._admission.ours(self._table.dead, now)
         strangers: list[Address] = []
         if self._joining.exchanged:
             self._seeds.end_fulfilled_invitations()
             strangers = self._seeds.without_member()
-        absent = len(names) + len(strangers)
         if self._me.left:
             return
         self._inform_suspect()
@@ -73,9 +76,23 @@ class PartitionHealing(Component):
             # Poor local health slows accusations down, but must not slow down the
             # anti-entropy for missed changes.
             self._anti_entropy.compare_with_random_member()
-        if not absent:
-            return
-        if self._rng.random() * table.living >= 2 * absent:
+        if names or strangers:
+            latest = self._lost_last(names)
+            self._ping_one([*latest], strangers)
+            self._ping_one([name for name in names if name not in latest], [])
+
+    def _lost_last(self, names: Collection[str]) -> dict[str, None]:
+        """Return the dead members that are most likely to be behind a partition."""
+        rows, dead_voters = self._table.rows, self._membership.quorum.dead_voters
+        # The small side of a partition cannot confirm the deaths of the others.
+        names = [name for name in names if name in dead_voters] or names
+        last = max((rows[name].since for name in names), default=0.0)
+        first = last - _TOGETHER * self._config.probe_interval
+        return dict.fromkeys(name for name in names if rows[name].since >= first)
+
+    def _ping_one(self, names: list[str], strangers: list[Address]) -> None:
+        table, absent = self._table, len(names) + len(strangers)
+        if not absent or self._rng.random() * table.living >= 2 * absent:
             return
         choice = int(self._rng.random() * absent)
         if choice < len(names):
@@ -102,8 +119,7 @@ class PartitionHealing(Component):
         is_met = self._lives(source) and not self._seeds.is_joined(address)
         if self._joining.exchanged and is_met:
             return
-        away = len(self._table.dead)
-        if away < 2 or not self._joining.exchanged:
+        if len(self._table.dead) < 2 or not self._joining.exchanged:
             self._exchanges.start_sync("heal", address, now)
         elif not self._awaiting_return:
             self._awaiting_return = True
@@ -113,8 +129,17 @@ class PartitionHealing(Component):
                 if not self._lives(source):
                     self._exchanges.start_sync("heal", address, when)
 
+            away = self._lost_with(source)
             wait = min(_RETURN_WAIT * away, _LONGEST_RETURN_WAIT) * self._rng.random()
             self._timers.at(now + wait, meet)
+
+    def _lost_with(self, name: str) -> int:
+        """Return how many dead members may return together with this one."""
+        rows, dead = self._table.rows, self._table.dead
+        if name not in dead:
+            return len(self._lost_last(dead))
+        window = _TOGETHER * self._config.probe_interval
+        return sum(abs(rows[other].since - rows[name].since) <= window for other in dead)
 
     def reborn(self, row: Member, now: float) -> None:
         """Exchange state with a new life of a member, which may not know any other peer."""

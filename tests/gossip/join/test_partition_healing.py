@@ -12,6 +12,7 @@ from virtual.cores import (
 
 from gossamer.gossip import Address, Status
 from gossamer.gossip.messages import Ack, Ping
+from gossamer.simulations import Mesh
 
 SEEDS: list[Address] = [(f"10.1.1.{number}", 1) for number in range(1, 6)]
 
@@ -98,3 +99,20 @@ def test_who_has_returned_meanwhile_is_not_met() -> None:
     bench.hear("p0", updates=[about("p0", incarnation=1).encode()])
     bench.run(1.0)
     assert not bench.calls("heal")
+
+
+@pytest.mark.long
+def test_long_dead_members_do_not_delay_healing() -> None:
+    """With one draw from all 300, a peer would need most of a minute to find the others."""
+    mesh = Mesh(1, trace=False)
+    peers = mesh.settle(6)
+    for number in range(300):
+        death = about(f"x{number}", Status.DEAD)
+        peers[0].gossip.inside.membership.merge(death, death.encode(), "", "met", mesh.now)
+    mesh.run_for(70.0)
+    assert len(peers[5].gossip.members) == 305
+    for peer in peers[:3]:
+        with mesh.cut([peer], [other for other in peers if other is not peer]):
+            mesh.run_for(120.0)
+        mesh.run_until(mesh.complete, 3.0)
+        mesh.run_for(10.0)

@@ -168,7 +168,7 @@ class Components:
         self.anti_entropy = AntiEntropy(
             context, self.broadcaster, self.replicas, self.exchanges, self.contacts, now
         )
-        self.mesh_merge = MeshMerge(context, self.mesh_ids, self.exchanges, now)
+        self.mesh_merge = MeshMerge(context, self.mesh_ids, self.seeds, self.exchanges, now)
         self.joining = Joining(
             context,
             self.exchanges,

@@ -234,6 +234,10 @@ class Gossip:
         """Whether this peer is in a mesh, and not only remembers one from before its restart."""
         return bool(self.mesh_ids) and not self._components.mesh_ids.remembered
 
+    def mesh_age(self, now: float) -> float:
+        """Return the seconds since this peer's mesh was founded; infinite if that is unknown."""
+        return self._components.mesh_ids.age(now)
+
     @property
     def mesh_id(self) -> int | None:
         """The id of this peer's mesh; None before it joins."""
@@ -391,6 +395,10 @@ class Gossip:
         """
         self._components.joining.join(as_given(seeds), joined, now)
         self._components.join_diagnosis.start_reporting(now)
+
+    def other_meshes(self, now: float) -> list[Address]:
+        """Return the peers of other meshes that this one has met in the last minutes."""
+        return self._components.admission.other_meshes(now)
 
     def try_unmet_seeds(self, now: float) -> None:
         """After the join, begin exchanges with the seeds at which no member is known."""

@@ -25,7 +25,7 @@ _FIRST = (
 # Fields that are present only if something is wrong.
 _TROUBLES = (
     "reasons", "nearly_full", "failing", "maintenance", "conflict", "missing", "preserved",
-    "set_aside", "paths", "seeds_unresolved",
+    "set_aside", "paths", "seeds_unresolved", "other_meshes",
 )  # fmt: skip
 
 
@@ -122,6 +122,8 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
             return [(f"reason {each['code']}", name_flags(each["text"])) for each in value]
         case "nearly_full", list():
             return [("nearly full", each) for each in value]
+        case "other_meshes", list():
+            return [("other mesh", sentence) for sentence in value]
         case "missing", list():
             return [(f"missing {each['owner']}", _missing(each)) for each in value]
         case "preserved", list():

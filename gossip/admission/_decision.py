@@ -2,7 +2,8 @@
 
 Peers of two meshes can have the same cluster name. They meet because a process of one mesh uses an
 address that the other mesh remembers from a dead member.
-The two meshes merge only if an operator asked for it, by a seed that invites (_seeds.py).
+The two meshes merge only if an operator asked for it, by a seed that invites (_seeds.py),
+or if our seeds have restarted and founded the other one (_seed_history.py).
 Two meshes that an operator has split stay apart, until an operator merges them again.
 A restarted peer that was moved to another mesh never pulls its old mesh along.
 
@@ -20,6 +21,7 @@ The words are those of `Facts` and its types. A test compares `decide` with this
     OPEN        PROVISIONAL/MEMBER, UNVISITED                                  VISIT_FOR_SELF
     OPEN        PROVISIONAL/MEMBER                                             REFUSE
     OPEN        NO_OTHERS                                                      ADMIT
+    OPEN        NEW, UNANSWERED, NO_MESH                                       WAIT_FOR_LOOKUP
     OPEN        MOVED, NO_MESH/fresh                                           WAIT
     OPEN        NO_MESH/fresh                                                  ADMIT
     OPEN        MOVED, OTHER/SPLIT, remembered, joining, NO_SEED/VIA_SEED      WAIT
@@ -28,7 +30,7 @@ The words are those of `Facts` and its types. A test compares `decide` with this
     OPEN        RETURNING, SAME                                                ADMIT
     OPEN        SEED/INVITING, NEW/FOUNDER/SAME                                ADMIT
     OPEN        SEED/INVITING                                                  SEED_IN_OTHER_MESH
-    OPEN        UNRESOLVED                                                     WAIT_FOR_LOOKUP
+    OPEN        UNRESOLVED/UNANSWERED                                          WAIT_FOR_LOOKUP
     OPEN        UNVISITED                                                      VISIT_FOR_SEED
     OPEN        UNFIT                                                          REFUSE
     OPEN        RETURNING/MOVED                                                WAIT
@@ -47,6 +49,7 @@ The words are those of `Facts` and its types. A test compares `decide` with this
     HELLO/ASK   aside                                                          KEEP_APART
     HELLO       INVITING/companion                                             ADMIT
     HELLO       fresh, OTHER_LIFE/SEED                                         ADMIT
+    HELLO       successor, SEED                                                ADMIT
     ASK         intended/FOUNDER                                               ADMIT
     HELLO/ASK   always                                                         KEEP_APART
 
@@ -114,6 +117,7 @@ class OtherSeeds(Enum):
 
     NO_OTHERS = "it has none"
     UNRESOLVED = "it has some, but none has an address yet"
+    UNANSWERED = "none has an address, and a lookup failed"
     RESOLVED = "it has the address of one"
 
 
@@ -144,6 +148,8 @@ class Facts:
     """Whether this peer is in an exchange with a mesh to which the other peer does not belong."""
     companion: bool
     """Whether a split moved the other peer together with this one."""
+    successor: bool
+    """Whether this peer's seeds founded the other mesh after it had lost them."""
     was_member: bool
     """Whether the other peer, by name and address, was in the mesh that this one remembers."""
     # What the other peer says in its greeting; `Meeting` explains these flags.
@@ -218,6 +224,9 @@ def _open_alone(facts: Facts) -> Admission:
     """
     if facts.other_seeds is OtherSeeds.NO_OTHERS:
         return Admission.ADMIT
+    would_found = facts.standing is Standing.NEW and facts.theirs is TheirMesh.NO_MESH
+    if would_found and facts.other_seeds is OtherSeeds.UNANSWERED:
+        return Admission.WAIT_FOR_LOOKUP
     is_restarted, is_seed = facts.standing in _RESTARTED, facts.seed in _GIVEN
     is_old_mesh = is_restarted and facts.theirs is TheirMesh.SAME
     # The other peer has restarted with this one as a new seed. It refuses visits, and drops its
@@ -231,7 +240,7 @@ def _open_alone(facts: Facts) -> Admission:
     if is_seed:
         # The seed may be waiting for this peer in the same way.
         return Admission.SEED_IN_OTHER_MESH if is_restarted and not is_old_mesh else Admission.ADMIT
-    if facts.other_seeds is OtherSeeds.UNRESOLVED:
+    if facts.other_seeds is not OtherSeeds.RESOLVED:
         return Admission.WAIT_FOR_LOOKUP
     if facts.visit is Visit.UNVISITED:
         return Admission.VISIT_FOR_SEED
@@ -274,8 +283,10 @@ def _exchange_state(facts: Facts) -> Admission:
         is_welcome = facts.intended or facts.standing is Standing.FOUNDER
     else:
         is_known = facts.listed is Listed.OTHER_LIFE or facts.seed is SeedRole.SEED
-        began_again_alone = facts.fresh and is_known
-        is_welcome = facts.seed is SeedRole.INVITING or facts.companion or began_again_alone
+        began_again = (facts.fresh and is_known) or (
+            facts.successor and facts.seed is SeedRole.SEED
+        )
+        is_welcome = facts.seed is SeedRole.INVITING or facts.companion or began_again
     return Admission.ADMIT if is_welcome else Admission.KEEP_APART
 
 
@@ -284,7 +295,8 @@ def declare_intent(
 ) -> Meeting:
     """Return the flags of this peer's greeting that the other side reads in its own decision.
 
-    `is_joining` and `to_member` say why this peer opened the exchange.
+    `is_joining` and `to_member` say why this peer opened the exchange; a peer that looks for a lost
+    seed is joining too.
     """
     intended = Meeting.INTENDED | Meeting.CAREFUL
     if seed is SeedRole.INVITING and not aside:

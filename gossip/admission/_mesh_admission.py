@@ -25,7 +25,7 @@ from ._decision import (
 )
 from ._handshake import Handshake, Refusal, may_read
 from ._mesh_ids import MeshIds, are_strange
-from ._seeds import Seeds
+from ._seeds import APART_RETRY_LAST, Seeds
 from ._visits import MeshVisits
 
 # In seconds. How long a new process tries only its seeds, before members of its earlier mesh.
@@ -34,6 +34,8 @@ SEEDS_FIRST = 2.0
 # of another mesh has taken.
 _LEFT_ALONE = 3600.0
 _STRANGERS_LIMIT = 256
+# In seconds after the last contact. A seed in another mesh is tried more often than this.
+_REPORTED_FOR = 3 * APART_RETRY_LAST
 # In milliseconds: when the other side may ask again.
 _SOON = 500
 _LATER = 5000
@@ -74,6 +76,8 @@ class MeshAdmission(Component):
         # The current exchanges, and some that have ended.
         self._meetings: list[Encounter] = []
         self._strangers = BoundedMap[Address, float](_STRANGERS_LIMIT)
+        # The last contact with each peer of another mesh, by the address that it advertises.
+        self._other_meshes = BoundedMap[Address, float](_STRANGERS_LIMIT)
         context.signals.refused.listen(self._refused)
 
     def greet(self, exchange: Encounter, name: str, now: float) -> Greeting:
@@ -86,17 +90,34 @@ class MeshAdmission(Component):
             meeting |= Meeting.MERGED
         if self._mesh_ids.remembered:
             meeting |= Meeting.REMEMBERED
+        seeks_seed = self._seeds.history.may_lead_to_successor(exchange.address)
         meeting |= declare_intent(
             self._seeds.role(exchange.address),
             companion=exchange.address in self._seeds.companions,
-            is_joining=exchange.purpose == "join",
+            is_joining=exchange.purpose == "join" or seeks_seed,
             to_member=bool(exchange.expected),
             aside=self._me.aside,
         )
         lost = self.lost and self._still_lost(exchange, name)
         return replace(
-            self._handshake.greet(now), mesh_ids=self._mesh_ids.all, meeting=meeting, lost=lost
+            self._handshake.greet(now),
+            mesh_ids=self._mesh_ids.all,
+            meeting=meeting,
+            lost=lost,
+            founders=self._mesh_ids.founders(now) if self._may_lack_founders(exchange) else (),
         )
+
+    def _may_lack_founders(self, exchange: Encounter) -> bool:
+        """Whether the other side may need them; fetches and questions are too frequent."""
+        ids, theirs = self._mesh_ids.all, exchange.greeting
+        if exchange.purpose != "inbound":
+            return exchange.purpose != "fetch" or len(ids) > 1
+        return theirs is not None and (theirs.mesh_ids != ids or bool(theirs.founders))
+
+    def other_meshes(self, now: float) -> list[Address]:
+        """Return the peers of other meshes that this one has met lately."""
+        recent = (at for at, when in self._other_meshes.items() if now < when + _REPORTED_FOR)
+        return sorted(address for address in recent if not self._table.lives_at(address))
 
     def _still_lost(self, exchange: Encounter, name: str) -> int:
         """Return from how many members this peer may be cut off once the other one has joined."""
@@ -171,9 +192,11 @@ class MeshAdmission(Component):
                 self._visits.look_for_earlier_life(theirs[0], address, now)
                 return Busy(_SOON)
             case Admission.REFUSE:
+                self._other_meshes.keep(told, now)
                 return Denied(Denial.MESH, self._me.address)
             case Admission.STAY_SPLIT:
-                self._seeds.met_apart(address, _LEFT_ALONE, now)
+                self._other_meshes.keep(told, now)
+                self._seeds.met_apart(address, now)
                 return Denied(Denial.MESH, self._me.address)
             case Admission.KEEP_APART:
                 self._keep_apart(address, told, now)
@@ -192,6 +215,9 @@ class MeshAdmission(Component):
         seeds = self._seeds
         theirs = () if greeting is None else greeting.mesh_ids
         said = Meeting(0) if greeting is None else greeting.meeting
+        is_successor = False
+        if step is Step.HELLO and greeting and update and self._mesh_ids.strange(theirs):
+            is_successor = seeds.history.is_successor(greeting, update.name, address, now)
         return Facts(
             step=step,
             standing=self._standing(),
@@ -204,6 +230,7 @@ class MeshAdmission(Component):
             seeds_first=now < self._seeds_first_until and not seeds.were_tried,
             meets_third=self._is_meeting_others(theirs),
             companion=address in seeds.companions,
+            successor=is_successor,
             was_member=update is not None and seeds.remembers(update),
             intended=Meeting.INTENDED in said,
             careful=Meeting.CAREFUL in said,
@@ -235,6 +262,8 @@ class MeshAdmission(Component):
     def _other_seeds(self) -> OtherSeeds:
         if self._seeds.others:
             return OtherSeeds.RESOLVED
+        if not self._seeds.are_certain:
+            return OtherSeeds.UNANSWERED
         return OtherSeeds.UNRESOLVED if self._seeds.lead_elsewhere else OtherSeeds.NO_OTHERS
 
     def _is_meeting_others(self, theirs: Sequence[int]) -> bool:
@@ -266,5 +295,7 @@ class MeshAdmission(Component):
 
     def _keep_apart(self, address: Address, told: Address, now: float) -> None:
         self._strangers.keep(address, now + _LEFT_ALONE)
-        self._seeds.met_apart(address, _LEFT_ALONE, now)
-        self._events.append(StrangeMeshMet(told))
+        self._seeds.met_apart(address, now)
+        if now >= self._other_meshes.get(told, float("-inf")) + _LEFT_ALONE:
+            self._events.append(StrangeMeshMet(told))
+        self._other_meshes.keep(told, now)

@@ -3,7 +3,7 @@
 They do the job of etcd's cluster id, except that two meshes can merge.
 
 The process that begins a mesh gives it an id: its own nonce, which is random.
-Peers send these ids only in exchanges.
+Peers send these ids only in exchanges, with the founders that they know (_seed_history.py).
 When two meshes merge, the smaller id wins, and the members keep the other one as well.
 So peers that were away at that time are recognised: two peers with a common id are in one mesh.
 
@@ -16,10 +16,11 @@ So these members store the ids of the mesh that they left, and admit no peer tha
 """
 
 from collections.abc import Iterable, Sequence
+from math import inf
 
 from gossamer.gossip.context import Identity
-from gossamer.gossip.messages import MESH_IDS_LIMIT
-from gossamer.gossip.state import NEVER_PARTED, Parted
+from gossamer.gossip.messages import FOUNDERS_LIMIT, MESH_IDS_LIMIT, Founder
+from gossamer.gossip.state import NEVER_PARTED, Address, Parted
 
 # Limit for the ids of meshes that a peer left for one of its own; the oldest are dropped.
 _LEFT_LIMIT = 64
@@ -41,6 +42,8 @@ class MeshIds:
         joined a mesh before it received this id."""
         self.remembered = bool(self.all)
         """Whether the ids are from an earlier life, and no peer of that mesh was met since."""
+        # By mesh id, and the name and address of a founder.
+        self._founded_at: dict[tuple[int, str, Address], float] = {}
 
     @property
     def present(self) -> int | None:
@@ -52,11 +55,39 @@ class MeshIds:
         """Whether this process has met no other peer of its mesh."""
         return self.remembered or self.fresh or not self.all
 
-    def found_mesh(self) -> None:
+    def found_mesh(self, now: float) -> None:
         """Begin a mesh, unless this peer has the ids of one from an earlier life."""
         if not self.all:
             self.all = (self._me.nonce,)
             self.fresh = True
+            self.add_founders([Founder(self._me.nonce, self._me.name, self._me.address, 0)], now)
+
+    def founders(self, now: float) -> tuple[Founder, ...]:
+        """Return the known founders of this mesh."""
+        return tuple(
+            Founder(mesh_id, name, address, max(0, int((now - when) * 1000)))
+            for (mesh_id, name, address), when in self._founded_at.items()
+            if mesh_id in self.all
+        )
+
+    def age(self, now: float) -> float:
+        """Return the seconds since the earliest founding; infinite if one is unknown."""
+        founded_at = {mesh_id: when for (mesh_id, _, _), when in self._founded_at.items()}
+        return now - min((founded_at.get(mesh_id, -inf) for mesh_id in self.all), default=now)
+
+    def add_founders(self, founders: Iterable[Founder], now: float) -> None:
+        """Store the founders of this peer's ids, and drop all others."""
+        known = {key: when for key, when in self._founded_at.items() if key[0] in self.all}
+        for mesh_id, name, address, age in founders:
+            if mesh_id in self.all and len(known) < FOUNDERS_LIMIT:
+                known.setdefault((mesh_id, name, address), now - age / 1000)
+        self._founded_at = known
+
+    @property
+    def were_founded_here(self) -> bool:
+        """Whether this process founded its mesh, and has merged with no other one."""
+        me = self._me
+        return len(self.all) == 1 and (self.all[0], me.name, me.address) in self._founded_at
 
     def share(self, ids: Sequence[int]) -> None:
         """Take exactly these ids, which all members have."""

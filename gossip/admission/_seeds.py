@@ -7,7 +7,7 @@ A name can resolve to other addresses later, or to none yet.
 
 A seed invites: the mesh at its address and this peer's mesh merge. It does so only once. If
 another mesh appears later at the same address, a host has moved, and no operator wanted to merge
-the two.
+the two. _seed_history.py has the exception, and the rule for new addresses of a name.
 
 A restarted peer remembers the addresses of its mesh's members. It tries some of them after its
 seeds, if its operator still gives a seed of that mesh.
@@ -30,10 +30,13 @@ from gossamer.gossip.state import (
 from gossamer.gossip.util import BoundedMap, Signal, frozen, slotted
 
 from ._decision import SeedRole
+from ._seed_history import SeedHistory
 
 # In seconds.
 _RETRY_FIRST = 0.5
 _RETRY_LAST = 10.0
+APART_RETRY_LAST = 60.0
+"""The longest wait between two attempts with a seed that is in another mesh."""
 # One living member is enough, and it is unlikely that all of these died at the same time.
 _REMEMBERED = 8
 # How long a peer believes that a seed is itself, before it checks again. Otherwise, a host that
@@ -54,7 +57,7 @@ class Resolved(NamedTuple):
 
     addresses: Sequence[Address]
     why: str = ""
-    """If there is no address: the reason, as the end of a sentence that begins with the seed."""
+    """If addresses are missing: the reason, as the end of a sentence that begins with the seed."""
     absence: Absence = Absence.NOBODY
 
 
@@ -118,6 +121,7 @@ class Seeds(Component):
 
     def __init__(self, context: Context, earlier: EarlierMesh | None) -> None:
         super().__init__(context)
+        self.history = SeedHistory(context)
         self._given: Given = {}
         self._seeds: dict[Address, _SeedState] = {}
         self._earlier = earlier or EarlierMesh()
@@ -177,10 +181,15 @@ class Seeds(Component):
 
     @property
     def lead_nowhere(self) -> bool:
-        """Whether no seed leads to another peer, as far as this peer knows."""
-        return all(seed.is_self or seed.is_apart for seed in self._seeds.values()) and not any(
-            found.absence is Absence.ELSEWHERE for found in self._given.values()
+        """Whether it is known that no seed leads to another peer."""
+        return all(seed.is_self or seed.is_apart for seed in self._seeds.values()) and all(
+            resolved.absence is Absence.NOBODY for resolved in self._given.values()
         )
+
+    @property
+    def lead_here(self) -> bool:
+        """Whether a seed is this peer itself, or has led to a member."""
+        return self.history.has_led_to_member or any(seed.is_self for seed in self._seeds.values())
 
     @property
     def are_certain(self) -> bool:
@@ -206,12 +215,15 @@ class Seeds(Component):
         self._inviting = (self._inviting & {*given}) | {*joined}
         self._given = dict(given)
         self._seeds = {}
+        self.history.resolve({text: resolved.addresses for text, resolved in given.items()}, now)
         for text, found in given.items():
+            # Unlike the addresses of a name, the lines of a file are an operator's own words.
+            is_wanted = text.startswith("file:") or self.history.is_starting_set(text, now)
             for address in found.addresses:
                 seed = before.get(address)
                 if seed is None or (seed.is_apart and text in joined):
                     seed = _SeedState(address)
-                    if text in self._inviting:
+                    if text in self._inviting and is_wanted:
                         seed.invitation = _Invitation.AT_START
                 if text in joined and self._table.lives_at(address):
                     seed.invitation = _Invitation.BY_JOIN_OF_MEMBER
@@ -338,7 +350,7 @@ class Seeds(Component):
         if seed is not None:
             seed.is_self = False
 
-    def met_apart(self, address: Address, seconds: float, now: float) -> None:
+    def met_apart(self, address: Address, now: float) -> None:
         """Ignore a seed for a while, because its mesh stays separate from this one."""
         self.companions.discard(address)
         seed = self._seeds.get(address)
@@ -346,7 +358,8 @@ class Seeds(Component):
         if seed is not None and seed.invitation not in _BY_JOIN:
             seed.is_apart = True
             if not seed.waits:
-                self._wait(seed, seconds, now)
+                seed.retry = min(4 * seed.retry, APART_RETRY_LAST)
+                self._wait(seed, seed.retry, now)
 
     def mark_member_addresses(self) -> None:
         """Treat the addresses of all members, past ones included, as part of this peer's mesh."""
@@ -361,7 +374,7 @@ class Seeds(Component):
         self.companions.discard(address)
         seed = self._seeds.get(address)
         if seed is not None:
-            seed.invitation, seed.is_apart = _Invitation.NONE, False
+            seed.invitation, seed.is_apart, seed.retry = _Invitation.NONE, False, _RETRY_FIRST
 
     def failures(self) -> Iterator[tuple[str, Address | None, str]]:
         """Yield the text of each seed, its address, and why this peer has met no other one there.
@@ -369,7 +382,7 @@ class Seeds(Component):
         The address is None if there is none; the reason is empty if no attempt has failed yet.
         """
         for given, found in self._given.items():
-            if not found.addresses:
+            if not found.addresses or found.why:
                 yield given, None, found.why
             for address in found.addresses:
                 shown = format_address(address)

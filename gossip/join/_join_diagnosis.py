@@ -59,6 +59,7 @@ class JoinDiagnosis(Component):
         # Whether a seed was busy, and has told this peer when to retry.
         self._was_deferred = False
         context.signals.contact_answered.listen(self._ping_answered)
+        context.signals.revived.listen(self._member_appeared)
         exchanges.ended.listen(self._exchange_ended)
 
     def start_reporting(self, now: float) -> None:
@@ -144,10 +145,15 @@ class JoinDiagnosis(Component):
         if exchange.address in self._unmet:
             is_fine = reason is None or exchange.retry_after is not None
             self._unmet[exchange.address] = "" if is_fine else explain(exchange, reason or "")
-        if self._began_at is not None:
-            if reason is not None and exchange.brought and exchange.purpose != "inbound":
-                self._broken = (f"{exchange.peer} {explain(exchange, reason)}",)
-            self._update_reason()
+        if self._began_at is None and self._reported is None:
+            return
+        if reason is not None and exchange.brought and exchange.purpose != "inbound":
+            self._broken = (f"{exchange.peer} {explain(exchange, reason)}",)
+        self._update_reason()
+
+    def _member_appeared(self, _name: str, _epoch: int, _now: float) -> None:
+        if self._reported is not None and self._joining.exchanged:
+            self._update_reason()  # it may be at a seed's address
 
     def _update_reason(self) -> None:
         """Announce the current reason if it differs from the last one."""
@@ -160,14 +166,14 @@ class JoinDiagnosis(Component):
     def reason(self) -> Reason | None:
         """The reason why this peer's answers are degraded, if they are."""
         joining, seeds = self._joining, self._seeds
-        if joining.exchanged:
+        if joining.exchanged and not joining.may_miss_mesh:
             return None
         why = "; ".join(self._sentences(_IN_REASON))
         if not joining.joined:
             return Reason("not-joined", f"this peer has not joined the mesh yet: {why}")
-        # While a name server is down, seeds stay uncertain; after a restart
-        # there probably is a mesh.
-        if seeds.lead_nowhere and (seeds.are_certain or not joining.had_earlier_life):
+        if joining.exchanged:
+            return Reason("alone", f"this peer began a mesh, but its seeds may have another: {why}")
+        if seeds.lead_nowhere and not joining.may_miss_mesh:
             return None
         return Reason("alone", f"this peer is alone in its mesh: {why}")
 

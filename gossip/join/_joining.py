@@ -3,7 +3,7 @@ Only one of them, or a nearer member, sends a large registry (sync/_first_copy.p
 
 A peer without seeds begins a mesh at once.
 A peer with seeds does so after a while, if none of them leads to another peer: it is the first
-member of its mesh, and the others come later.
+member of its mesh, and the others come later. A lookup that failed does not show that.
 It keeps trying its seeds, and when another peer appears there, the two meshes merge.
 A restarted peer waits as well, because its earlier mesh may look for it.
 No mesh looks for a peer that has left, so the peer also goes on trying its former members.
@@ -62,14 +62,13 @@ class Joining(Component):
         self.near_member = NearMember(context, exchanges, contacts, self._join_more)
         # The number of lost members that the first greeting told; later ones count this peer in.
         self._lost: int | None = None
-        self.had_earlier_life = restarted
-        """Whether this peer had a mesh before its restart, which may still exist."""
         self._awaits_members = restarted
         self.exchanged = False
         """Whether this peer has exchanged state with another one."""
         self.is_first = False
         """Whether this peer has begun a mesh."""
         self._has_parted = False
+        self._began_unresolved = False
         self.begins_at: float | None = None
         """When this peer begins a mesh, if its seeds lead to no other peer until then."""
         self._seeds_first_until = now + SEEDS_FIRST
@@ -90,6 +89,15 @@ class Joining(Component):
         """
         return self.exchanged or self.is_first or not (self._seeds or self._awaits_members)
 
+    @property
+    def may_miss_mesh(self) -> bool:
+        """Whether this peer began a mesh without an address for any seed, and has met no other.
+
+        Its seed may be a mistyped name, and peers that join through it do not rule that out.
+        """
+        is_own_mesh = not self.exchanged or self._mesh_ids.were_founded_here
+        return self._began_unresolved and is_own_mesh and not self._seeds.lead_here
+
     def join(self, given: Given, joined: Collection[str], now: float) -> None:
         """Replace the seeds and try them; `joined` is the same as in `Gossip.join`."""
         before = self.joined
@@ -107,6 +115,10 @@ class Joining(Component):
                 for address in given[text].addresses:
                     self._exchanges.start_sync("heal", address, now)
 
+    @property
+    def _has_no_address(self) -> bool:
+        return bool(self._seeds) and not self._seeds.addresses
+
     def go_on(self, now: float) -> None:
         """Count as joined at once: this peer's mesh has just begun, and it looks for the others."""
         self.is_first = self._has_parted = True
@@ -119,6 +131,7 @@ class Joining(Component):
 
     def enter(self, now: float, lost: int = 0) -> None:
         """Report that this peer has joined the mesh; `lost` is the same as in `Joined`."""
+        self._began_unresolved |= self._has_no_address and not self.is_first
         self.exchanged = True
         self._seeds.mark_member_addresses()
         self._events.append(Joined(self._table.living, lost))
@@ -160,6 +173,7 @@ class Joining(Component):
         if reason is None and exchange.peer is not None:
             self._seeds.met_another(exchange.address)
             self._seeds.united(exchange.address)
+            self._seeds.history.met(exchange.peer, exchange.address, now)
             lost = 0 if exchange.greeting is None else exchange.greeting.lost
             is_copying = self._first_copy.is_unfinished or self._first_copy.holds(now)
             if exchange.owners is not None and is_copying:
@@ -216,8 +230,9 @@ class Joining(Component):
     def _found_mesh(self, now: float) -> None:
         """Begin a mesh, or continue the one of an earlier life."""
         self.is_first = True
+        self._began_unresolved = self._has_no_address
         self._awaits_members = False
-        self._mesh_ids.found_mesh()
+        self._mesh_ids.found_mesh(now)
         self._signals.began_mesh(now)
 
 

@@ -12,9 +12,9 @@ These exchanges carry nothing else.
 
 from bisect import bisect_left
 
-from gossamer.gossip.admission import MeshIds
+from gossamer.gossip.admission import MeshIds, Seeds
 from gossamer.gossip.context import Component, Context
-from gossamer.gossip.messages import Meeting
+from gossamer.gossip.messages import Founder, Meeting
 from gossamer.gossip.state import Member, MeshChanged, MeshesMerged
 from gossamer.gossip.sync import Exchanges, SyncExchange
 
@@ -29,11 +29,12 @@ class MeshMerge(Component):
     """Merges the mesh ids of other peers, and passes on new ones."""
 
     def __init__(
-        self, context: Context, mesh_ids: MeshIds, exchanges: Exchanges, now: float
+        self, context: Context, mesh_ids: MeshIds, seeds: Seeds, exchanges: Exchanges, now: float
     ) -> None:
         super().__init__(context)
         self._clock = context.clock
         self._mesh_ids = mesh_ids
+        self._seeds = seeds
         self._exchanges = exchanges
         # The remaining waits; None while there are no new ids to pass on.
         self._waits: list[float] | None = None
@@ -53,7 +54,10 @@ class MeshMerge(Component):
         # A mesh of one peer that began alone does not count as another mesh.
         is_new = ids.fresh or fresh or self._have_just_begun(row, now)
         merges = not is_new if is_strange else Meeting.MERGED in greeting.meeting
-        if not ids.merge(greeting.mesh_ids, row.nonce, fresh=fresh):
+        has_changed = ids.merge(greeting.mesh_ids, row.nonce, fresh=fresh)
+        is_founding = not had_ids and not greeting.mesh_ids
+        ids.add_founders(self._founders(exchange, row) if is_founding else greeting.founders, now)
+        if not has_changed:
             return
         ids.merged = merges
         if had_ids:
@@ -62,6 +66,15 @@ class MeshMerge(Component):
                 self._events.append(MeshesMerged(row.address if is_strange else None))
         if len(ids.all) > 1 and self._table.living > 2:
             self._start_contacts(now)
+
+    def _founders(self, exchange: SyncExchange, row: Member) -> list[Founder]:
+        """Return which of two peers that have just founded a mesh is the other one's seed."""
+        [mesh_id] = self._mesh_ids.all
+        me = Founder(mesh_id, self._me.name, self._me.address, 0)
+        other = Founder(mesh_id, row.name, row.told, 0)
+        if exchange.purpose != "inbound":
+            return [other]
+        return [me, other] if row.address in self._seeds else [me]
 
     def _have_just_begun(self, row: Member, now: float) -> bool:
         """Whether this peer and the other one both started a moment ago."""

@@ -72,6 +72,7 @@ from ._datagrams import (
 )
 from ._frames import (
     FINGERPRINT_SIZE as FINGERPRINT_SIZE,
+    FOUNDERS_LIMIT as FOUNDERS_LIMIT,
     FRAME_PADDING as FRAME_PADDING,
     LAST_KIND as LAST_KIND,
     MESH_IDS_LIMIT as MESH_IDS_LIMIT,
@@ -87,6 +88,7 @@ from ._frames import (
     Done as Done,
     EpochRefused as EpochRefused,
     Foreign as Foreign,
+    Founder as Founder,
     Frame as Frame,
     Greeting as Greeting,
     Heads as Heads,

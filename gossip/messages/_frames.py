@@ -10,7 +10,7 @@ later.
 import zlib
 from collections.abc import Callable
 from enum import IntEnum, IntFlag
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from gossamer.gossip.state import (
     BUCKETS,
@@ -45,6 +45,7 @@ FRAME_PADDING = 1420
 """Padding with which a frame fills a whole Ethernet packet, in bytes."""
 MESH_IDS_LIMIT = 16
 """The number of ids of one mesh that a peer stores."""
+FOUNDERS_LIMIT = 2 * MESH_IDS_LIMIT
 PARTED_LIMIT = 4096
 """The number of members that can be moved to a mesh of their own at once."""
 SEEDS_TOLD = 16
@@ -134,9 +135,18 @@ _BY_CHANCE = Meeting(0)
 _KNOWN_MEETINGS = sum(Meeting)
 
 
+class Founder(NamedTuple):
+    """[mesh id, name, [host, port], age]: a peer that founded a mesh, `age` milliseconds ago."""
+
+    mesh_id: int
+    name: str
+    address: Address
+    age: int
+
+
 @slotted
 class Greeting:
-    """[wall clock, mesh's time, mesh ids, meeting, lost, ...]: sent first by both sides.
+    """[wall clock, mesh's time, mesh ids, meeting, lost, founders, ...]: sent first by both sides.
 
     Both times are in Unix milliseconds. The items behind them may be missing.
     """
@@ -147,10 +157,14 @@ class Greeting:
     meeting: Meeting = _BY_CHANCE
     lost: int = 0
     """From how many lost members the sender may be cut off, once the receiver has joined."""
+    founders: tuple[Founder, ...] = ()
 
     def items(self) -> list[object]:
         """Return the items on the wire."""
         items = [self.clock, self.time, [*self.mesh_ids], int(self.meeting)]
+        if self.founders:
+            founders = [[mesh_id, name, [*at], age] for mesh_id, name, at, age in self.founders]
+            return [*items, self.lost, founders]
         return [*items, self.lost] if self.lost else items
 
 
@@ -544,8 +558,25 @@ def _obeyed(items: list[object]) -> Obeyed:
     return Obeyed([text(each, SEED_TEXT_LIMIT) for each in seeds])
 
 
-# Defaults for the items that a greeting may lack: mesh ids, meeting, lost.
-_UNSAID: tuple[object, ...] = ([], 0, 0)
+# Defaults for the items that a greeting may lack: mesh ids, meeting, lost, founders.
+_UNSAID: tuple[object, ...] = ([], 0, 0, [])
+
+
+def _founder(item: object) -> Founder:
+    mesh_id, name, address, age = known_items(array(item), 4)
+    return Founder(
+        whole(mesh_id, NONCE_LIMIT),
+        owner_name(name),
+        parse_source(address),
+        whole(age, EPOCH_LIMIT),
+    )
+
+
+def _founders(item: object) -> tuple[Founder, ...]:
+    try:
+        return tuple(map(_founder, array(item)[:FOUNDERS_LIMIT]))
+    except Malformed:
+        return ()  # as at peers that do not know the item
 
 
 def _greeting(items: list[object]) -> Greeting | None:
@@ -553,7 +584,7 @@ def _greeting(items: list[object]) -> Greeting | None:
         return None
     said = array(items[1])
     known_items(said, 2)
-    clock, time, mesh_ids, meeting, lost, *_ = [*said, *_UNSAID[len(said) - 2 :]]
+    clock, time, mesh_ids, meeting, lost, founders, *_ = [*said, *_UNSAID[len(said) - 2 :]]
     ids = array(mesh_ids)
     if len(ids) > MESH_IDS_LIMIT:
         raise Malformed("too many mesh ids")
@@ -563,6 +594,7 @@ def _greeting(items: list[object]) -> Greeting | None:
         tuple(whole(each, NONCE_LIMIT) for each in ids),
         Meeting(whole(meeting, _MEETING_LIMIT) & _KNOWN_MEETINGS),
         min(whole(lost, _MEETING_LIMIT), _LOST_MOST),
+        _founders(founders),
     )
 
 

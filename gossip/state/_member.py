@@ -106,6 +106,8 @@ class Member:
     """The member's primary address, if `address` is its second one."""
     definite: bool = False
     """Whether it is dead and was declared dead on evidence."""
+    has_parted: bool = False
+    """Whether it left for a mesh of its own."""
     rtt: float | None = None
     """The round-trip time of its last direct answer to a probe, in seconds."""
     digest: bytes = b""
@@ -199,6 +201,11 @@ class MemberUpdate:
         """The place of this update in the order of precedence."""
         return self.epoch, self.status is Status.LEFT, self.incarnation, self.status
 
+    @property
+    def is_parting(self) -> bool:
+        """Whether the member left for a mesh of its own; only that departure has no tail."""
+        return self.status is Status.LEFT and not self.tail
+
     def outranks(self, row: Member) -> bool:
         """Whether this update changes a row."""
         # Every update passes here, and almost always the epoch is equal and
@@ -288,7 +295,7 @@ def update_about(member: Member, accuser: str = "") -> MemberUpdate:
         member.nonce,
         accuser,
         member.definite,
-        tail=member.tail,
+        tail=b"" if member.has_parted else member.tail,
     )
 
 

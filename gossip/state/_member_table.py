@@ -77,6 +77,7 @@ class MemberTable:
                 definite=update.definite,
             )  # fmt: skip
             self._choose_address(row, update.address)
+            row.has_parted = update.is_parting
             self.rows[update.name] = row
             self._enter(row)
             return row
@@ -108,6 +109,7 @@ class MemberTable:
             return row
         self._withdraw(row)
         row.definite = update.definite
+        row.has_parted = update.is_parting
         if row.status is not update.status or row.epoch != update.epoch:
             row.since = now
         if update.status is Status.ALIVE or update.epoch != row.epoch:

@@ -335,6 +335,8 @@ class InfoJson(DoubtJson):
     """Only if its region has a name, from its bridges or its setting."""
     regions: NotRequired[list[RegionJson]]
     """Only if its mesh has bridges."""
+    other_meshes: NotRequired[list[str]]
+    """Only if it has met peers of other meshes lately."""
 
 
 class QueryResultJson(TypedDict):

@@ -131,6 +131,8 @@ class PeerInfo(dict[str, Any]):
     """The name of its region, from its bridges or its setting; the datacenter for Consul."""
     regions: tuple[RegionInfo, ...] = ()
     """All regions, its own first; empty in a mesh without bridges."""
+    other_meshes: tuple[str, ...] = ()
+    """A sentence, with a remedy, for each peer of another mesh that it has met lately."""
 
     def __post_init__(self) -> None:
         self.update(self.to_json())
@@ -178,6 +180,7 @@ class PeerInfo(dict[str, Any]):
             ),
             region=shown.get("region"),
             regions=tuple(map(_read_region, shown.get("regions", ()))),
+            other_meshes=tuple(shown.get("other_meshes", ())),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
                 from_document(FailingComponent, FailingJson, each, since=read_moment(each["since"]))
@@ -240,6 +243,8 @@ class PeerInfo(dict[str, Any]):
         }
         if self.region is not None:
             shown["region"] = self.region
+        if self.other_meshes:
+            shown["other_meshes"] = list(self.other_meshes)
         if self.regions:
             shown["regions"] = [each.to_json() for each in self.regions]
         return shown

@@ -408,6 +408,9 @@ def _this_peer(info: PeerInfo, said: Collection[str], past: Past) -> Iterator[Pr
         yield Problem("warning", "peer", title, _sentence(each.reason), each.since)
     for text in info.nearly_full:
         yield Problem("warning", "peer", f"{own} is near a limit", _sentence(text))
+    if info.other_meshes:
+        cause = _sentence(info.other_meshes[0])
+        yield Problem("warning", "peer", f"{own} has met another mesh", cause)
     if info.seeds_unresolved:
         cause = f"No address was found for {', '.join(info.seeds_unresolved)}."
         yield Problem("warning", "peer", f"Seeds of {own} do not resolve", cause)

@@ -29,6 +29,12 @@ FILES = 4 * SEED_LIMIT
 # In bytes.
 _FILE_LIMIT = 64 * 1024
 
+# Only these errors say that a name has no addresses; some systems lack the last two.
+_NO_SUCH_NAME = {
+    getattr(socket, name, socket.EAI_NONAME)
+    for name in ("EAI_NONAME", "EAI_NODATA", "EAI_ADDRFAMILY")
+}
+
 _EMPTY = Resolved((), "names no seed")
 _NOTHING = Resolved((), "does not resolve")
 _NO_DESCRIPTOR = Resolved(
@@ -137,7 +143,7 @@ class SeedAddresses:
         except OSError as error:
             if none_left():  # the system then often reports an unknown name
                 return _NO_DESCRIPTOR
-            return _NO_SERVER if error.errno == socket.EAI_AGAIN else _NOTHING
+            return _NOTHING if error.errno in _NO_SUCH_NAME else _NO_SERVER
         if limit.cancelled_caught:
             return _NO_SERVER
         usable = [each for each in addresses if (self._six if ":" in each[0] else self._four)]
@@ -156,21 +162,25 @@ class SeedAddresses:
     async def _resolve_service(self, name: str) -> list[Address]:
         found = await self._network.services(name)
         addresses: list[Address] = []
+        failure: OSError | None = None
         for host, port in found:
             try:
                 addresses += await self._resolve(host, port)
-            except OSError:
-                if len(found) == 1:
-                    raise
+            except OSError as error:
+                if failure is None or error.errno not in _NO_SUCH_NAME:
+                    failure = error
+        if failure is not None and not addresses:
+            raise failure
         return addresses
 
     async def _read(self, seed: Seed) -> Resolved:
         """Look up the seeds in a file; a file that cannot be read changes nothing."""
-        complaint = ""
+        complaint, is_missing = "", False
         try:
             self._lines.keep(seed.target, read_seed_file(Path(seed.target)))
         except OSError as error:
             complaint = f"cannot be read ({error.strerror})"
+            is_missing = isinstance(error, FileNotFoundError)
         except (BadInput, BadText) as error:
             complaint = f"is not a list of seeds: {error}"
         if complaint and complaint != self._complaints.get(seed.target):
@@ -185,7 +195,10 @@ class SeedAddresses:
         ]
         addresses = dict.fromkeys(at for each in found for at in each.addresses)
         if addresses:
-            return Resolved(tuple(addresses))
+            unknown = (line for line in found if line.absence is Absence.UNKNOWN)
+            return next(unknown, Resolved(()))._replace(addresses=tuple(addresses))
+        if complaint and not is_missing:
+            return Resolved((), complaint, Absence.UNKNOWN)
         # A sign that there may be a peer counts more than a sign that there is none.
         first = max(found, key=lambda each: list(Absence).index(each.absence), default=_EMPTY)
         return Resolved((), complaint or first.why, first.absence)

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from gossamer.peers.model.regions import RegionInfo
 
 _UNHEARD = "not heard since this peer started"
+_OTHER_MESHES_SHOWN = 3
 
 
 def each_member(
@@ -238,10 +239,19 @@ def report(
         conflict=_conflict(gossip),
         preserved=tuple(registry.preserved(now)),
         set_aside=tuple(set_aside),
+        other_meshes=tuple(map(_other_mesh, gossip.other_meshes(now)[:_OTHER_MESHES_SHOWN])),
         nearly_full=nearly_full,
         failing=failing,
         uptime=uptime,
         counters=dict(counters),
+    )
+
+
+def _other_mesh(address: Address) -> str:
+    peer = format_address(address)
+    return (
+        f"{peer} belongs to another mesh: run 'gossamer join {peer}' to merge the two, or remove"
+        " the seeds that lead from one to the other"
     )
 
 

@@ -35,7 +35,7 @@ from gossamer.gossip import (
     decode,
     encode,
 )
-from gossamer.peers.model import KV_VALUE_BYTES, GossamerError, one_name
+from gossamer.peers.model import KV_VALUE_BYTES, Effect, GossamerError, has_effect, one_name
 from gossamer.peers.state.records import RecordRefused
 
 from ._record_format import REQUEST_BYTES, Draft, record_key, split_record_key
@@ -45,6 +45,8 @@ from ._store import KeyValueStore
 SETTLE = 1.0
 # In seconds: a member that has been dead for longer is not just restarting.
 _LOST = 10.0
+# In seconds: until the members of a mesh have pinged its restarted seeds.
+_FOUND_WITHIN = 2.0
 _PAIRS_KEPT = 256
 
 
@@ -180,6 +182,10 @@ class Decider:
             return "is not ready"
         if not gossip.members and now < self._alone_from:
             return "has just started, and has not met another peer"
+        if now < self._alone_from and gossip.mesh_age(now) < _FOUND_WITHIN:
+            return "has just started a mesh, and its earlier one may still find it"
+        if gossip.is_alone and has_effect(gossip.reasons, Effect.ALONE):
+            return "is alone, and its seeds may lead to a mesh (see 'gossamer info')"
         if not (votes := gossip.quorum.votes()).has_quorum:
             return (
                 f"hears only {votes.heard} of {votes.voters} members that count (if the others are"

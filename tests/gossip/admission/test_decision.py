@@ -115,6 +115,7 @@ def test_meshes_merge_only_if_you_join_them() -> None:
         "companion",  # an operator moved both peers to one mesh
         "THIS_LIFE",  # the other peer is a member already
         "fresh, OTHER_LIFE/SEED",  # a member or a seed began again alone, and brings no mesh
+        "successor, SEED",  # our seeds restarted together
     )
 
 

@@ -12,7 +12,7 @@ _numbers = st.integers(0, 2**64 - 1)
 def ids(nonce: int, *kept: int, begins: bool = False) -> MeshIds:
     found = MeshIds(Identity("a", 1, nonce, ("10.0.0.1", 1), ""), kept)
     if begins:
-        found.found_mesh()
+        found.found_mesh(0.0)
     return found
 
 
@@ -57,5 +57,5 @@ def test_a_peer_without_ids_is_of_every_mesh() -> None:
 def test_a_mesh_of_an_earlier_life_goes_on() -> None:
     """A peer with stored ids continues that mesh and begins no other."""
     kept = ids(1, 50)
-    kept.found_mesh()
+    kept.found_mesh(0.0)
     assert (kept.all, kept.fresh) == ((50,), False)

@@ -178,19 +178,17 @@ def test_a_peer_that_cannot_reach_its_seed_is_not_the_first() -> None:
 
 
 @pytest.mark.parametrize("restarted", [False, True])
-def test_a_restarted_peer_whose_names_could_not_be_looked_up_doubts_its_answers(
-    restarted: bool,
-) -> None:
-    """Without a name server, a restarted peer reports that its mesh probably exists without it."""
+def test_a_failed_lookup_founds_no_mesh(restarted: bool) -> None:
+    """A name without addresses does, and the peer is `alone` until the name leads to itself."""
     bench = Bench(earlier_mesh=[7] if restarted else None)
     bench.core.join({"a": Resolved((), "has no server", Absence.UNKNOWN)}, bench.now)
+    bench.run(60)
     assert [reason.code for reason in bench.core.reasons] == ["not-joined"]
+    bench.core.join({"a": Resolved((), "does not resolve")}, bench.now)
     bench.run(10)
     assert _has_joined(bench)
-    assert [reason.code for reason in bench.core.reasons] == ["alone"] * restarted
-    bench.run(10)
-    assert [line.alone for line in bench.events(NobodyMet)] == [False, False, True]
-    bench.core.join({"a": Resolved((), "does not resolve")}, bench.now)
+    assert [reason.code for reason in bench.core.reasons] == ["alone"]
+    bench.core.join({"a": Resolved([bench.core.address])}, bench.now)
     assert bench.core.reasons == ()
 
 

@@ -1,0 +1,152 @@
+"""The members to which each seed has led; they show what has become of a mesh's seeds.
+
+- Seeds without disks that restart together found a new mesh, our *successor*. A mesh is one if it
+  was founded after we last heard our seeds, by peers with their names and addresses or at the
+  present addresses of a seed name, and no `gossamer part` had moved those seeds.
+- A seed name that led to lost members, and now leads only to live ones, shows a replaced fleet.
+- A seed name that gets other addresses later is no request to merge with the mesh there.
+"""
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from math import inf
+from typing import NamedTuple
+
+from gossamer.gossip.context import Component, Context
+from gossamer.gossip.messages import Founder, Greeting
+from gossamer.gossip.state import Address, Member, Status
+from gossamer.gossip.util import BoundedMap
+
+_IP_ADDRESS = re.compile(r"\[.*|[\d.]+(:\d+)?|[\da-fA-F]*:[\da-fA-F]*:.*")
+_NAMES_LIMIT = 256
+# In seconds. Peers that start together may see different subsets of their name's addresses.
+_SET_STARTS_WITHIN = 300.0
+
+
+class _Sighting(NamedTuple):
+    member: Member
+    advertised: Address
+    since: float
+
+    @property
+    def last_heard(self) -> float:
+        return max(self.since, self.member.heard)
+
+
+class _Seed:
+    """One seed as the operator gave it."""
+
+    def __init__(self, text: str) -> None:
+        self.is_name = _IP_ADDRESS.fullmatch(text) is None
+        self.addresses: frozenset[Address] = frozenset()
+        self.first_led_at = inf
+        # The members at its addresses, as of the last time that it led to any.
+        self.sightings: dict[Address, _Sighting] = {}
+        self.names = BoundedMap[str, None](_NAMES_LIMIT)
+        self._is_outdated = False
+
+    def resolve(self, addresses: Sequence[Address]) -> None:
+        self.addresses, self._is_outdated = frozenset(addresses), True
+
+    def led_to(self, address: Address, member: Member, now: float) -> None:
+        if self._is_outdated:
+            self._is_outdated = False
+            self.sightings = {at: one for at, one in self.sightings.items() if at in self.addresses}
+        known = self.sightings.get(address)
+        if known is None or member.status is Status.ALIVE:
+            self.sightings[address] = _Sighting(member, member.told, member.since)
+        self.names.keep(member.name, None)
+        self.first_led_at = min(self.first_led_at, now)
+
+    def was_succeeded_by(self, founder: Founder, reached_at: Address, now: float) -> bool:
+        earlier = [
+            sighting
+            for sighting in self.sightings.values()
+            if (sighting.member.name, sighting.advertised) == (founder.name, founder.address)
+        ]
+        if not earlier and self.is_name and reached_at in self.addresses:
+            unnamed = (one for at, one in self.sightings.items() if at not in self.addresses)
+            if any(sighting.member.status is Status.ALIVE for sighting in unnamed):
+                return False  # the name has moved on, but its members are not lost
+            earlier = [*self.sightings.values()]
+        if not earlier or any(sighting.member.has_parted for sighting in earlier):
+            return False
+        return now - founder.age / 1000 > max(sighting.last_heard for sighting in earlier)
+
+
+class SeedHistory(Component):
+    """Follows the members at the addresses of the seeds."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._seeds: dict[str, _Seed] = {}
+        context.signals.revived.listen(self._revived)
+        context.signals.contact_answered.listen(self.met)
+        context.signals.joined.listen(self._find_members)
+
+    def resolve(self, addresses: Mapping[str, Sequence[Address]], now: float) -> None:
+        """Take the present addresses of all seeds."""
+        self._seeds = {text: self._seeds.get(text) or _Seed(text) for text in addresses}
+        for text, seed in self._seeds.items():
+            seed.resolve(addresses[text])
+        self._find_members(now)
+
+    def _find_members(self, now: float) -> None:
+        for seed in self._seeds.values():
+            if self._table.living > 1 and self._me.address in seed.addresses:
+                seed.first_led_at = min(seed.first_led_at, now)
+            for row in self._table:
+                if row.address in seed.addresses:
+                    seed.led_to(row.address, row, now)
+
+    def _revived(self, name: str, _epoch: int, now: float) -> None:
+        self.met(name, self._table.rows[name].address, now)
+
+    def met(self, name: str, address: Address, now: float) -> None:
+        """Note that a member is at an address, which need not be the one that it advertises."""
+        row = self._table.get(name)
+        for seed in self._seeds.values():
+            if row is not None and address in seed.addresses:
+                seed.led_to(address, row, now)
+
+    @property
+    def has_led_to_member(self) -> bool:
+        """Whether any seed has."""
+        return any(seed.sightings for seed in self._seeds.values())
+
+    def may_lead_to_successor(self, address: Address) -> bool:
+        """Whether an address belongs to a seed that has led to a member."""
+        return any(seed.sightings and address in seed.addresses for seed in self._seeds.values())
+
+    def is_successor(self, greeting: Greeting, name: str, address: Address, now: float) -> bool:
+        """Whether our seeds founded the mesh of the peer that greets us from a seed's address."""
+        ours = set()
+        for founder in greeting.founders:
+            reached_at = address if founder.name == name else founder.address
+            if any(one.was_succeeded_by(founder, reached_at, now) for one in self._seeds.values()):
+                ours.add(founder.mesh_id)
+        # Any other id belongs to a mesh that has merged with the successor.
+        return bool(ours) and ours.issuperset(greeting.mesh_ids)
+
+    def is_starting_set(self, text: str, now: float) -> bool:
+        """Whether new addresses of a seed may be peers of the set with which this one started."""
+        seed = self._seeds[text]
+        if seed.first_led_at == inf:
+            return True
+        is_recent = now < seed.first_led_at + _SET_STARTS_WITHIN
+        return is_recent and any(self._is_live(seed, address) for address in seed.addresses)
+
+    def name_that_replaced(self, lost: Collection[str]) -> str | None:
+        """Return a seed name that led to some of these members, and now leads only to live ones."""
+        for text, seed in self._seeds.items():
+            if not (seed.is_name and seed.addresses) or seed.names.keys().isdisjoint(lost):
+                continue
+            if all(self._is_live(seed, address) for address in seed.addresses):
+                return text
+        return None
+
+    def _is_live(self, seed: _Seed, address: Address) -> bool:
+        if address in (self._me.address, self._me.second) or self._table.lives_at(address):
+            return True
+        sighting = seed.sightings.get(address)
+        return sighting is not None and self._table.lives_at(sighting.member.address)

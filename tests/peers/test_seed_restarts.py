@@ -67,7 +67,7 @@ async def test_seeds_that_restart_together_rejoin(
         for peer in peers:
             peer.kv.put(f"after-{peer.name}", "1")
         await become_one(peers)
-        await until(lambda: all(len(peer.kv.keys()) == 2 * len(peers) for peer in peers), 40)
+        await until(lambda: all(len(peer.kv.keys()) == 2 * len(peers) for peer in peers), 3)
 
 
 async def test_restarted_seeds_decide_nothing_before_their_mesh_finds_them(autojump_clock):

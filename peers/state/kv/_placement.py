@@ -83,6 +83,7 @@ class Placement:
         # Live records that are in no living peer's part, and for which this peer has no room.
         self._unplaced: dict[str, None] = {}
         self._reported = 0
+        self._merged_at = -inf
         self.adopted = 0
         """Records of other peers that this peer has copied into its part."""
 
@@ -183,6 +184,15 @@ class Placement:
             for record in [key for key in part.records if family_of(key) in KEY_VALUES]:
                 self.check_soon(record, now)
 
+    def meshes_merged(self, now: float) -> None:
+        """Take over the records that are in no part any more, without the usual delay.
+
+        Peers that restarted into the other mesh replace their parts without taking them back.
+        """
+        self._merged_at = now
+        for record in self._later:
+            self.check_soon(record, now)
+
     def tick(self, now: float) -> None:
         """Check the records that are due, at most `SLICE` in one call."""
         for record in self._later.pop_due(now):
@@ -254,7 +264,7 @@ class Placement:
                 self._mesh.withdraw(record, now)
         elif living:
             self._later.discard(record)
-        elif is_due:
+        elif is_due or (not holders and now < self._merged_at + RETURN_FOR):
             self._adopt(record, data, now, spare=_SPARE)
         elif record not in self._later:
             self._later.set(record, self._gone_since(holders, now) + STEP * self.place(record, now))

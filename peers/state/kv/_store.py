@@ -18,6 +18,7 @@ from gossamer.gossip import (
     MemberForgotten,
     MemberLeft,
     MemberReturned,
+    MeshChanged,
     MeshLeft,
     Metric,
     PreviousLife,
@@ -452,6 +453,8 @@ class KeyValueStore:
             match event:
                 case PreviousLife():
                     self._recovery.remember(event, now)
+                case MeshChanged():
+                    self._placement.meshes_merged(now)
                 case MeshLeft():
                     self._forget(now)
                 case MemberFailed(member) | MemberLeft(member) | MemberReturned(member):

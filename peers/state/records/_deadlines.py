@@ -1,6 +1,7 @@
 """Deadlines: a priority queue of timers, as a binary heap with lazy deletion."""
 
 from collections.abc import Hashable
+from collections.abc import Iterator
 from heapq import heapify, heappop, heappush
 from math import inf
 from typing import Generic, TypeVar
@@ -29,6 +30,9 @@ class Deadlines(Generic[K]):
 
     def __contains__(self, key: K) -> bool:
         return key in self._at
+
+    def __iter__(self) -> Iterator[K]:
+        return iter(self._at)
 
     def get(self, key: K) -> float | None:
         """Return the time of `key`, or None if it has none."""

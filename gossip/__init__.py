@@ -31,6 +31,7 @@ from .state import (
     LeasesRenewed as LeasesRenewed,
     LeaveCompleted as LeaveCompleted,
     LoopbackMet as LoopbackMet,
+    LostMembersReplaced as LostMembersReplaced,
     Member as Member,
     MemberContested as MemberContested,
     MemberFailed as MemberFailed,

@@ -113,7 +113,11 @@ _BEGINS = 0.4
 _ENDS = 0.25
 # However few members answer, the estimate of the living ones never falls below this share.
 _LEAST_SHARE = 1 / 8
-_LOSS = Reason("loss", "many of the members that were probed lately do not answer")
+_LOSS = Reason(
+    "loss",
+    "many of the members that were probed lately do not answer; if they are gone for good, run"
+    " 'gossamer accept-loss' once they are listed as dead",
+)
 
 
 class ProbeOutcomes:

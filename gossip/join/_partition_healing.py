@@ -12,9 +12,9 @@ Peers ping dead members until they forget them, and seeds forever.
 from collections.abc import Collection
 
 from gossamer.gossip.admission import MeshAdmission, Seeds
-from gossamer.gossip.context import Component, Context
-from gossamer.gossip.membership import Membership
-from gossamer.gossip.state import Address, Member, SeedReturned
+from gossamer.gossip.context import Component, Context, is_mass_loss
+from gossamer.gossip.membership import REPLACED_AFTER, Membership
+from gossamer.gossip.state import Address, LostMembersReplaced, Member, SeedReturned
 from gossamer.gossip.sync import AntiEntropy, ContactPings, Exchanges, SyncExchange
 
 from ._joining import Joining
@@ -27,6 +27,8 @@ _RETURN_WAIT = 0.02
 _LONGEST_RETURN_WAIT = 3.0
 # In probe intervals: members that died within this time were probably lost together.
 _TOGETHER = 60.0
+# In seconds.
+_REPLACEMENT_CHECK_INTERVAL = 5.0
 
 
 class PartitionHealing(Component):
@@ -54,6 +56,7 @@ class PartitionHealing(Component):
         self._contacts = contacts
         self._anti_entropy = anti_entropy
         self._awaiting_return = False
+        self._next_replacement_check = now
         context.signals.contact_answered.listen(self.returned)
         exchanges.ended.listen(self._exchange_ended)
         self._arm(now)
@@ -71,6 +74,8 @@ class PartitionHealing(Component):
             strangers = self._seeds.without_member()
         if self._me.left:
             return
+        if self._admission.lost and now >= self._next_replacement_check:
+            self._check_replacement(now)
         self._inform_suspect()
         if self._health.score and not self._anti_entropy.comparing:
             # Poor local health slows accusations down, but must not slow down the
@@ -80,6 +85,17 @@ class PartitionHealing(Component):
             latest = self._lost_last(names)
             self._ping_one([*latest], strangers)
             self._ping_one([name for name in names if name not in latest], [])
+
+    def _check_replacement(self, now: float) -> None:
+        """Report if a seed name shows that the members of a suspected partition were replaced."""
+        self._next_replacement_check = now + _REPLACEMENT_CHECK_INTERVAL
+        lost = set(self._admission.lost_names)
+        rows = filter(None, map(self._table.get, lost))
+        recent = {row.name for row in rows if now < row.since + REPLACED_AFTER}
+        if is_mass_loss(len(recent), self._table.living - 1 + len(recent)):
+            return  # that may be another partition
+        if (seed := self._seeds.history.name_that_replaced(lost - recent)) is not None:
+            self._events.append(LostMembersReplaced(seed))
 
     def _lost_last(self, names: Collection[str]) -> dict[str, None]:
         """Return the dead members that are most likely to be behind a partition."""

@@ -9,7 +9,7 @@ with a quorum changes who they are:
 - A peer that joins or returns while there is no quorum is a learner, and votes once there is one.
   Otherwise a job that starts on the small side would tip the count.
 - The exception is a full replacement: learners vote if they are as many as the dead voters. Unless
-  those died on evidence, the learners must have stayed for `_REPLACED_AFTER`.
+  those died on evidence, the learners must have stayed for `REPLACED_AFTER`.
 
 Member lists say who does not vote, so a joining peer counts as its mesh does.
 """
@@ -21,7 +21,8 @@ from gossamer.gossip.context import Component, Context
 from gossamer.gossip.state import Member, MemberUpdate, Status
 from gossamer.gossip.util import BoundedMap, Signal
 
-_REPLACED_AFTER = 900.0
+REPLACED_AFTER = 900.0
+"""The seconds until new members may count as the replacement of silent ones."""
 # In seconds: members that are lost within this time may be behind the same partition.
 _SAME_PARTITION = 120.0
 _DROPPED_LIMIT = 256
@@ -182,7 +183,7 @@ class Quorum(Component):
         if len(self._learners) < missing:
             return False
         on_evidence = sum(self._table.rows[name].definite for name in self.dead_voters)
-        lasting = sum(now >= since + _REPLACED_AFTER for since in self._learners.values())
+        lasting = sum(now >= since + REPLACED_AFTER for since in self._learners.values())
         return on_evidence + lasting >= missing
 
     # Confirmations

@@ -27,6 +27,7 @@ from ._events import (
     LeasesRenewed as LeasesRenewed,
     LeaveCompleted as LeaveCompleted,
     LoopbackMet as LoopbackMet,
+    LostMembersReplaced as LostMembersReplaced,
     MemberContested as MemberContested,
     MemberFailed as MemberFailed,
     MemberForgotten as MemberForgotten,

@@ -342,6 +342,13 @@ class SeedIsSelf:
 
 
 @slotted
+class LostMembersReplaced:
+    """A seed name that led to members which are long lost now leads only to live ones."""
+
+    seed: str
+
+
+@slotted
 class SeedReturned:
     """This peer exchanged state through a seed at which it knew no living member."""
 
@@ -472,6 +479,7 @@ Event = (
     | ConditionChanged
     | SeedIsSelf
     | SeedReturned
+    | LostMembersReplaced
     | NameConflict
     | NameTaken
     | MemberContested

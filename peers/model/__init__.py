@@ -290,6 +290,7 @@ from ._validation import (
     check_zone as check_zone,
     clean_address as clean_address,
     clean_output as clean_output,
+    is_generated_name as is_generated_name,
     one_name as one_name,
 )
 

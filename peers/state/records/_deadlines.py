@@ -1,7 +1,6 @@
 """Deadlines: a priority queue of timers, as a binary heap with lazy deletion."""
 
-from collections.abc import Hashable
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from heapq import heapify, heappop, heappush
 from math import inf
 from typing import Generic, TypeVar

@@ -42,9 +42,11 @@ from ._view import RegistryView
 # - one of the lost members is alive,
 # - a seed answers at an address where no living member was known,
 # - as many new members have joined as were lost, as when hosts are replaced under new names,
+# - after 15 minutes, a seed name that led to lost members leads only to live ones,
 # - an operator has accepted the loss, or removed the lost members.
 #
 # Members that were declared dead on evidence do not count: their hosts reported that they are gone.
+# Neither does a job, a peer with a generated name and no instances, that vanishes by itself.
 # The threshold is the share of members at which the core reports `loss`
 # (gossip/context/_local_health.py), here of all members.
 # One lost member is enough if no other one is left.
@@ -56,6 +58,8 @@ from ._view import RegistryView
 # In seconds: losses this close together count as one. An isolated peer declares a large mesh dead
 # within some minutes.
 _TOGETHER = 900.0
+# In seconds: a job that is declared dead this close to another member did not vanish by itself.
+_AT_ONCE = 10.0
 
 _REASON = Reason(
     "loss",
@@ -78,6 +82,12 @@ class SuspectedPartition:
         self._began = -inf
         self._most = 0
         self._is_likely = False
+        # For each suspect: `_silent_deaths` when its suspicion began.
+        self._suspects: dict[str, int] = {}
+        self._silent_deaths = 0
+        self._last_death_at = -inf
+        # Name and time of the last silent death, if that was a job's and has not been counted.
+        self._lone_job: tuple[str, int] | None = None
 
     @property
     def reason(self) -> Reason | None:
@@ -101,6 +111,7 @@ class SuspectedPartition:
 
     def lives(self, name: str) -> None:
         """Handle a member that is alive or suspect."""
+        self._suspects.pop(name, None)
         if name in self._living:
             return
         self._living.add(name)
@@ -110,7 +121,13 @@ class SuspectedPartition:
             self._newcomers.add(name)
             self._compare()
 
-    def failed(self, name: str, definite: bool, now: float, time_ms: int) -> None:
+    def suspected(self, name: str) -> None:
+        """Handle a member that does not answer."""
+        self._suspects.setdefault(name, self._silent_deaths)
+
+    def failed(
+        self, name: str, definite: bool, now: float, time_ms: int, *, is_job: bool = False
+    ) -> None:
         """Handle a member that was declared dead; `definite` means on evidence."""
         if now >= self._began + _TOGETHER:
             self._began, self._most = now, 0
@@ -122,11 +139,22 @@ class SuspectedPartition:
         if name not in self._living:
             return
         self._living.discard(name)
+        overlaps = self._suspects.pop(name, self._silent_deaths) < self._silent_deaths
+        is_with_last = overlaps or now < self._last_death_at + _AT_ONCE
+        self._silent_deaths, self._last_death_at = self._silent_deaths + 1, now
+        last_job, self._lone_job = self._lone_job, None
+        if is_with_last and last_job is not None and last_job[0] not in self._living:
+            self._lose(*last_job)
         if name in self._newcomers:
             self._newcomers.discard(name)
+        elif is_job and not is_with_last:
+            self._lone_job = name, time_ms
         else:
-            self._lost[name] = time_ms
-            self._update_suspicion()
+            self._lose(name, time_ms)
+
+    def _lose(self, name: str, time_ms: int) -> None:
+        self._lost[name] = time_ms
+        self._update_suspicion()
 
     def inherit(self, lost: int, dead: Sequence[str], time_ms: int) -> None:
         """Take over the suspicion of the peer through which this one joined.
@@ -142,8 +170,7 @@ class SuspectedPartition:
 
     def ended(self, name: str) -> None:
         """Handle a member that is certainly gone: it left, was removed, or its loss is accepted."""
-        self._living.discard(name)
-        self._newcomers.discard(name)
+        self.forgotten(name)
         if self._lost.pop(name, None) is not None:
             self._compare()
         else:
@@ -157,6 +184,9 @@ class SuspectedPartition:
         """
         self._living.discard(name)
         self._newcomers.discard(name)
+        self._suspects.pop(name, None)
+        if self._lone_job is not None and self._lone_job[0] == name:
+            self._lone_job = None
 
     def accept(self, until_ms: int) -> None:
         """Drop all losses up to a time of the mesh, since an operator has accepted them."""

@@ -7,6 +7,7 @@ from gossamer.gossip import (
     Event,
     Joined,
     LeasesRenewed,
+    LostMembersReplaced,
     MemberFailed,
     MemberForgotten,
     MemberJoined,
@@ -20,6 +21,7 @@ from gossamer.gossip import (
     PartDropped,
     PreviousLife,
     Quarantine,
+    RecordTooLarge,
     Refuted,
     RenewalsHeard,
     SeedReturned,
@@ -30,6 +32,7 @@ from gossamer.peers.model import (
     Effect,
     RegistryConfig,
     has_effect,
+    is_generated_name,
 )
 from gossamer.peers.state.records import (
     ACCEPTANCES,
@@ -193,6 +196,8 @@ def handle_event(inside: RegistryObjects, event: Event, now: float) -> None:
         case SeedReturned():
             inside.partition.end()
             inside.readiness.reconnected(now)
+        case LostMembersReplaced():
+            _accept_replacement(inside, now)
         case Refuted() | MeshesMerged():
             inside.readiness.reconnected(now)
         case Joined(_, lost):
@@ -284,6 +289,14 @@ def _inherit_losses(inside: RegistryObjects, lost: int, now: float) -> None:
         inside.acceptances.lost(name, now)
 
 
+def _accept_replacement(inside: RegistryObjects, now: float) -> None:
+    """End `loss` as an operator would, so that it also ends at peers with other seeds."""
+    try:
+        inside.view.read_own([*inside.acceptances.accept((), None, now)], now)
+    except RecordTooLarge:
+        inside.partition.end()
+
+
 def _resume_maintenance(inside: RegistryObjects, records: Mapping[str, bytes], now: float) -> None:
     inside.view.read_own(inside.maintenances.resume(records, now), now)
 
@@ -314,7 +327,11 @@ def _update_partition(event: Event, inside: RegistryObjects, now: float) -> None
     """Pass an event of a member to the suspicion of a partition."""
     match event:
         case MemberFailed(member, _, definite):
-            inside.partition.failed(member.name, definite, now, inside.mesh.clock.time(now))
+            name, time_ms = member.name, inside.mesh.clock.time(now)
+            is_job = is_generated_name(name) and not inside.view.instances_of(name)
+            inside.partition.failed(name, definite, now, time_ms, is_job=is_job)
+        case MemberSuspected(member):
+            inside.partition.suspected(member.name)
         case MemberLeft(member):
             inside.partition.ended(member.name)
         case MemberReturned(member) | MemberJoined(member) | MemberUpdated(member):

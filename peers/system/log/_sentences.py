@@ -15,6 +15,7 @@ from gossamer.gossip import (
     IsolationChanged,
     Joined,
     KeyRefused,
+    LostMembersReplaced,
     MemberContested,
     MemberFailed,
     MemberForgotten,
@@ -255,6 +256,8 @@ def _mesh_sentence(event: Event) -> tuple[int, str] | None:
             if seeds:
                 sentence += f"; remove these seeds, which lead to the old mesh: {', '.join(seeds)}"
             return logging.WARNING, sentence
+        case LostMembersReplaced(seed):
+            return logging.INFO, f"the lost members were replaced: {seed} leads only to live ones"
         case StrangeMeshMet(address):
             sentence = (
                 f"{format_address(address)} belongs to another mesh, and the two stay apart:"

@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from gossamer.peers import Peer
+from gossamer.simulations import MemoryNetwork
 from gossamer.testing import MemoryMesh, memory_mesh
 
 PORT = 7940
@@ -84,3 +85,9 @@ def ids(peer: Peer, service: str) -> list[str]:
 def all_see(peers: Iterable[Peer], service: str, *expected: str) -> bool:
     """Whether a lookup at each peer finds exactly these ids."""
     return all(ids(peer, service) == sorted(expected) for peer in peers)
+
+
+def vanish(network: MemoryNetwork, peer: Peer) -> None:
+    """Switch off a peer's host, so that the others get no evidence of its death."""
+    network.fabric.power_off(peer.address[0])
+    peer.abort()

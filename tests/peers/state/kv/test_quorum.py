@@ -5,7 +5,7 @@ from itertools import count
 import pytest
 import trio
 from virtual.firewalls import rejecting
-from virtual.whole_peers import alive, until
+from virtual.whole_peers import alive, until, vanish
 
 from gossamer import Unavailable
 from gossamer.testing import memory_mesh
@@ -121,8 +121,7 @@ async def test_replacements_of_silent_members_count_after_15_minutes(autojump_cl
     async with memory_mesh(0) as mesh:
         first, *_ = await start(mesh, 1, 2, 3)
         for number in (1, 2):
-            mesh.network.fabric.power_off(mesh.peers[number].address[0])
-            mesh.crash(number)
+            vanish(mesh.network, mesh.peers[number])
         await trio.sleep(60)
         peers = [first, *await start(mesh, 4, 5)]
         await trio.sleep(800)

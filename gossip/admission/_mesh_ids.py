@@ -42,6 +42,7 @@ class MeshIds:
         joined a mesh before it received this id."""
         self.remembered = bool(self.all)
         """Whether the ids are from an earlier life, and no peer of that mesh was met since."""
+        self._was_moved = False
         # By mesh id, and the name and address of a founder.
         self._founded_at: dict[tuple[int, str, Address], float] = {}
 
@@ -64,6 +65,8 @@ class MeshIds:
 
     def founders(self, now: float) -> tuple[Founder, ...]:
         """Return the known founders of this mesh."""
+        if self._was_moved:
+            return ()  # its earlier mesh must not take this one for a successor
         return tuple(
             Founder(mesh_id, name, address, max(0, int((now - when) * 1000)))
             for (mesh_id, name, address), when in self._founded_at.items()
@@ -97,6 +100,7 @@ class MeshIds:
     def forget(self) -> None:
         """Drop all ids, as if this peer never had an earlier life."""
         self.share(())
+        self._was_moved = True
 
     def strange(self, theirs: Sequence[int]) -> bool:
         """Whether a peer with these ids belongs to another mesh."""

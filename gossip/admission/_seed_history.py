@@ -125,6 +125,8 @@ class SeedHistory(Component):
             reached_at = address if founder.name == name else founder.address
             if any(one.was_succeeded_by(founder, reached_at, now) for one in self._seeds.values()):
                 ours.add(founder.mesh_id)
+            elif (row := self._table.get(founder.name)) is None or row.told != founder.address:
+                return False  # our seed founded it together with a stranger
         # Any other id belongs to a mesh that has merged with the successor.
         return bool(ours) and ours.issuperset(greeting.mesh_ids)
 

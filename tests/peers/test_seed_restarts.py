@@ -118,6 +118,14 @@ async def test_other_names_at_the_seeds_addresses_are_reported_until_joined(auto
         await become_one(peers[2:] + theirs)
 
 
+async def test_a_seed_that_founds_a_mesh_with_a_stranger_stays_apart(autojump_clock):
+    async with open_town() as town:
+        peers = await start(town, 1, 2, 3, join=ips(1))
+        await become_one(peers)
+        await stop(peers[:1], gracefully=True)
+        await stay_apart(peers[1:], await start(town, 1, 5, join=ips(1, 5)), 20)
+
+
 async def test_seeds_that_were_parted_stay_apart_after_a_restart(autojump_clock):
     async with open_town() as town:
         peers = await start(town, 1, 2, 3, 4, join=ips(1, 2))

@@ -125,8 +125,7 @@ def test_a_peer_that_finds_only_itself_begins_a_mesh_and_goes_on_looking(
     """The peer is ready only after the wait, and later joins peers to which its name resolves."""
     host, other = lab.hosts(2)
     host.use_dns()
-    if seeds != "nothing":
-        lab.dns.set("mesh.example", host.address)
+    lab.dns.set("unrelated.example" if seeds == "nothing" else "mesh.example", host.address)
     flags = ["--join", f"mesh.example:{PORT}"]
     if seeds == "both":
         flags += ["--join", f"gone.example:{PORT}"]
@@ -135,7 +134,7 @@ def test_a_peer_that_finds_only_itself_begins_a_mesh_and_goes_on_looking(
     eventually(lambda: ready(peer), 30)
     assert time.monotonic() - began >= 4
     assert peer.info()["joined"]
-    assert peer.is_calm(1)
+    assert set(peer.reasons()) == ({"alone"} if seeds == "nothing" else set())
     # This one began alone as well, so only the first one's name leads to it.
     second = other.peer("web-1")
     lab.dns.set("mesh.example", host.address, other.address)
@@ -156,6 +155,7 @@ def test_an_ordered_set_starts(lab: NetworkLab) -> None:
     """Each peer starts when the previous one is ready, and DNS lists only ready ones."""
     hosts = [lab.host(hostname=f"web-{number}") for number in range(3)]
     peers: list[LabPeer] = []
+    lab.dns.set("web.example")
     for number, host in enumerate(hosts):
         host.use_dns()
         # The orchestrator resolves each peer's own name; the set's name lists only ready ones.

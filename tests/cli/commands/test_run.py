@@ -309,7 +309,7 @@ def test_ready_tells_by_its_exit_code_whether_a_peer_has_joined(peers: Peers) ->
 def test_the_wait_for_others_is_a_number_of_seconds(peers: Peers, tmp_path: Path) -> None:
     """The flag and the file accept a number; the error for anything else names the flag."""
     config = tmp_path / "peer.toml"
-    config.write_text('bootstrap-wait = 0.1\njoin = ["nosuch.invalid:7940"]\n')
+    config.write_text(f'bootstrap-wait = 0.1\njoin = ["file:{tmp_path}/missing"]\n')
     peer = peers.start("a", "--config", str(config))
     eventually(lambda: peer.info()["joined"], LIMIT)
     config.write_text('bootstrap-wait = "soon"\n')

@@ -36,7 +36,8 @@ _TROUBLES = (
 def info(every: bool, counters: bool, peer: PeerAt, as_json: bool) -> None:
     """Show how a peer is doing, and what is wrong if something is.
 
-    It also names members that are dead or suspect, and services that have nothing UP.
+    It also names members that are dead or suspect, and services that have nothing UP, are
+    unreachable, or are gone without being deregistered.
     Two peers with the same digest ('root') have the same members and records.
     """
     show_info(PeerClient(peer), as_json=as_json, every=every, counters=counters)
@@ -75,7 +76,7 @@ def show_info(
     rest = [
         pair
         for name in names
-        if name not in (*_TROUBLES, "counters", "name")
+        if name not in (*_TROUBLES, "counters", "name", "lost_services", "unreachable_services")
         for pair in _pairs(name, found.get(name))
         if pair[1] or not terminal()
     ]

@@ -265,6 +265,7 @@ def accept_loss(service: str | None, region: str | None, peer: PeerAt, as_json: 
     When many peers disappear together, lookups still show their instances, marked as unverified:
     the network may have failed, and not the peers. This command ends that for SERVICE, or for all
     services. Without SERVICE, answers are also not degraded any more because of these peers.
+    Peers also stop reporting the service, or all services, as lost.
 
     With --region, all peers of this mesh drop a lost region, until its bridges answer again.
     """

@@ -12,6 +12,7 @@ import click
 from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient
 from gossamer.cli.common.failures import NegativeAnswer, UserError
+from gossamer.cli.common.mesh_problems import unavailable_in_namespace
 from gossamer.cli.common.missing_service import (
     ended_service,
     explaining,
@@ -29,7 +30,7 @@ from gossamer.cli.common.options import (
 )
 from gossamer.cli.common.output import Column, Row, moment, natural, note, print_json, say, show
 from gossamer.cli.common.regions import ALL, FAILOVER, find_regions, region_option
-from gossamer.peers.inputs import Json, routes
+from gossamer.peers.inputs import Json, describe_end, routes
 
 from .rtt import milliseconds, without_coordinates
 
@@ -394,7 +395,12 @@ def sort_failing_first(services: Sequence[Json], unverified: Mapping[str, int]) 
 
     def place(service: Json) -> tuple[Any, ...]:
         up, name = service["up"], service["name"]
-        return up > 0, up == service["instances"] and not unverified.get(name), natural(name)
+        return (
+            up > 0,
+            up > unverified.get(name, 0),
+            up == service["instances"] and not unverified.get(name),
+            natural(name),
+        )
 
     return sorted(services, key=place)
 
@@ -407,11 +413,14 @@ def sort_failing_first(services: Sequence[Json], unverified: Mapping[str, int]) 
 def services(failing_first: bool, region: str | None, peer: PeerAt, as_json: bool) -> None:
     """List all services, with the number of their instances and how many are UP.
 
-    --namespace '*' lists those of all namespaces.
+    --namespace '*' lists those of all namespaces. Lost and unreachable services are named on
+    stderr.
     """
     client = PeerClient(peer)
     names = [each["name"] for each in find_regions(client, region)]
     found = client.ask(routes.services(region=region))
+    unavailable = unavailable_in_namespace(client) if region is None else {}
+    found |= unavailable
     rows = [{**each, "region": region} for each in found.get("services", [])]
     if region == ALL and names and not as_json:
         lists = {name: client.ask(routes.services(region=name))["services"] for name in names}
@@ -427,12 +436,23 @@ def services(failing_first: bool, region: str | None, peer: PeerAt, as_json: boo
         show(in_regions if names and region != FAILOVER else SERVICE, rows)
     elif region not in {None, ALL}:
         note(f"This peer lists no service of region {region}.")
-    elif not found.get("reasons"):
+    elif not found.get("reasons") and not unavailable:
         note("No service is registered yet; 'gossamer register' adds one.")
     else:
         note("This peer lists no service.")
     if not as_json:
+        _note_unavailable(unavailable)
         note_doubt(found)
+
+
+def _note_unavailable(unavailable: Json) -> None:
+    for name in unavailable.get("unreachable_services", ()):
+        note(f"{name} is unreachable: all its instances that are UP are unverified.")
+    for lost in unavailable.get("lost_services", ()):
+        cause = describe_end(lost["why"], lost["member"]) or lost["why"]
+        note(f"{lost['service']} was lost at {moment(lost['since'])}: {cause}.")
+    if "lost_services" in unavailable:
+        note("If a service will not return, run 'gossamer accept-loss SERVICE'.")
 
 
 @click.command(cls=Command, short_help="Show the latest results of health checks.")

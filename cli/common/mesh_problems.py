@@ -40,10 +40,33 @@ def find_problems(client: PeerClient, info: Json) -> Iterator[Problem]:
         scope = " --namespace '*'" if any("/" in name for name in names) else ""
         yield Problem(clause, "nothing UP", _some(names, f"services --failing-first{scope}"))
 
-    dead = {each["name"] for each in members if each["status"] == "dead"}
-    if gone := _ended_with(dead, client) - {each["name"] for each in services}:
-        clause = _count(gone, "service", "is gone", "are gone")
-        yield Problem(clause, "gone", _some(gone, "events --kind instance"))
+    if "lost_services" not in info:  # a peer before 0.13.0
+        dead = {member["name"] for member in members if member["status"] == "dead"}
+        gone = _ended_with(dead, client) - {service["name"] for service in services}
+        info = {"lost_services": [{"service": name} for name in gone]}
+    yield from unavailable_services(info)
+
+
+def unavailable_services(info: Json) -> Iterator[Problem]:
+    """Yield the services that a peer reports as lost or unreachable."""
+    lost = [service["service"] for service in info.get("lost_services", ())]
+    for state, names in (("gone", lost), ("unreachable", info.get("unreachable_services"))):
+        if names:
+            clause = _count(names, "service", f"is {state}", f"are {state}")
+            yield Problem(clause, state, _some(names, "services --namespace '*'"))
+
+
+def unavailable_in_namespace(client: PeerClient) -> Json:
+    """Return the fields of `info` that name such services of the client's namespace, if any."""
+
+    def is_within(service: str) -> bool:
+        return client.namespace in ("*", service.rpartition("/")[0])
+
+    info = client.ask(routes.INFO)
+    lost = [lost for lost in info.get("lost_services", ()) if is_within(lost["service"])]
+    unreachable = list(filter(is_within, info.get("unreachable_services", ())))
+    fields = {"lost_services": lost, "unreachable_services": unreachable}
+    return {field: services for field, services in fields.items() if services}
 
 
 def _all_services(client: PeerClient) -> list[Json]:

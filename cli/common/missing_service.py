@@ -13,20 +13,12 @@ from datetime import datetime
 
 from click import ClickException
 
-from gossamer.peers.inputs import Json, nearest, routes
+from gossamer.peers.inputs import Json, describe_end, nearest, routes
 
 from .client import PeerClient
 from .failures import NegativeAnswer
 from .output import brief
 
-# By the `why` of an event; docs/guides/run/history.md lists them.
-_CAUSES = {
-    "deregistered": "it was deregistered at {by}",
-    "lease-over": "its lease ran out without a heartbeat",
-    "peer-died": "{member} was declared dead",
-    "peer-left": "{member} left the mesh",
-    "peer-restarted": "{member} restarted without it",
-}
 # The end is the last event of a service that is gone, except for a few warnings.
 _LAST_EVENTS = 10
 _SOURCES = ("file", "container", "kubernetes")
@@ -88,6 +80,5 @@ def mistyped_service(service: str, client: PeerClient) -> NegativeAnswer | None:
 
 def _end(event: Json, ago: float) -> str:
     time = brief(ago)
-    known = _CAUSES.get(event["why"])
-    cause = event["text"] if known is None else known.format_map(event)
+    cause = describe_end(event["why"], event.get("member"), event.get("by")) or event["text"]
     return f"its last instance ended {time[:-1]} {time[-1].replace('m', 'min')} ago: {cause}"

@@ -15,6 +15,7 @@ from rich.text import Text
 
 from gossamer.cli.commands.lookup import PLACE, address, remark, sort_failing_first
 from gossamer.cli.common.failures import harmless
+from gossamer.cli.common.mesh_problems import unavailable_services
 from gossamer.cli.common.output import age, moment
 from gossamer.peers.inputs import Json
 
@@ -225,6 +226,10 @@ class Screen:
             lines.append(_line(f"This data is {age:.0f} s old. {mesh.trouble}", _ERROR))
         elif age > _OLD:
             lines.append(_line(f"This data is {age:.0f} s old.", _ERROR))
+        lines += [
+            _line(harmless(f"{problem.clause}: {problem.names}"), _ERROR)
+            for problem in unavailable_services(info)
+        ]
         for reason in info["reasons"][:2]:
             said = folded(f"degraded: {reason['text']}", width, most=3)
             lines += [_line(part, _WARNING) for part in said]
@@ -358,7 +363,9 @@ def _service_cells(service: Json, unverified: int) -> Sequence[Text]:
         others.append(f"{unverified} unverified")
     count = Text(f"{up} of {instances} UP")
     if up < instances or unverified:
-        count.stylize(_WARNING if up else _ERROR)  # the words alone, not the whole cell
+        count.stylize(
+            _WARNING if up > unverified else _ERROR
+        )  # the words alone, not the whole cell
     return Text(harmless(str(service["name"]))), count, Text(", ".join(others))
 
 

@@ -10,6 +10,17 @@ groups:
           summary: "{{ $labels.instance }} does not answer Prometheus."
           action: Start the peer again, or repair the network to its HTTP address. Other peers answer lookups meanwhile.
 
+      - alert: GossamerServiceUnavailable
+        # Prometheus adds `exported_` if the target has a label of the same name, as in Kubernetes.
+        expr: >-
+          max by (job, namespace, service, exported_namespace, exported_service)
+          (gossamer_service_instances{status="UP"}) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ or $labels.exported_service $labels.service }} has no reachable instance that is UP."
+          action: Run "gossamer lookup SERVICE --all" for the cause. If the service will not return, run "gossamer accept-loss SERVICE".
+
       - alert: GossamerMembersDiffer
         expr: >-
           max by (job) (gossamer_members{status="alive"})

@@ -93,6 +93,7 @@ from ._foreign_values import (
 from ._info import (
     FailingComponent as FailingComponent,
     KeysInUse as KeysInUse,
+    LostService as LostService,
     NameRival as NameRival,
     PeerInfo as PeerInfo,
     Sample as Sample,

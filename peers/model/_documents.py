@@ -293,6 +293,15 @@ class RegionJson(TypedDict):
     left_out_count: NotRequired[int]
 
 
+class LostServiceJson(TypedDict):
+    """A service whose last instance was lost, not deregistered."""
+
+    service: str
+    since: Moment
+    why: str
+    member: str
+
+
 class InfoJson(DoubtJson):
     """The state of a peer, and its view of the mesh."""
 
@@ -337,6 +346,8 @@ class InfoJson(DoubtJson):
     """Only if its mesh has bridges."""
     other_meshes: NotRequired[list[str]]
     """Only if it has met peers of other meshes lately."""
+    lost_services: list[LostServiceJson]
+    unreachable_services: list[str]
 
 
 class QueryResultJson(TypedDict):

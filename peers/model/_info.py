@@ -10,6 +10,7 @@ from ._documents import (
     FailingJson,
     InfoJson,
     KeyName,
+    LostServiceJson,
     Moment,
     PreservedJson,
     RegionJson,
@@ -65,6 +66,19 @@ class NameRival:
     name: str
     address: str
     """The address of that process."""
+
+
+@late_dataclass(frozen=True, slots=True)
+class LostService:
+    """A service whose last instance was lost, not deregistered."""
+
+    service: str
+    since: float
+    """In Unix seconds."""
+    why: str
+    """`lease-over`, `peer-died`, `peer-left` or `peer-restarted`."""
+    member: str
+    """The owner of that instance."""
 
 
 @late_dataclass(frozen=True, slots=True, kw_only=True)
@@ -133,6 +147,10 @@ class PeerInfo(dict[str, Any]):
     """All regions, its own first; empty in a mesh without bridges."""
     other_meshes: tuple[str, ...] = ()
     """A sentence, with a remedy, for each peer of another mesh that it has met lately."""
+    lost_services: tuple[LostService, ...] = ()
+    """Each stays until it returns, an operator accepts the loss, or 24 hours have passed."""
+    unreachable_services: tuple[str, ...] = ()
+    """The services whose `UP` instances are all unverified, as behind a partition."""
 
     def __post_init__(self) -> None:
         self.update(self.to_json())
@@ -181,6 +199,11 @@ class PeerInfo(dict[str, Any]):
             region=shown.get("region"),
             regions=tuple(map(_read_region, shown.get("regions", ()))),
             other_meshes=tuple(shown.get("other_meshes", ())),
+            lost_services=tuple(
+                from_document(LostService, LostServiceJson, lost, since=read_moment(lost["since"]))
+                for lost in shown.get("lost_services", ())
+            ),
+            unreachable_services=tuple(shown.get("unreachable_services", ())),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
                 from_document(FailingComponent, FailingJson, each, since=read_moment(each["since"]))
@@ -240,6 +263,11 @@ class PeerInfo(dict[str, Any]):
             ],
             "nearly_full": list(self.nearly_full),
             "release": self.release,
+            "lost_services": [
+                to_document(LostServiceJson, lost, since=show_moment(lost.since))
+                for lost in self.lost_services
+            ],
+            "unreachable_services": list(self.unreachable_services),
         }
         if self.region is not None:
             shown["region"] = self.region

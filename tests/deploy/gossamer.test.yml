@@ -77,3 +77,18 @@ tests:
           - {labels: '{alertname="GossamerHttpFails"}', value: 1}
           - {labels: '{alertname="GossamerComponentFails"}', value: 1}
           - {labels: '{alertname="GossamerFewDescriptors"}', value: 1}
+
+  # db is lost, web restarts for a minute, job is deregistered, and one peer cannot reach mail.
+  - interval: 1m
+    input_series:
+      - {series: 'gossamer_service_instances{instance="a", service="db", status="UP"}', values: "1 0x9"}
+      - {series: 'gossamer_service_instances{instance="a", service="web", status="UP"}', values: "1x3 0 0 1"}
+      - {series: 'gossamer_service_instances{instance="a", service="web", status="DOWN"}', values: "0x9"}
+      - {series: 'gossamer_service_instances{instance="a", service="job", status="UP"}', values: "1 stale"}
+      - {series: 'gossamer_service_instances{instance="a", service="mail", status="UP"}', values: "0x9"}
+      - {series: 'gossamer_service_instances{instance="b", service="mail", status="UP"}', values: "1x9"}
+    promql_expr_test:
+      - expr: count by (alertname, service) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="GossamerServiceUnavailable", service="db"}', value: 1}

@@ -14,6 +14,7 @@ from samples.measured import all_metrics
 from trio.testing import MockClock
 
 from gossamer.gossip import Kind, Metric
+from gossamer.peers.fronts.prometheus._services import expose_services
 
 _ROOT = Path(__file__).resolve().parents[2]
 _DEPLOY = _ROOT / "deploy"
@@ -54,7 +55,8 @@ async def test_queries_use_metrics_and_labels_that_exist(
 ) -> None:
     """A query for a renamed metric would show nothing, without any error."""
     metrics = await all_metrics(tmp_path)
-    known = set(_names(metrics))
+    of_services = (await expose_services([], ["db"])).decode()
+    known = {*_names(metrics), *re.findall(r"# TYPE (\w+)", of_services)}
     labels = {"job", "instance", "le"} | {label for each in metrics for label in each.labels}
     queries = _queries() + [each["expr"] for each in _alerts()]
     assert len(queries) > 40

@@ -12,6 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Literal, NamedTuple, TypedDict, get_args
 
+from gossamer.peers.inputs import describe_end
 from gossamer.peers.model import (
     EFFECTS,
     Effect,
@@ -185,6 +186,7 @@ def find_problems(
         *_lacking_services(lacks, {each.name: each for each in members}),
         *_regions(info),
     ]
+    found += _unavailable_services(info, found)
     said = {code for each in found for code in _EXPLAINS.get(each.kind, ())}
     found += _this_peer(info, said, past)
     levels, kinds = get_args(Level), get_args(Kind)
@@ -198,12 +200,9 @@ def _silent_members(
     """Yield a partition, and the dead and suspect members outside it, with their effects."""
     silent = [each for each in members if each.status in {"dead", "suspect"}]
     silent.sort(key=lambda each: each.since or 0)
-    dead = {each.name for each in silent if each.status == "dead"}
-    present = {each.name for each in services}
-    gone = defaultdict[str | None, list[str]](list)
-    for service, end in past.ends.items() if dead else ():
-        if end.member in dead and end.why in {"peer-died", "lease-over"} and service not in present:
-            gone[end.member].append(service)
+    gone = defaultdict[str, list[str]](list)
+    for service in info.lost_services:
+        gone[service.member].append(service.service)
 
     groups: list[list[MemberInfo]] = []
     for each in silent:
@@ -218,12 +217,15 @@ def _silent_members(
             cause = f"The network is cut, or these hosts died together.{_unverified(together)}"
             if lost:
                 cause += f" {_count(len(lost), 'service', 'is', 'are')} gone."
+            if count := len(info.unreachable_services):
+                cause += f" {_count(count, 'service', 'runs', 'run')} only there."
             if any(each.code == "isolated" for each in info.reasons):
                 cause += f" Most probes fail, so {info.name} is probably the one that is cut off."
             elif info.reasons:
                 cause += " Answers may be out of date."
             since = _earliest([past.first("suspected", _names(together)), together[0].since])
-            affected = lost + [each.name for each in services if each.unverified]
+            partly = [service.name for service in services if service.unverified]
+            affected = list(dict.fromkeys([*lost, *info.unreachable_services, *partly]))
             yield Problem("critical", "partition", title, cause, since, _names(together), affected)
             continue
         suspects += (each for each in together if each.status == "suspect")
@@ -242,6 +244,27 @@ def _silent_members(
         cause = "Probes get no answer. A member that stays silent is declared dead."
         since = _earliest(each.since for each in suspects)
         yield Problem("warning", "suspect", title, cause, since, _names(suspects))
+
+
+def _unavailable_services(info: PeerInfo, known: Sequence[Problem]) -> list[Problem]:
+    """Return the lost and unreachable services that no partition or dead member explains."""
+    losses = (problem for problem in known if problem.kind in ("partition", "gone"))
+    explained = {name for problem in losses for name in problem.services}
+    problems = []
+    if lost := [service for service in info.lost_services if service.service not in explained]:
+        names, first = [service.service for service in lost], lost[0]
+        cause = f"{first.service} was not deregistered: {describe_end(first.why, first.member)}."
+        since = min(service.since for service in lost)
+        problems.append(Problem("critical", "gone", _are(names, "gone"), cause, since, (), names))
+    if names := [name for name in info.unreachable_services if name not in explained]:
+        title, cause = _are(names, "unreachable"), "All instances that are UP are unverified."
+        problems.append(Problem("warning", "nothing-up", title, cause, services=names))
+    return problems
+
+
+def _are(services: Sequence[str], state: str) -> str:
+    subject = f"{services[0]} is" if len(services) == 1 else f"{len(services):,} services are"
+    return f"{subject} {state}"
 
 
 def _is_partition(

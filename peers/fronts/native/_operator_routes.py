@@ -11,6 +11,7 @@ from gossamer.peers.model import (
     ReasonJson,
     format_address,
     missing,
+    one_name,
     show_reasons,
 )
 from gossamer.peers.model.api import Catalog, Operator
@@ -176,10 +177,12 @@ class OperatorRoutes:
         ]
 
     def _accept_loss(self, request: Request) -> Response:
-        """Drop the instances that are preserved although their owners are gone."""
+        """Drop the preserved instances of lost peers, and stop reporting lost services."""
         service = request.parameters.get("service")
         if service is not None and not self._catalog.knows(service):
-            raise missing(service, meant=self._catalog.lookup(service).meant)
+            lost = {lost.service for lost in self._operator.info().lost_services}
+            if one_name(service) not in lost:
+                raise missing(service, meant=self._catalog.lookup(service).meant)
         return json_response({"dropped": self._operator.accept_loss(service)})
 
     def _give_up_region(self, request: Request) -> Response:

@@ -24,7 +24,7 @@ from gossamer.peers.model import (
     read_region,
     split_name,
 )
-from gossamer.peers.model.api import Catalog, Metric
+from gossamer.peers.model.api import Catalog, Metric, Operator
 from gossamer.peers.system.http import (
     Contract,
     HttpError,
@@ -42,6 +42,8 @@ from gossamer.peers.system.http import (
     reading,
     reading_any,
 )
+
+from ._services import expose_services
 
 # Instances that are encoded in one slice, which takes 2 ms.
 SLICE = 200
@@ -200,7 +202,11 @@ def _read_filters(query: Query) -> FilterFields:
     return filters
 
 
-METRICS = Contract(answer=str, content_type="text/plain")
+METRICS = Contract(
+    query=(Parameter("peer_only", "Whether to omit the series of each service.", bool),),
+    answer=str,
+    content_type="text/plain",
+)
 Expose = Callable[[Iterable[Metric], str], Awaitable[Response]]
 
 
@@ -212,10 +218,14 @@ class PrometheusMount:
     skips_empty = False
     remedies = Remedies(unknown_path="Prometheus reads /metrics and /v1/sd/prometheus")
 
+    def __init__(self, operator: Operator | None = None) -> None:
+        """`operator` names the lost services."""
+        self._operator = operator
+
     def routes(self, catalog: Catalog) -> list[Route]:
         """Return the routes."""
         return [
-            Route("GET", "/metrics", partial(_metrics, catalog, trio.Lock()), METRICS),
+            Route("GET", "/metrics", partial(self._metrics, catalog, trio.Lock()), METRICS),
             Route(
                 "GET",
                 "/v1/sd/prometheus",
@@ -226,6 +236,23 @@ class PrometheusMount:
             ),
         ]
 
+    def _metrics(self, catalog: Catalog, turn: trio.Lock, request: Request) -> Pending:
+        """Return all metrics of the peer, in the requested format."""
+        accepted = (request.header(b"accept") or b"").decode("latin-1")
+        is_peer_only = read_flag(request.arguments, "peer_only")
+
+        async def respond() -> Response:
+            response = await expose_metrics(catalog, turn, accepted)
+            if is_peer_only:
+                return response
+            async with turn:
+                lost = () if self._operator is None else self._operator.info().lost_services
+                names = [service.service for service in lost]
+                series = await expose_services(catalog.each_service(ALL_NAMESPACES), names)
+            return Response(200, series + response.body, response.content_type)
+
+        return Pending(respond, abandoned=False)
+
     def refuse(self, error: HttpError) -> Response:
         """Return an error in the shape of the native interface."""
         return json_response({"error": str(error), "field": error.field}, error.status)
@@ -234,12 +261,6 @@ class PrometheusMount:
 def _scope(request: Request) -> tuple[str, str]:
     """Services may have full names, of several namespaces; the catalog checks each one."""
     return reading(request) if request.namespace else reading_any(request)
-
-
-def _metrics(catalog: Catalog, turn: trio.Lock, request: Request) -> Pending:
-    """Return all metrics of the peer, in the requested format."""
-    accepted = (request.header(b"accept") or b"").decode("latin-1")
-    return Pending(partial(expose_metrics, catalog, turn, accepted), abandoned=False)
 
 
 async def expose_metrics(catalog: Catalog, turn: trio.Lock, accepted: str) -> Response:

@@ -150,6 +150,7 @@ class Operator(Protocol):
     def accept_loss(self, service: str | None = None, *, region: str | None = None) -> int:
         """Give up the instances that self-preservation keeps, at all peers; return how many.
 
+        Peers also stop reporting the service, or all services, as lost.
         With `region`, give up a whole lost region; it returns when its bridges answer again.
         That raises `NotFound`, or `Conflict` for a region that is not lost.
         """

@@ -497,7 +497,14 @@ class GuardedOperator(Guarded):
             return found
         preserved = (each for each in found.preserved if _may_read_service(scopes, each.service))
         regions = (_without_names(each, scopes) for each in found.regions)
-        found = replace(found, preserved=tuple(preserved), regions=tuple(regions))
+        may_read = partial(_may_read_service, scopes)
+        found = replace(
+            found,
+            preserved=tuple(preserved),
+            regions=tuple(regions),
+            lost_services=tuple(lost for lost in found.lost_services if may_read(lost.service)),
+            unreachable_services=tuple(filter(may_read, found.unreachable_services)),
+        )
         reads_default = scopes.allow("read")
         if reads_default and f"read:{ALL_NAMESPACES}/" in scopes.texts:
             return found

@@ -76,7 +76,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
         NoLocks(),
         EurekaMount(),
         BesideEureka(),
-        PrometheusMount(),
+        PrometheusMount(access.guard_operator(peer)),
         XdsMount(peer.kv),
         DashboardMount(has_demo=demo is not None),
     ]

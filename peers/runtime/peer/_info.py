@@ -240,6 +240,8 @@ def report(
         preserved=tuple(registry.preserved(now)),
         set_aside=tuple(set_aside),
         other_meshes=tuple(map(_other_mesh, gossip.other_meshes(now)[:_OTHER_MESHES_SHOWN])),
+        lost_services=registry.lost_services.current(now),
+        unreachable_services=registry.unreachable_services(),
         nearly_full=nearly_full,
         failing=failing,
         uptime=uptime,

@@ -290,6 +290,7 @@ class Actions(Changing, Operator):
         with self._life.acting() as now:
             if region:
                 return self._regions.start().give_up(check_region(read_region(region)), now)
+            self._registry.lost_services.accept(service, now)
             return self._registry.accept_loss(service, now)
 
     def forget(

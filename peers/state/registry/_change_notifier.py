@@ -20,6 +20,7 @@ from gossamer.peers.model import ALL_NAMESPACES, Instance, one_name, split_name
 from gossamer.peers.state.records import InstanceKey, Replication
 
 from ._lookup_index import LookupIndex
+from ._lost_services import LostServices
 from ._packed import FRESH, PackedInstance, Shown, unpacked
 from ._reconcile import Contested, Notify, OwnChange
 from ._remote_op_format import RemoteOpKind
@@ -71,7 +72,8 @@ ChangesHandler = Callable[[Sequence[InstanceChange | Contested]], object]
 class ChangeNotifier:
     """Reports the changes of instances to one follower, after each turn."""
 
-    def __init__(self, mesh: Replication, view: RegistryView) -> None:
+    def __init__(self, mesh: Replication, view: RegistryView, lost: LostServices) -> None:
+        self._lost = lost
         self._mesh = mesh
         self._view = view
         self._handler: ChangesHandler | None = None
@@ -99,10 +101,21 @@ class ChangeNotifier:
         if self._handler is not None and (services.replaced or self._contests):
             replaced, services.replaced = services.replaced or {}, {}
             contests, self._contests = self._contests, []
-            found: list[InstanceChange | Contested] = [*self._explain_all(replaced, now), *contests]
-            if found:
-                self._handler(found)
+            changes = self._explain_all(replaced, now)
+            self._track_losses(changes, now)
+            if changes or contests:
+                self._handler([*changes, *contests])
         self._view.new_lives.clear()
+
+    def _track_losses(self, changes: Sequence[InstanceChange], now: float) -> None:
+        for before, after, why, *_ in changes:
+            if after is not None:
+                self._lost.listed(after, is_new=before is None)
+            elif before is not None and before.service not in self._view.services.snapshots:
+                # A peer may deregister and leave in one turn, or an operator has removed it.
+                key = self._view.spelled((before.service, before.id))
+                is_removed = why == "peer-left" and not self._view.is_registered(key, before.owner)
+                self._lost.emptied(before, "deregistered" if is_removed else str(why), now)
 
     def ended(self, now: float) -> list[tuple[float, Instance]]:
         """Return the instances that ended in the last 3 minutes, each with the time of its end."""

@@ -102,6 +102,7 @@ class Registry:
         self.finding = inside.finding
         self.readiness = inside.readiness
         self.maintenances = inside.maintenances
+        self.lost_services = inside.lost_services
         self.permanents = inside.permanents
         self.follow = inside.changes.follow
         self.ended = inside.changes.ended
@@ -171,6 +172,11 @@ class Registry:
             for name, snapshot in sorted(self._services.snapshots.items())
             if every or split_name(name)[0] == wanted
         )
+
+    def unreachable_services(self) -> tuple[str, ...]:
+        """Return the services whose `UP` instances are all unverified, by name."""
+        services = self.each_service(ALL_NAMESPACES) if self._services.unverified else ()
+        return tuple(service.name for service in services if 0 < service.up == service.unverified)
 
     def find(self, service: str, id: str) -> Instance | None:
         """Return one instance of any status, or None."""

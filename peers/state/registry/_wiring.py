@@ -36,6 +36,7 @@ from gossamer.peers.model import (
 )
 from gossamer.peers.state.records import (
     ACCEPTANCES,
+    LOST_SERVICES,
     NOOPS,
     Family,
     MemberFromDisk,
@@ -50,6 +51,7 @@ from gossamer.peers.state.records import (
 from ._change_notifier import ChangeNotifier, Subscriptions
 from ._find_instance import InstanceFinder
 from ._leases import ForwardedHeartbeats
+from ._lost_services import LostServices
 from ._mass_loss import AcceptedLosses, PreservedInstances, SuspectedPartition
 from ._overrides import Maintenances
 from ._own_records import DefaultAddress, OwnRecords
@@ -96,6 +98,7 @@ class RegistryObjects:
             self.preservation.lived(member.name, member.since, member.zone, member.address)
         self.partition = SuspectedPartition(living)
         self.acceptances = AcceptedLosses(mesh, self.preservation, self.partition)
+        self.lost_services = LostServices(mesh)
         self.maintenances = Maintenances(mesh)
         self.arrivals = PropagationDelays(mesh.clock, round(wall() * 1000))
         self.view = view = RegistryView(
@@ -108,14 +111,19 @@ class RegistryObjects:
             maintenances=self.maintenances,
             owners_limit=config.owners_per_instance,
             writers_limit=config.writers_per_instance,
-            families={**families, ACCEPTANCES: self.acceptances, NOOPS: tombstones.noops},
+            families={
+                **families,
+                ACCEPTANCES: self.acceptances,
+                LOST_SERVICES: self.lost_services,
+                NOOPS: tombstones.noops,
+            },
             quarantine=quarantine,
         )
         self.readiness = Readiness(mesh, view, readiness_changed)
         view.may_be_ready = lambda: mesh.joined or self.readiness.from_disk
         for kind in (NoopKind.CLEAR, NoopKind.REPORT, NoopKind.REMOVE):
             tombstones.noops.arrived[kind] = partial(self._on_noop, kind)
-        self.changes = ChangeNotifier(mesh, view)
+        self.changes = ChangeNotifier(mesh, view, self.lost_services)
         self.losses = PreservedInstances(view, self.preservation, mesh.clock)
         self.own = OwnRecords(mesh, view, config, self.readiness)
         view.followed = self.own.provenance

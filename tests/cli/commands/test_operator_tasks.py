@@ -3,6 +3,7 @@
 import pytest
 from real.command_line import gossamer
 from real.ports import free_address
+from real.processes import eventually
 from virtual.canned_peer import canned_peer
 
 from gossamer import PeerConfig, run_in_thread
@@ -53,3 +54,14 @@ def test_events_since_a_time_begin_after_the_last_older_one(monkeypatch):
     recent = {"events": events[2:]}
     canned_peer(monkeypatch, {"/v1/events": {"events": events}, "/v1/events?since=a-49": recent})
     assert gossamer("events", "--since", "10m", "--json").json() == recent
+
+
+def test_commands_name_a_lost_service_until_it_is_accepted(peer, run):
+    with run_in_thread(PeerConfig(name="b", bind="127.0.0.1:0", join=peer.info().address)) as other:
+        other.register("db", port=5432)
+        peer.wait_for("db", timeout=30)
+    eventually(lambda: "b left the mesh" in run("services").err, 30)
+    assert ["gone", "db"] in [line.split() for line in run("info").out.splitlines()]
+    assert "lost_services" not in run("services --namespace red --json").json()
+    assert run("accept-loss db").code == 0
+    assert "db" not in run("services").err

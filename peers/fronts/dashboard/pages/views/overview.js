@@ -34,7 +34,7 @@ export function Overview() {
     <${Verdict} info=${info} services=${services} problems=${problems} count=${problemCount} />
     <div class="figures">
       <${MemberFigure} info=${info} />
-      <${ServiceFigure} services=${services} />
+      <${ServiceFigure} info=${info} services=${services} />
       <${InstanceFigure} services=${services} />
       <${SyncFigure} info=${info} members=${members} />
     </div>
@@ -140,16 +140,18 @@ function MemberFigure({ info }) {
   />`;
 }
 
-function ServiceFigure({ services }) {
+function ServiceFigure({ info, services }) {
   const empty = services.filter(({ up }) => !up).length;
   const partly = services.filter(({ up, instances }) => up && up < instances).length;
-  const doubted = services.filter(({ up, unverified }) => up && up === unverified).length;
+  const available = services.filter(({ up, unverified }) => up > unverified).length;
+  const gone = info.lost_services.length;
+  const unreachable = info.unreachable_services.length;
   return html`<${Figure}
     name="Services"
     href=${link("services")}
-    value=${services.length - empty}
-    of=${`of ${figure(services.length)} available`}
-    notes=${[[empty, "with nothing UP", "bad"], [doubted, "fully unverified", "warn"], [partly, "partly UP", "warn"]]}
+    value=${available}
+    of=${`of ${figure(services.length + gone)} available`}
+    notes=${[[gone, "gone", "bad"], [empty, "with nothing UP", "bad"], [unreachable, "unreachable", "bad"], [partly, "partly UP", "warn"]]}
     calm=${services.length ? "all fully UP" : "none is registered yet"}
   />`;
 }
@@ -189,13 +191,13 @@ function SyncFigure({ info, members }) {
 
 function Problems({ problems, count }) {
   const now = useClock();
-  const { preserved } = useMesh().info;
+  const { preserved, lost_services: lost } = useMesh().info;
   // The button stands at the loss that it is about.
   const loss = problems.find(({ kind }) => ["partition", "gone", "dead"].includes(kind)) ?? problems[0];
   return html`<ol class="problems">
       ${problems.map(
         (problem) => html`<${Problem} key=${problem.kind + problem.title} problem=${problem} now=${now}>
-          ${problem === loss && html`<${AcceptLoss} preserved=${preserved} />`}
+          ${problem === loss && html`<${AcceptLoss} preserved=${preserved} lost=${lost} />`}
         <//>`,
       )}
     </ol>
@@ -255,15 +257,20 @@ function Largest({ services }) {
     </ul>`;
 }
 
-/** A button that drops the instances that are preserved although their peers are gone. */
-function AcceptLoss({ preserved }) {
-  if (!preserved.length) return null;
+/** A button that drops the preserved instances of lost peers, and dismisses lost services. */
+function AcceptLoss({ preserved, lost }) {
+  if (!preserved.length && !lost.length) return null;
   const all = counted(sum(preserved, ({ instances }) => instances), "instance");
   const accept = () =>
     confirm({
       title: "Accept the loss",
-      text: `All peers drop the ${all} whose peers are gone. If these peers return, their instances return too.`,
-      verb: "Drop them",
+      text: [
+        preserved.length && `All peers drop the ${all} whose peers are gone. If these peers return, their instances return too.`,
+        lost.length && `All peers stop reporting ${counted(lost.length, "service")} as gone.`,
+      ]
+        .filter(Boolean)
+        .join(" "),
+      verb: preserved.length ? "Drop them" : "Accept",
       finish: (how) => send("POST", "v1/accept-loss", how),
     });
   return html`${" "}<button class="small" onClick=${accept}>Accept the loss</button>`;

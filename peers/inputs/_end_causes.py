@@ -1,0 +1,15 @@
+"""Why an instance has ended, in words; commands and the dashboard share them."""
+
+# By the `why` of an event; docs/guides/run/history.md lists them.
+_CAUSES = {
+    "deregistered": "it was deregistered at {by}",
+    "lease-over": "its lease ran out without a heartbeat",
+    "peer-died": "{member} was declared dead",
+    "peer-left": "{member} left the mesh",
+    "peer-restarted": "{member} restarted without it",
+}
+
+
+def describe_end(why: str, member: str | None, by: str | None = None) -> str | None:
+    """Return a clause; None for a cause from a later release."""
+    return _CAUSES.get(why, "").format(member=member, by=by) or None

@@ -1,0 +1,101 @@
+"""A service that vanishes without being deregistered is reported, in the same way everywhere."""
+
+import pytest
+import trio
+from prometheus_client.openmetrics.parser import text_string_to_metric_families
+from virtual.http_wire import serve_lab
+from virtual.whole_peers import all_see, open_town, until
+
+from gossamer.peers.fronts.prometheus import _services
+from gossamer.peers.runtime.peer import http_front
+from gossamer.peers.state.registry import _lost_services
+
+
+def lost(peer):
+    return {service.service: service.why for service in peer.info().lost_services}
+
+
+@pytest.fixture(autouse=True)
+def _no_threads(monkeypatch):
+    async def run_here(function, *arguments, **_):
+        return function(*arguments)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_here)
+
+
+async def series(lab, status):
+    reply = await lab.connect().ask("GET", "/metrics", accept="application/openmetrics-text")
+    return {
+        sample.labels["service"]: sample.value
+        for family in text_string_to_metric_families(reply.body.decode())
+        for sample in family.samples
+        if sample.name == "gossamer_service_instances" and sample.labels["status"] == status
+    }
+
+
+async def test_a_loss_lasts_until_return_acceptance_or_expiry(autojump_clock, monkeypatch):
+    monkeypatch.setattr(_lost_services, "REPORT_FOR", 20)
+    async with open_town() as town:
+        a, b, c = await town.start_many(3)
+        for name in ("db", "mail", "retired", "web"):
+            c.register(name, id="1", port=80)
+        b.register("web", id="2", port=80)
+        b.register("cart", id="1", port=80, ttl=2)
+        await until(lambda: all_see([a, b], "web", "1", "2"), 5)
+        c.deregister("retired", "1")
+        await c.leave()
+        await trio.sleep(3)
+        assert lost(a) == lost(b) == {"db": "peer-left", "mail": "peer-left", "cart": "lease-over"}
+        b.register("cart", port=80)
+        async with serve_lab(http_front(a).server(a)) as lab:
+            assert (await lab.connect().ask("POST", "/v1/services/mail/accept-loss")).status == 200
+            await until(lambda: [*lost(a)] == [*lost(b)] == ["db"], 1)
+            [problem] = (await lab.connect().get("/v1/overview")).json["problems"]
+            assert (problem["level"], problem["title"]) == ("critical", "db is gone")
+            assert await series(lab, "UP") == {"db": 0, "web": 1, "cart": 1}
+            monkeypatch.setattr(_services, "MAX_SERVICES", 1)
+            assert await series(lab, "UP") == {"db": 0}
+        await until(lambda: not lost(a), 20)
+
+
+async def test_a_service_behind_a_partition_is_not_available(autojump_clock):
+    async with open_town() as town:
+        a, b, c, _ = await town.start_many(4)
+        c.register('d"b', id="1", port=80)
+        await until(lambda: all_see([a, b], 'd"b', "1"), 5)
+        town._mesh.cut([0, 1], [2, 3])
+        await until(lambda: a.info().unreachable_services and b.info().unreachable_services, 60)
+        async with serve_lab(http_front(a).server(a)) as lab:
+            assert await series(lab, "UP") == {'d"b': 0}
+            assert await series(lab, "UNVERIFIED") == {'d"b': 1}
+        a.accept_loss()
+        await until(lambda: all_see([a, b], 'd"b'), 5)
+        assert lost(a) == lost(b) == {}
+
+
+async def test_callers_see_only_services_that_they_may_read(autojump_clock, tmp_path):
+    (tokens := tmp_path / "tokens.toml").touch(0o600)
+    tokens.write_text('[anonymous]\nscopes = ["read"]')
+    async with open_town() as town:
+        peer = await town.start(1, http_token_file=tokens)
+        peer.register("open", port=80, ttl=1)
+        peer.register("hidden", namespace="red", port=80, ttl=1)
+        peer.register("hidden", namespace="blue", port=80)
+        await until(lambda: len(lost(peer)) == 2, 5)
+        async with serve_lab(http_front(peer).server(peer)) as lab:
+            for path in ("/metrics", "/v1/info", "/v1/overview"):
+                body = (await lab.connect().get(path)).body
+                assert (b'"open"' in body, b"hidden" in body) == (True, False)
+
+
+async def test_a_service_deregistered_during_a_restart_is_not_lost(autojump_clock, tmp_path):
+    async with open_town() as town:
+        a, b = await town.start(1), await town.start(2, data_dir=tmp_path)
+        a.register("job", id="1", port=80, ttl=5)
+        await until(lambda: all_see([b], "job", "1"), 5)
+        await b.leave()
+        a.deregister("job", "1")
+        await a.leave()
+        a, b = await town.start(1), await town.start(2, data_dir=tmp_path)
+        await until(lambda: b.info().joined and not b.knows("job"), 60)
+        assert lost(b) == {}

@@ -74,8 +74,12 @@ def validate(file: str, data_dir: str | None, as_json: bool) -> None:
 async def _find_errors(config: PeerConfig) -> list[ConfigError]:
     from gossamer.peers.runtime.peer.validation import file_errors, service_errors
 
-    with _as_user_of(config):
-        return await file_errors(config) + await service_errors(config)
+    errors = await file_errors(config) + await service_errors(config)
+    if os.geteuid() == 0 and (owner := _peer_owner(config)) is not None:
+        # The first pass has imported all code, which this user may be unable to read.
+        with _as_owner(owner):
+            errors = await file_errors(config) + await service_errors(config)
+    return errors
 
 
 @contextmanager
@@ -84,7 +88,7 @@ def _collecting(warnings: list[str]) -> Iterator[None]:
     import logging
 
     def collect(record: logging.LogRecord) -> bool:
-        if record.levelno == logging.WARNING:
+        if record.levelno == logging.WARNING and record.getMessage() not in warnings:
             warnings.append(record.getMessage())
         return False
 
@@ -97,14 +101,10 @@ def _collecting(warnings: list[str]) -> Iterator[None]:
 
 
 @contextmanager
-def _as_user_of(config: PeerConfig) -> Iterator[None]:
+def _as_owner(owner: os.stat_result) -> Iterator[None]:
     """Drop root's permissions, which would hide that the peer's user cannot read a file."""
     import pwd
 
-    owner = _peer_owner(config) if os.geteuid() == 0 else None
-    if owner is None:
-        yield
-        return
     gid, groups = owner.st_gid, []
     with suppress(KeyError):  # containers use ids without an account
         user = pwd.getpwuid(owner.st_uid)

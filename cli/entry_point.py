@@ -35,6 +35,7 @@ SECTIONS: dict[str, dict[str, str]] = {
     },
     "Inspect": {
         "services": "gossamer.cli.commands.lookup:services",
+        "instances": "gossamer.cli.commands.maintenance:instances",
         "watch": "gossamer.cli.commands.watch:watch",
         "events": "gossamer.cli.commands.events:events",
         "members": "gossamer.cli.commands.mesh:members",
@@ -83,7 +84,7 @@ SECTIONS: dict[str, dict[str, str]] = {
         "leave": "gossamer.cli.commands.mesh:leave",
         "part": "gossamer.cli.commands.mesh:part",
         "forget": "gossamer.cli.commands.mesh:forget",
-        "maintenance": "gossamer.cli.commands.mesh:maintenance",
+        "maintenance": "gossamer.cli.commands.maintenance:maintenance",
     },
     "Operate": {
         "validate": "gossamer.cli.commands.settings:validate",

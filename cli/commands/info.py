@@ -14,7 +14,7 @@ from gossamer.cli.common.options import peer_options
 from gossamer.cli.common.output import brief, moment, number, print_json, show_pairs, terminal
 from gossamer.peers.inputs import Json, routes
 
-from .lookup import clock
+from .lookup import clock, why
 from .regions import age, problems as region_problems, round_trip
 
 # The fields that a terminal shows without `--all`. A pipe gets all fields.
@@ -66,17 +66,24 @@ def show_info(
         clauses.append("there are other problems" if clauses else "there are problems")
     troubles += [*((each.label, each.names) for each in problems), *of_regions]
     is_well = found.get("joined") and not troubles and not found.get("leaving")
+    drains = [_drain(drain) for drain in found.get("drains", ())]
+    if drains:
+        clauses.append(
+            f"{number(len(drains), 'drain')} {'is' if len(drains) == 1 else 'are'} active"
+        )
     said = harmless(_sentence(found, clauses))
     if terminal():
         said = click.wrap_text(said, width=get_terminal_size().columns)
     click.secho(said, bold=True, fg=None if is_well else "red")
     if troubles:
         show_pairs(troubles, style="red")
+    show_pairs(drains, style="magenta")
     names = _FIRST if terminal() and not every else tuple(found)
     rest = [
         pair
         for name in names
-        if name not in (*_TROUBLES, "counters", "name", "lost_services", "unreachable_services")
+        if name
+        not in (*_TROUBLES, "counters", "name", "lost_services", "unreachable_services", "drains")
         for pair in _pairs(name, found.get(name))
         if pair[1] or not terminal()
     ]
@@ -145,6 +152,12 @@ def _pairs(name: str, value: object) -> list[tuple[str, str]]:
             return [(f"{name} {key}", _word(inner)) for key, inner in value.items()]
         case _:
             return [(name, _word(value))]
+
+
+def _drain(drain: Json) -> tuple[str, str]:
+    until = f" until {moment(drain['expires_at'])}" if drain["expires_at"] else ""
+    details = f"by {drain['by']} since {moment(drain['since'])}{until}{why(drain['reason'])}"
+    return f"drained {drain['kind']}", f"{drain['name']} {details}"
 
 
 def _region(region: Json) -> str:

@@ -211,11 +211,23 @@ def status(
     status = status and status.upper()
     if clear:
         answer = _ask(peer, routes.clear_status, service, id)
-        _done(answer, as_json, service, id, "has its own status again")
+        _done(
+            answer,
+            as_json,
+            service,
+            id,
+            _describe_status(answer) if answer.get("override") else "has its own status again",
+        )
         return
     body = given_fields(status=status, reason=reason, expires=expires)
     answer = _ask(peer, routes.set_status, service, id, body)
-    _done(answer, as_json, service, id, f"is {status}")
+    _done(
+        answer,
+        as_json,
+        service,
+        id,
+        f"is {status}" if answer.get("status", status) == status else _describe_status(answer),
+    )
 
 
 @click.command(cls=Command, short_help="Take an instance out of service; running calls finish.")
@@ -236,7 +248,7 @@ def drain(
     gossamer undrain orders orders-1
 
     To remove the instance afterwards, use 'gossamer deregister --drain'. To drain all instances of
-    a peer, use 'gossamer maintenance on'.
+    a host, use 'gossamer maintenance on'.
     """
     body = given_fields(status="OUT_OF_SERVICE", reason=reason, expires=expires)
     answer = _ask(peer, routes.set_status, service, id, body)

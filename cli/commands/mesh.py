@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import click
 
-from gossamer.cli.common.click_classes import Command, CommandGroup
+from gossamer.cli.common.click_classes import Command
 from gossamer.cli.common.client import PeerAt, PeerClient, with_release
 from gossamer.cli.common.completion import suggest_every_member, suggest_members
 from gossamer.cli.common.failures import NegativeAnswer, UserError, tidy
@@ -306,38 +306,3 @@ def part(members: tuple[str, ...], peer: PeerAt, as_json: bool) -> None:
         note(f"{member['reason']['text']}.")
     if left:
         raise NegativeAnswer(f"{left[-1]['reason']['text']}.", found)
-
-
-@click.group(cls=CommandGroup, short_help="Take a whole peer out of service, or put it back.")
-def maintenance() -> None:
-    """Take a peer out of service with all its instances, or put it back.
-
-    \b
-    gossamer maintenance on --reason "kernel update"
-    gossamer maintenance off
-
-    Maintenance continues when the peer restarts. 'gossamer members' shows it.
-    """
-
-
-@maintenance.command(short_help="Take the peer out of service.")
-@click.option("--reason", metavar="R", help="Say why; lookups show the text.")
-@peer_options
-def on(reason: str | None, peer: PeerAt, as_json: bool) -> None:
-    """Take all instances of the peer out of service, and those that register later."""
-    answer = PeerClient(peer).ask(routes.BEGIN_MAINTENANCE, {"reason": reason})
-    if as_json:
-        print_json(answer)
-    else:
-        say(f"The peer at {peer.server.written} is out of service, with all its instances.")
-
-
-@maintenance.command(short_help="Put the peer back into service.")
-@peer_options
-def off(peer: PeerAt, as_json: bool) -> None:
-    """Put the peer back into service; instances that you drained one by one stay drained."""
-    answer = PeerClient(peer).ask(routes.END_MAINTENANCE)
-    if as_json:
-        print_json(answer)
-    else:
-        say(f"The peer at {peer.server.written} is in service.")

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _SECTIONS = {
     "Common options": ("name", "join", "bind", "http", "data_dir", "key_file", "zone", "config"),
-    "Mesh and network": ("advertise", "cluster", "profile", "bootstrap_wait"),
+    "Mesh and network": ("advertise", "cluster", "profile", "bootstrap_wait", "restart_grace"),
     "Regions": (
         "region", "bridge", "bridge_key_file", "bridge_join", "bridge_advertise", "export",
         "export_keys", "routed",
@@ -257,6 +257,13 @@ _SECTIONS = {
     help="Keep the registry and the key-value store here across restarts.",
 )
 @click.option(
+    "--restart-grace",
+    type=SECONDS,
+    metavar="SECONDS",
+    help="When a signal stops the peer, keep its instances listed, unverified, for this long.  It"
+    " needs --data-dir.  [default: off]",
+)
+@click.option(
     "--key-file",
     metavar="FILE",
     shell_complete=suggest_files,
@@ -411,7 +418,7 @@ async def _live(settings: PeerConfig, reread: Callable[[], PeerConfig], as_json:
     import trio
 
     from gossamer.peers import GossamerError, Unavailable, collect_rarely, open_peer
-    from gossamer.peers.runtime.peer import follow_settings
+    from gossamer.peers.runtime.peer import follow_settings, restart_grace
 
     # Under `nohup` the signal is ignored, and the peer outlives its terminal.
     ends_with_terminal = signal.getsignal(signal.SIGHUP) != signal.SIG_IGN and _has_terminal()
@@ -426,7 +433,7 @@ async def _live(settings: PeerConfig, reread: Callable[[], PeerConfig], as_json:
             nursery.start_soon(_log_ignored, unused)
             # Cancelling `open_peer` makes the peer leave gracefully.
             try:
-                async with open_peer(settings) as peer:
+                async with open_peer(settings) as peer, restart_grace(peer):
                     nursery.start_soon(
                         _reload_on_hangup,
                         hangups,

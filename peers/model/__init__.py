@@ -37,6 +37,7 @@ from ._dns import DnsConfig as DnsConfig, has_dns_name as has_dns_name
 from ._documents import (
     DistancesJson as DistancesJson,
     DoubtJson as DoubtJson,
+    DrainJson as DrainJson,
     InfoJson as InfoJson,
     InstanceJson as InstanceJson,
     KeyJson as KeyJson,
@@ -52,6 +53,14 @@ from ._documents import (
     RegionJson as RegionJson,
     RttJson as RttJson,
     SummaryJson as SummaryJson,
+)
+from ._drains import (
+    DRAIN_KEYS as DRAIN_KEYS,
+    SELECTOR_KINDS as SELECTOR_KINDS,
+    Drain as Drain,
+    Selector as Selector,
+    selectors_at as selectors_at,
+    selectors_of as selectors_of,
 )
 from ._errors import (
     AccessDenied as AccessDenied,
@@ -129,6 +138,7 @@ from ._limits import (
     KV_BATCH as KV_BATCH,
     KV_KEY_BYTES as KV_KEY_BYTES,
     KV_VALUE_BYTES as KV_VALUE_BYTES,
+    MAX_RESTART_GRACE as MAX_RESTART_GRACE,
     METADATA_PAIRS as METADATA_PAIRS,
     METADATA_VALUE_LENGTH as METADATA_VALUE_LENGTH,
     MOMENT_MOST as MOMENT_MOST,

@@ -302,6 +302,17 @@ class LostServiceJson(TypedDict):
     member: str
 
 
+class DrainJson(TypedDict):
+    """A host, zone or member whose instances are out of service."""
+
+    kind: str
+    name: str
+    reason: str | None
+    by: str
+    since: Moment
+    expires_at: Moment | None
+
+
 class InfoJson(DoubtJson):
     """The state of a peer, and its view of the mesh."""
 
@@ -348,6 +359,7 @@ class InfoJson(DoubtJson):
     """Only if it has met peers of other meshes lately."""
     lost_services: list[LostServiceJson]
     unreachable_services: list[str]
+    drains: list[DrainJson]
 
 
 class QueryResultJson(TypedDict):

@@ -19,6 +19,7 @@ from ._documents import (
     from_document,
     to_document,
 )
+from ._drains import Drain
 from ._instance import Preserved, read_moment, read_reasons, show_moment, show_reasons
 from ._member import Maintenance, read_maintenance, release_of, show_offset
 from ._registration import MemberStatus
@@ -151,6 +152,8 @@ class PeerInfo(dict[str, Any]):
     """Each stays until it returns, an operator accepts the loss, or 24 hours have passed."""
     unreachable_services: tuple[str, ...] = ()
     """The services whose `UP` instances are all unverified, as behind a partition."""
+    drains: tuple[Drain, ...] = ()
+    """The hosts, zones and members that operators have taken out of service."""
 
     def __post_init__(self) -> None:
         self.update(self.to_json())
@@ -204,6 +207,7 @@ class PeerInfo(dict[str, Any]):
                 for lost in shown.get("lost_services", ())
             ),
             unreachable_services=tuple(shown.get("unreachable_services", ())),
+            drains=tuple(map(Drain.from_json, shown.get("drains", ()))),
             nearly_full=tuple(shown.get("nearly_full", ())),
             failing=tuple(
                 from_document(FailingComponent, FailingJson, each, since=read_moment(each["since"]))
@@ -268,6 +272,7 @@ class PeerInfo(dict[str, Any]):
                 for lost in self.lost_services
             ],
             "unreachable_services": list(self.unreachable_services),
+            "drains": [drain.to_json() for drain in self.drains],
         }
         if self.region is not None:
             shown["region"] = self.region

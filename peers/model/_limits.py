@@ -43,6 +43,7 @@ GRACE_MOST = 3600.0
 RESTART_GRACE = 60.0
 # An override that should last longer can be set without an end.
 EXPIRES_MOST = 366 * 86_400.0
+MAX_RESTART_GRACE = 900.0
 # Consul's metadata may have 41 KiB. Replication takes 64 KiB, and a registered instance may still
 # get an override and the outputs of its checks.
 RECORD_BYTES = 56 * 1024

@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossamer.gossip import STRICT, ConditionChanged, Follower, Gossip, Malformed, Quarantine
-from gossamer.peers.model import KEYS_ON_DISK, RegistryConfig
+from gossamer.peers.model import DRAIN_KEYS, KEYS_ON_DISK, RegistryConfig
 from gossamer.peers.state.kv import Core, KeyValueStore
 from gossamer.peers.state.lazy import LazyBroadcasts, LazyDirectory, LazyStore
 from gossamer.peers.state.records import (
@@ -188,6 +188,7 @@ class PeerState:
             quarantine=self._hooks.quarantine,
         )
         store.follow(self.registry)
+        store.subscribe(DRAIN_KEYS, lambda key: self.registry.drains.update(store.state(key)))
         self._hooks.store_started(store)
         return store
 

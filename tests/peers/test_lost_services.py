@@ -58,6 +58,7 @@ async def test_a_loss_lasts_until_return_acceptance_or_expiry(autojump_clock, mo
         await until(lambda: not lost(a), 20)
 
 
+@pytest.mark.long
 async def test_a_service_behind_a_partition_is_not_available(autojump_clock):
     async with open_town() as town:
         a, b, c, _ = await town.start_many(4)

@@ -15,6 +15,7 @@ from typing import Annotated, Literal, NamedTuple, TypedDict, get_args
 from gossamer.peers.inputs import describe_end
 from gossamer.peers.model import (
     EFFECTS,
+    Drain,
     Effect,
     HistoryEvent,
     Instance,
@@ -22,6 +23,7 @@ from gossamer.peers.model import (
     PeerInfo,
     ServiceSummary,
     format_address,
+    selectors_of,
     show_moment,
 )
 from gossamer.peers.model.api import BoundedMap
@@ -183,8 +185,11 @@ def find_problems(
     found = [
         *_silent_members(info, members, services, past),
         *_living_members([each for each in members if each.status == "alive"], info.name, past),
-        *_lacking_services(lacks, {each.name: each for each in members}),
+        *_lacking_services(
+            _beside_drains(lacks, info.drains), {each.name: each for each in members}
+        ),
         *_regions(info),
+        *map(_drain, info.drains),
     ]
     found += _unavailable_services(info, found)
     said = {code for each in found for code in _EXPLAINS.get(each.kind, ())}
@@ -340,6 +345,22 @@ def _living_members(members: Sequence[MemberInfo], own: str, past: Past) -> Iter
         yield Problem(
             "planned", "maintenance", title, cause, since, _names(group), (), reason or ""
         )
+
+
+def _drain(drain: Drain) -> Problem:
+    title = f"{drain.kind.capitalize()} {drain.name} is drained"
+    until = f" until {show_moment(drain.expires_at)}" if drain.expires_at else ""
+    cause = f"Taken out of service by {drain.by}{until}."
+    return Problem("planned", "maintenance", title, cause, drain.since, output=drain.reason or "")
+
+
+def _beside_drains(lacks: Iterable[Lack], drains: Sequence[Drain]) -> Iterator[Lack]:
+    """Yield the lacks that are more than the expected effect of a drain."""
+    drained = {(drain.kind, drain.name) for drain in drains}
+    for lack in lacks:
+        is_drained = all(drained & {*selectors_of(instance)} for instance in lack.instances)
+        if not (is_drained and lack.service.up):
+            yield lack
 
 
 def _lacking_services(

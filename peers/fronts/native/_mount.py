@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import Any
 
 from gossamer.peers.model import METADATA_VALUE_LENGTH, RECORD_BYTES, GossamerError
-from gossamer.peers.model.api import Catalog, Operator, Settings
+from gossamer.peers.model.api import Catalog, KeyValueAccess, Operator, Settings
 from gossamer.peers.system.http import (
     OWN_REGION,
     Contract,
@@ -29,6 +29,7 @@ from gossamer.peers.system.http import (
 from ._batch import Batch
 from ._broadcast_routes import BroadcastRoutes
 from ._distance_routes import DistanceRoutes
+from ._drain_routes import DrainRoutes
 from ._encryption_routes import KeyRoutes
 from ._event_summary import SummaryRoutes
 from ._events import EventRoutes
@@ -66,8 +67,11 @@ class NativeMount:
         limits: NativeLimits = NativeLimits(),
         *,
         settings: Settings | None = None,
+        kv: KeyValueAccess | None = None,
     ) -> None:
+        """`settings` adds the routes for reloads, and the unguarded `kv` those for drains."""
         self._settings = settings
+        self._kv = kv
         self._operator = operator
         self._limits = limits
         self._description = ApiDescription()
@@ -88,6 +92,7 @@ class NativeMount:
             *(_only_here(each, catalog) for each in Batch(catalog).routes()),
             *OperatorRoutes(catalog, operator).routes(),
             *(settings_routes(self._settings) if self._settings else ()),
+            *(() if self._kv is None else DrainRoutes(catalog, self._kv).routes()),
             query_route(operator),
             *KeyRoutes(operator).routes(),
         ]

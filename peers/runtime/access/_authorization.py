@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, Self, TypeVar, Unpack
 
 from gossamer.peers.model import (
     ALL_NAMESPACES,
+    DRAIN_KEYS,
     RULE_KEYS,
     ByNamespace,
     CheckStatus,
@@ -394,6 +395,8 @@ class GuardedKeyValues(Guarded):
         """Require the scopes for both the present value of a key and the new one."""
         key, value, scopes = given["key"], given.get("value"), caller.scopes
         if value is not None and key.startswith(_NACOS_KEYS):
+            caller.require("operate")
+        if key.startswith(DRAIN_KEYS):
             caller.require("operate")
         is_shared = key.startswith(RULE_KEYS)
         has_own = is_shared and scopes.allow_own_key(key, "write")

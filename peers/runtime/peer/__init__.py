@@ -23,6 +23,7 @@ from ._open import (
 )
 from ._peer import Peer as Peer
 from ._reload import Reloader as Reloader, follow_settings as follow_settings
+from ._restart import restart_grace as restart_grace
 from ._watches import (
     EventWatch as EventWatch,
     Following as Following,

@@ -53,7 +53,7 @@ def http_front(peer: Peer, *, demo: "Mount | None" = None) -> "HttpFront":
 
     access = _access(peer)
     mounts: list[Mount] = [
-        NativeMount(access.guard_operator(peer), settings=peer._fronts.settings),
+        NativeMount(access.guard_operator(peer), settings=peer._fronts.settings, kv=peer.kv),
         KeyValueMount(access.guard_keys(peer.kv)),
         FollowMount(
             peer.name,

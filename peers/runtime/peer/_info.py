@@ -242,6 +242,7 @@ def report(
         other_meshes=tuple(map(_other_mesh, gossip.other_meshes(now)[:_OTHER_MESHES_SHOWN])),
         lost_services=registry.lost_services.current(now),
         unreachable_services=registry.unreachable_services(),
+        drains=registry.drains.current(),
         nearly_full=nearly_full,
         failing=failing,
         uptime=uptime,

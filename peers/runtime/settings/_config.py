@@ -17,6 +17,7 @@ from gossamer.gossip import (
 )
 from gossamer.peers.inputs import at_home
 from gossamer.peers.model import (
+    MAX_RESTART_GRACE,
     ZONE_LENGTH,
     BadInput,
     ConfigError,
@@ -259,6 +260,10 @@ class PeerConfig:
     """The file to which the peer appends a JSON line for each change that it accepts through an
     API; a reload reopens it."""
 
+    restart_grace: float = 0.0
+    """For how many seconds, up to 900, other peers keep listing the instances of `gossamer run`,
+    unverified, after a signal has stopped it; it needs `data_dir`."""
+
     if not TYPE_CHECKING:  # type checkers find a wrong name themselves
 
         def __new__(cls, *_, **given):
@@ -439,6 +444,7 @@ class PeerConfig:
             self._check_advertise,
             self._check_bridge,
             self._check_handlers,
+            self._check_restart_grace,
             self._check_served,
             self._check_choices,
             partial(check_paths, self),
@@ -478,6 +484,10 @@ class PeerConfig:
         self._set("on", tuple(given))
         self._set("on_timeout", read_duration(self.on_timeout))
         check_seconds("on_timeout", self.on_timeout, 0.001, 86_400)
+
+    def _check_restart_grace(self) -> None:
+        self._set("restart_grace", read_duration(self.restart_grace))
+        check_seconds("restart_grace", self.restart_grace, 0, MAX_RESTART_GRACE)
 
     def _check_bind(self) -> None:
         parse_bind(self.bind)

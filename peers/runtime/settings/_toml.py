@@ -92,7 +92,9 @@ def _typed(key: str, value: object, path: str | os.PathLike[str]) -> object:
             wanted = "tables with two brackets, [[service]]"
         case ("kubernetes" | "routed", _):
             wanted = "true or false"
-        case "bootstrap_wait" | "on_timeout", int() | float() | str() if type(value) is not bool:
+        case "bootstrap_wait" | "on_timeout" | "restart_grace", int() | float() | str() if (
+            type(value) is not bool
+        ):
             return value
         case "allow_scripts", bool():
             return value
@@ -106,7 +108,7 @@ def _typed(key: str, value: object, path: str | os.PathLike[str]) -> object:
             wanted = "a table of addresses"
         case ("http" | "dns" | "consul" | "nacos" | "xds" | "dns_recursor", list()):
             wanted = "text in quotes, or a list of such"
-        case ("bootstrap_wait" | "on_timeout", _):
+        case ("bootstrap_wait" | "on_timeout" | "restart_grace", _):
             wanted = "a number of seconds, or a time such as 5m"
         case _ if type(value) is str:
             return value

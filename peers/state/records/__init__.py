@@ -37,6 +37,7 @@ from ._families import (
     OF_REGIONS as OF_REGIONS,
     REMOTE_OPS as REMOTE_OPS,
     REPORTS as REPORTS,
+    RESTART_GRACE as RESTART_GRACE,
     VALUES as VALUES,
     Family as Family,
     Ignored as Ignored,

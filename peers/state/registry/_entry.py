@@ -51,6 +51,8 @@ class Owner:
     """The instances of the part that have an entry, with the stamp of each registration."""
     packed: int = 0
     """The number of its other instances; see _packed.py."""
+    grace: float = 0.0
+    """For how many seconds its instances stay listed after it has left to restart."""
 
     def update_status(self, member: Member | None, now: float) -> bool:
         """Derive the status from the member; return whether anything about it changed."""

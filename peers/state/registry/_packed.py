@@ -25,6 +25,7 @@ from gossamer.peers.state.records import (
     read_tail,
 )
 
+from ._drains import Drains
 from ._entry import NO_DECISION, Entry, Owner, OwnerStatus
 from ._overrides import show
 
@@ -146,7 +147,9 @@ class PackedRecords:
         entries: dict[InstanceKey, Entry],
         clock: SharedClock,
         needs_entry: Callable[[InstanceKey, str], bool],
+        drains: Drains,
     ) -> None:
+        self._drains = drains
         self._owners = owners
         self._entries = entries
         self._clock = clock
@@ -178,6 +181,8 @@ class PackedRecords:
         """Pack an instance if it is plain; `record` is its only one, and has the small `key`."""
         if not self._may_pack(subject, owner) or record.override or not key.isascii():
             return None
+        if self._drains and self._drains.cover(owner.name, record):
+            return None
         tail = read_tail(record.tail)
         if tail.lives_with or tail.held_since or not can_be_called(record.address, record.port):
             return None
@@ -204,7 +209,8 @@ class PackedRecords:
         if found is None:
             return None
         owner = self._owners[found.owner]
-        if not self._may_pack(subject, owner):
+        is_drained = self._drains and self._drains.cover(owner.name, found.record)
+        if is_drained or not self._may_pack(subject, owner):
             self.unpack(subject)
             return None
         if found.verified != owner.is_verified or found.region != self.region:

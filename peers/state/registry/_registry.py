@@ -103,6 +103,7 @@ class Registry:
         self.readiness = inside.readiness
         self.maintenances = inside.maintenances
         self.lost_services = inside.lost_services
+        self.drains = inside.view.drains
         self.permanents = inside.permanents
         self.follow = inside.changes.follow
         self.ended = inside.changes.ended
@@ -467,6 +468,11 @@ class Registry:
         self._commit(now)
         return sorted(self._view.instances_of(self._mesh.name))  # service by service
 
+    def announce_restart(self, grace: float, now: float) -> None:
+        """Ask other peers to list this peer's instances for `grace` seconds after it leaves."""
+        with raising_unavailable():
+            self._view.graces.announce(grace, now)
+
     def refresh(self, subjects: Iterable[InstanceKey], now: float) -> None:
         """Update these instances in lookups."""
         self._advance_leases(now)
@@ -570,7 +576,8 @@ class Registry:
         self._view.retry_failed(now)
         if judged := self._inside.preservation.evaluate_losses():
             self._inside.losses.owners_changed()
-        for name in (*judged, *self.maintenances.changed(), *self._view.returns.release(now)):
+        changed = self.maintenances.changed() + self._view.outdated_owners()
+        for name in (*judged, *changed, *self._view.returns.release(now)):
             self._view.refresh(name, now)
 
     # An action may come before a tick that is due. Without this, it could find an instance whose

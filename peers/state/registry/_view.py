@@ -16,6 +16,7 @@ from gossamer.peers.state.records import (
     MAINTENANCE,
     REMOTE_OPS,
     REPORTS,
+    RESTART_GRACE,
     Deadlines,
     Family,
     InstanceKey,
@@ -29,6 +30,7 @@ from gossamer.peers.state.records import (
 )
 
 from ._conflict_resolution import Remembered, resolve, shown_until
+from ._drains import Drains
 from ._entry import Decision, Entry, Owner, OwnerStatus, Variants, plain
 from ._hide_until_synced import ReturningOwners
 from ._lookup_index import LookupIndex
@@ -46,6 +48,7 @@ from ._record_reader import (
     RecordReader,
     RemoteOpRecords,
 )
+from ._restart_grace import RestartGraces
 from ._tombstones import InstanceTombstones
 
 
@@ -74,7 +77,11 @@ class RegistryView:
         self._is_preserved = is_preserved
         self._owners: dict[str, Owner] = {}
         self._entries: dict[InstanceKey, Entry] = {}
-        self._packed = PackedRecords(self._owners, self._entries, mesh.clock, self._needs_entry)
+        self.drains = Drains()
+        self.graces = RestartGraces(mesh, self._owners)
+        self._packed = PackedRecords(
+            self._owners, self._entries, mesh.clock, self._needs_entry, self.drains
+        )
         self.region: str | None = None
         """The name that each instance shows; `name_region` sets it."""
         self.followed: Container[InstanceKey] = ()
@@ -137,6 +144,7 @@ class RegistryView:
                 INSTANCES: self._instances,
                 **self._remote_ops,
                 MAINTENANCE: maintenances,
+                RESTART_GRACE: self.graces,
             },
             quarantine,
             self.quarantined,
@@ -149,7 +157,7 @@ class RegistryView:
     @property
     def deadline(self) -> float:
         """The time at which `expire` or `read_on` must be called next."""
-        return min(self._due.next, self.backlog.since, self.returns.deadline)
+        return min(self._due.next, self.backlog.since, self.returns.deadline, self.drains.deadline)
 
     @property
     def has_others(self) -> bool:
@@ -412,6 +420,10 @@ class RegistryView:
         if owner is not None:
             self._refresh_all(owner, now)
 
+    def outdated_owners(self) -> list[str]:
+        """Return the owners that a drain or a restart grace has affected since the last call."""
+        return self.graces.changed() + (list(self._owners) if self.drains.take_change() else [])
+
     def name_region(self, region: str | None, now: float) -> None:
         """Show all instances with this region; many are updated in slices."""
         self.region = self._packed.region = region
@@ -495,6 +507,8 @@ class RegistryView:
             self._show(subject, packed)
             return
         instance, due = self._choose(subject, entry, now)
+        if self.drains and instance is not None:
+            instance = self.drains.apply(instance)
         if due < inf:
             self._due.set(subject, due)
         else:

@@ -65,3 +65,19 @@ def test_commands_name_a_lost_service_until_it_is_accepted(peer, run):
     assert "lost_services" not in run("services --namespace red --json").json()
     assert run("accept-loss db").code == 0
     assert "db" not in run("services").err
+
+
+def test_list_and_drain_a_host(peer, run, monkeypatch):
+    monkeypatch.setattr("gossamer.cli.commands.maintenance._PAGE", 2)
+    for address, port in (("10.0.1.7", 1), ("10.0.1.7", 2), ("10.0.1.7", 3), ("10.0.1.70", 1)):
+        peer.register("api", namespace="red", address=address, port=port)
+    assert "  red/api: 3\n" in run("maintenance on --host 10.0.1.7 --reason kernel").out
+    listed = run("instances --host 10.0.1.7 --json").json()["instances"]
+    assert [row["status"] for row in listed] == ["OUT_OF_SERVICE"] * 3
+    assert "drained host  10.0.1.7" in run("info").out
+    assert "maintenance of host 10.0.1.7: kernel" in run("undrain red/api 10.0.1.7:1").out
+    assert "--force" in run("maintenance on --host 10.0.1.70").err
+    assert "Still drained: host 10.0.1.7" in run("maintenance off").err
+    assert run("maintenance off --host 10.0.1.7 --host 10.0.1.8").code == 2
+    assert run("maintenance off --host 10.0.1.7").code == 0
+    assert run("instances --host 10.0.1.7").out.count(" UP ") == 3

@@ -39,7 +39,12 @@ async def test_a_peer_describes_each_route_and_its_parameters(autojump_clock: ob
         peer = await town.start(1)
         follow = FollowMount(peer.name, peer.kv, Mock(), Mock(), bool)
         front = HttpFront(
-            [NativeMount(peer, settings=Mock()), PrometheusMount(), follow, KeyValueMount(peer.kv)]
+            [
+                NativeMount(peer, settings=Mock(), kv=peer.kv),
+                PrometheusMount(),
+                follow,
+                KeyValueMount(peer.kv),
+            ]
         )
         async with serve_lab(front.server(peer)) as lab:
             paths = (await lab.connect().get(routes.OPENAPI.target)).json["paths"]

@@ -17,7 +17,15 @@ from zlib import crc32
 import trio
 
 from gossamer.peers.fronts.consul.codec import flags_of, shown_key, stored_key, value_type
-from gossamer.peers.model import KV_BATCH, RULE_KEYS, TEXT_TYPE, Changed, KeyValue, one_name
+from gossamer.peers.model import (
+    DRAIN_KEYS,
+    KV_BATCH,
+    RULE_KEYS,
+    TEXT_TYPE,
+    Changed,
+    KeyValue,
+    one_name,
+)
 from gossamer.peers.model.api import BoundedMap, Catalog, Expected, KeyValueAccess
 from gossamer.peers.system.http import (
     Answer,
@@ -234,6 +242,8 @@ class KvHandlers:
         check_joined(self._catalog)  # else keys that it has not received yet would stay
         names = [each for each in self._kv.keys(key) if _is_below(each, key)]
         caller = current_caller()
+        if any(name.startswith(DRAIN_KEYS) for name in names):
+            caller.require("operate")
         for name in names:  # a refusal must come before the first change
             found = self._kv.get(name) if name.startswith(RULE_KEYS) else None
             if found is None:

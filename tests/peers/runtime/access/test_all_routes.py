@@ -75,6 +75,7 @@ _CONSTANT = re.compile(
     | nacos\ GET\ .*/(namespaces|namespace/list)  # no markers; see test_catalog_routes.py
     | http\ GET\ /v1/(summary|counts)/.*  # no markers; see test_service_page.py
     | http\ \w+\ /v1/(broadcasts|queries).*  # no markers; see native/test_broadcasts.py
+    | http\ \w+\ /v1/drains  # see test_drains.py
     | http\ GET\ /v1/regions  # no markers; see test_regions.py
     | nacos\ HealthCheckRequest | .*(:listeners|\ Listener)
     """,

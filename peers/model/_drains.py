@@ -1,0 +1,109 @@
+"""Drains: an operator takes a host, a zone or a member out of service, from any peer.
+
+A drain is a key such as `gossamer/drains/host/10.0.0.9` with the value `{"drain": REASON}`. So it
+outlives the peer that wrote it, can expire, and is replicated even by peers that ignore it.
+"""
+
+import json
+from typing import NamedTuple, Self
+
+from gossamer.gossip import late_dataclass
+
+from ._address import numeric
+from ._documents import DrainJson, from_document, to_document
+from ._errors import BadInput
+from ._instance import Instance, read_moment, show_moment
+from ._key_value import KeyValue
+from ._validation import check_reason, check_text, clean_address, one_name
+
+DRAIN_KEYS = "gossamer/drains/"
+SELECTOR_KINDS = ("host", "zone", "member")
+_MAX_NAME_LENGTH = 255
+
+
+class Selector(NamedTuple):
+    """A host, a zone or a member."""
+
+    kind: str
+    name: str
+
+    @classmethod
+    def read(cls, kind: str, name: str) -> Self:
+        """Return a selector in its normal form; raises `BadInput`."""
+        if kind not in SELECTOR_KINDS:
+            raise BadInput("kind", f"kind must be one of {', '.join(SELECTOR_KINDS)}")
+        if kind == "host":
+            return cls(kind, _normal_host(clean_address(name)))
+        return cls(kind, one_name(check_text(kind, name, _MAX_NAME_LENGTH)))
+
+    @property
+    def key(self) -> str:
+        """The key of its drain."""
+        return f"{DRAIN_KEYS}{self.kind}/{self.name}"
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}"
+
+
+def selectors_at(
+    address: str, ip: str | None, zone: str | None, member: str | None
+) -> list[Selector]:
+    """Return the selectors that cover a location, the most specific first."""
+    hosts = [Selector("host", _normal_host(host)) for host in (address, ip) if host]
+    return [
+        Selector("member", one_name(member or "")),
+        *hosts,
+        Selector("zone", one_name(zone or "")),
+    ]
+
+
+def selectors_of(instance: Instance) -> list[Selector]:
+    """Return the selectors that cover an instance; a permanent one does not run at its owner."""
+    member = None if instance.permanent else instance.owner
+    return selectors_at(instance.address, instance.ip, instance.zone, member)
+
+
+def _normal_host(host: str) -> str:
+    return (numeric(host) if ":" in host else None) or host.lower()
+
+
+@late_dataclass(frozen=True, slots=True)
+class Drain:
+    """A host, zone or member whose instances are `OUT_OF_SERVICE`; times are Unix seconds."""
+
+    kind: str
+    name: str
+    reason: str | None
+    by: str
+    since: float
+    expires_at: float | None
+
+    @staticmethod
+    def encode(reason: object) -> str:
+        """Return the value for the key of a drain; raises `BadInput`."""
+        return json.dumps({"drain": check_reason(reason)})
+
+    @classmethod
+    def decode(cls, entry: KeyValue) -> Self | None:
+        """Return the drain in a key; None if the key was deleted or holds something else."""
+        kind, _, name = entry.key.removeprefix(DRAIN_KEYS).partition("/")
+        try:
+            is_normal = Selector.read(kind, name).key == entry.key
+            reason = check_reason(json.loads(entry.value)["drain"])
+        except (BadInput, ValueError, TypeError, KeyError, RecursionError):
+            return None
+        drain = cls(kind, name, reason, entry.by, entry.written_at, entry.expires_at)
+        return drain if is_normal else None
+
+    @classmethod
+    def from_json(cls, shown: DrainJson) -> Self:
+        """Read the document that `to_json` returns."""
+        since, end = read_moment(shown["since"]), shown["expires_at"]
+        return from_document(
+            cls, DrainJson, shown, since=since, expires_at=end and read_moment(end)
+        )
+
+    def to_json(self) -> DrainJson:
+        """Return its JSON document."""
+        end = self.expires_at and show_moment(self.expires_at)
+        return to_document(DrainJson, self, since=show_moment(self.since), expires_at=end)

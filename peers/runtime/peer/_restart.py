@@ -1,0 +1,33 @@
+"""Tells the mesh that a peer which is about to leave will restart."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+import trio
+
+from gossamer.peers.model import GossamerError
+from gossamer.peers.system.log import logger
+
+from ._durability import wait_for_all
+from ._peer import Peer
+
+_ANNOUNCE_TIMEOUT = 1.0
+
+
+@asynccontextmanager
+async def restart_grace(peer: Peer) -> AsyncIterator[None]:
+    """Announce the peer's `restart_grace` after the block, unless it is already leaving."""
+    seconds, extra = peer.config.restart_grace, {"peer": peer.name}
+    if seconds and peer.config.data_dir is None:
+        logger.warning("the setting restart_grace has no effect without data_dir", extra=extra)
+        seconds = 0
+    try:
+        yield
+    finally:
+        if seconds:
+            with trio.move_on_after(_ANNOUNCE_TIMEOUT, shield=True), suppress(GossamerError):
+                with peer._life.acting() as now:
+                    peer._registry.announce_restart(seconds, now)
+                logger.info("its instances stay listed for %g s", seconds, extra=extra)
+                # A member that learns of the leave first would hide the instances meanwhile.
+                await wait_for_all(peer._gossip, peer._life)

@@ -1,0 +1,116 @@
+"""Drains of hosts, zones and members, and the restart grace."""
+
+import pytest
+import trio
+from virtual.http_wire import serve_lab
+from virtual.whole_peers import all_see, open_town, until
+
+from gossamer.peers.runtime.peer import http_front, restart_grace
+
+
+async def ask(peer, method, target, body=None):
+    async with serve_lab(http_front(peer).server(peer)) as lab:
+        return await lab.connect().ask(method, target, body)
+
+
+@pytest.mark.parametrize("selector", ["host=10.0.0.3", "zone=c", "member=p3"])
+async def test_a_drain_outlives_its_author_and_covers_later_instances(autojump_clock, selector):
+    async with open_town() as town:
+        a, b = await town.start_many(2)
+        c = await town.start(3, zone="c")
+        a.register("web", id="a", port=80)
+        c.register("web", id="c", port=80)
+        await trio.sleep(1)  # no lookup, so that b keeps the instances packed
+        drained = (await ask(b, "PUT", f"/v1/drains?{selector}", {})).json
+        assert (drained["services"], drained["outdated_members"]) == ({"web": 1}, [])
+        await until(lambda: all_see([a, b, c], "web", "a"), 1)
+        [problem] = (await ask(a, "GET", "/v1/overview")).json["problems"]
+        assert problem["title"].endswith("is drained")
+        b.crash()
+        assert c.register("web", id="later", port=81).status == "OUT_OF_SERVICE"
+        c.set_status("web", "later", "DOWN")
+        joiner = await town.start(4)
+        await joiner.joined()
+        assert all_see([a, c, joiner], "web", "a")
+        assert (await ask(joiner, "DELETE", f"/v1/drains?{selector}")).status == 200
+        await until(lambda: all_see([a, c, joiner], "web", "a", "c"), 5)
+        assert (await ask(a, "DELETE", f"/v1/drains?{selector}")).status == 404
+
+
+async def test_a_drain_needs_force_to_empty_a_service_and_expires(autojump_clock, monkeypatch):
+    async with open_town() as town:
+        a = await town.start(1)
+        with monkeypatch.context() as patch:
+            patch.setattr("gossamer.__version__", "0.12.0")
+            b = await town.start(2)
+        a.register("db", id="1", address="fd00::9", port=80, permanent=True)
+        b.register("db", id="2", address="fd00::9", port=81)
+        await until(lambda: all_see([a, b], "db", "1", "2"), 5)
+        target = "/v1/drains?host=FD00:0::9"
+        assert "nothing UP: db" in (await ask(a, "PUT", target, {})).json["error"]
+        assert not a.info().drains
+        drained = (await ask(a, "PUT", f"{target}&force=true", {"expires": 5})).json
+        assert (drained["emptied"], drained["outdated_members"]) == (["db"], ["p2"])
+        await until(lambda: all_see([a, b], "db"), 1)
+        assert await until(lambda: all_see([a, b], "db", "1", "2"), 7) > 4
+
+
+async def test_a_scope_for_keys_cannot_drain(autojump_clock, tmp_path):
+    (tokens := tmp_path / "tokens.toml").touch(0o600)
+    tokens.write_text('[anonymous]\nscopes = ["read", "kv:write:", "register:*"]')
+    async with open_town() as town:
+        peer = await town.start(1, http_token_file=tokens)
+        for target in ("/v1/drains?zone=a", "/v1/kv/gossamer/drains/zone/a"):
+            assert (await ask(peer, "PUT", target, {})).status == 401
+            assert (await ask(peer, "DELETE", target)).status == 401
+
+
+async def test_a_drained_peer_knows_it_from_the_start(autojump_clock, tmp_path):
+    async with open_town() as town:
+        a, b = await town.start(1), await town.start(2, data_dir=tmp_path)
+        await b.joined()
+        await ask(b, "POST", "/v1/services/db/instances", {"port": 80})
+        await ask(a, "PUT", "/v1/drains?host=10.0.0.2&force=true", {})
+        await trio.sleep(3)
+        await b.leave()
+        a.crash()
+        b = await town.start(2, data_dir=tmp_path)
+        await trio.sleep(0.1)
+        assert [instance.status for instance in b.lookup("db", all=True)] == ["OUT_OF_SERVICE"]
+
+
+async def start_with_db(town, tmp_path, grace=100):
+    (file := tmp_path / "db.toml").write_text('[[service]]\nname = "db"\nid = "1"\nport = 80')
+    return await town.start(3, data_dir=tmp_path / "data", services_file=file, restart_grace=grace)
+
+
+async def stop_by_signal(peer):
+    async with restart_grace(peer):
+        await trio.sleep(1)
+    await peer.leave()
+
+
+async def test_a_restart_hides_nothing(autojump_clock, tmp_path):
+    async with open_town() as town:
+        a, b = await town.start_many(2)
+        await stop_by_signal(await start_with_db(town, tmp_path))
+        await trio.sleep(5)
+        joiner = await town.start(4)
+        await joiner.joined()
+        for peer in (a, b, joiner):
+            assert [instance.verified for instance in peer.lookup("db")] == [False]
+        restarted = await start_with_db(town, tmp_path)
+        await until(lambda: a.lookup("db")[0].verified, 5)
+        assert "ended" not in [event.change for peer in (a, b) for event in peer.events()]
+        async with restart_grace(restarted):
+            await restarted.leave()
+        await until(lambda: all_see([a, b], "db"), 1)
+
+
+@pytest.mark.parametrize("grace", [10, pytest.param(900, marks=pytest.mark.long)])
+async def test_the_grace_expires(autojump_clock, tmp_path, grace):
+    async with open_town() as town:
+        a = await town.start(1)
+        await stop_by_signal(await start_with_db(town, tmp_path, grace))
+        assert await until(lambda: all_see([a], "db"), grace * 1.01) > grace - 2
+        assert [lost.service for lost in a.info().lost_services] == ["db"]

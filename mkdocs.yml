@@ -27,7 +27,7 @@ nav:
       - A first service mesh: start/service-mesh.md
   - Guides:
       - Run:
-          - A deployment from start to end: guides/run/deploy.md
+          - Deploy with systemd: guides/run/deploy.md
           - Containers and Kubernetes: guides/run/containers.md
           - My service is missing: guides/run/missing-service.md
           - Run peers: guides/run/peers.md

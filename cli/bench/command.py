@@ -15,28 +15,32 @@ def bench() -> None:
     """Measure what Gossamer costs on this machine."""
 
 
-@bench.command(short_help="Measure how much processor time peers need.")
+@bench.command(short_help="Measure how much CPU time peers need.")
 @json_option
 def cost(as_json: bool) -> None:
-    """Measure how much processor time peers need on this machine.
+    """Measure how much CPU time peers need on this machine.
 
     \b
     gossamer bench cost > costs.toml
     gossamer simulate partition --cost costs.toml
 
-    The command starts eight peers for half a minute. Other programs may run meanwhile: only the
-    processor time of the peers counts.
+    The command starts eight peers for half a minute. If other programs spoil the measurement, it
+    prints no table and exits with 1.
     """
     from dataclasses import asdict
 
     from gossamer.cli.common.progress import ProgressBar
 
-    from .cost import measure_costs
+    from .cost import NoisyMeasurement, measure_costs
     from .peer_processes import BenchFailed
 
     try:
         with ProgressBar("bench cost", hidden=as_json) as bar:
             costs = measure_costs(bar.show)
+    except NoisyMeasurement as error:
+        raise NegativeAnswer(
+            f"Noise spoiled the measurement: {error}; try again when the machine is idle."
+        ) from None
     except (BenchFailed, OSError) as error:
         raise NegativeAnswer(f"The peers of this benchmark failed: {error}.") from None
     if as_json:

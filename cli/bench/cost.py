@@ -4,7 +4,8 @@ Real peers do each kind of work for some seconds. Their processor time is then d
 operations that they and the kernel have counted.
 Several peers take turns: a single process finds all its memory in the caches, and its work costs
 only half as much as in a mesh.
-Other programs on the machine change little, since waiting time does not count.
+Waiting does not count, but busy programs evict the caches and merge wake-ups. A measurement is
+refused if it finds some work to be free, or if its costs do not explain every phase.
 
 Every datagram is sent and received, and mostly causes another one. So the two costs cannot be
 separated, and each gets half.
@@ -21,7 +22,7 @@ from typing import Final
 
 from gossamer.simulations import Costs, Progress, Watcher
 
-from .peer_processes import PeerProcess, real_mesh
+from .peer_processes import BenchFailed, PeerProcess, real_mesh
 
 PEERS: Final = 8
 WATCHERS: Final = 20
@@ -29,6 +30,15 @@ WATCHERS: Final = 20
 _JUNK: Final = b"not gossip"
 # With this many rounds, the costs are exact to a tenth of a microsecond.
 _ROUNDS: Final = 2000
+# The share of a phase's CPU time that the costs may leave unexplained.
+_MAX_ERROR: Final = 0.2
+# In seconds; no work of a Python process is cheaper.
+_MIN_COST: Final = 0.5e-6
+_KINDS: Final = ("wake-up", "message", "change", "watcher", "stream")
+
+
+class NoisyMeasurement(BenchFailed):
+    """The measured times contradict one another."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +64,9 @@ def measure_costs(progress: Watcher) -> Costs:
     progress(Progress(0.0, f"{PEERS} peers start"))
     with real_mesh(PEERS) as peers:
         found = list(_phases(peers, progress))
-    wake, message, change, watcher, stream = _divide(found)
+    costs = _divide(found)
+    _check_fit(found, costs)
+    wake, message, change, watcher, stream = costs
     return Costs(
         wake=wake,
         tick=message,
@@ -66,6 +78,16 @@ def measure_costs(progress: Watcher) -> Costs:
         measured=f"{time.strftime('%Y-%m-%d')}, {platform.machine()},"
         f" {platform.python_implementation()} {platform.python_version()}",
     )
+
+
+def _check_fit(phases: Sequence[_PhaseWork], costs: Sequence[float]) -> None:
+    for kind, cost in zip(_KINDS, costs, strict=True):
+        if cost < _MIN_COST:
+            raise NoisyMeasurement(f"a {kind} seemed to take no CPU time")
+    for phase in phases:
+        predicted = sum(cost * amount for cost, amount in zip(costs, phase.work, strict=True))
+        if (error := abs(predicted / phase.seconds - 1)) > _MAX_ERROR:
+            raise NoisyMeasurement(f"the costs miss the CPU time of one phase by {error:.0%}")
 
 
 def _phases(peers: Sequence[PeerProcess], progress: Watcher) -> Iterator[_PhaseWork]:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from real.command_line import gossamer
 
-from gossamer.cli.bench.cost import _divide, _PhaseWork
+from gossamer.cli.bench.cost import NoisyMeasurement, _check_fit, _divide, _PhaseWork
 from gossamer.cli.bench.peer_processes import real_mesh
 from gossamer.simulations import Costs
 
@@ -19,6 +19,20 @@ def test_costs_are_found_that_explain_all_phases() -> None:
         [_PhaseWork(sum(a * b for a, b in zip(costs, did, strict=True)), *did) for did in work]
     )
     assert found == pytest.approx(costs, rel=0.05)
+
+
+@pytest.mark.parametrize(("phase", "factor"), [(0, 3.0), (3, 0.4), (4, 0.5)])
+def test_a_noisy_measurement_is_refused(phase: int, factor: float) -> None:
+    """One phase that took much more or less CPU time than its work explains spoils the table."""
+    costs = (3e-4, 1e-4, 4e-4, 2e-5, 5e-4)
+    work = [(21, 32, 0, 0, 0), (210, 12, 0, 0, 0), (64, 12, 0, 0, 50), (300, 900, 160, 160, 1)]
+    work += [(290, 880, 160, 3360, 1), (90, 500, 160, 160, 0)]
+    phases = [_PhaseWork(sum(a * b for a, b in zip(costs, did, strict=True)), *did) for did in work]
+    _check_fit(phases, costs)
+
+    phases[phase] = _PhaseWork(phases[phase].seconds * factor, *work[phase])
+    with pytest.raises(NoisyMeasurement):
+        _check_fit(phases, _divide(phases))
 
 
 @pytest.mark.processes

@@ -155,13 +155,17 @@ def reach(service: str, zone: str, callers: list[Records], end: float) -> Reach:
     """Return the outcome of the calls of one service from one zone."""
     # A busy machine may let a call begin too late.
     made = [call for caller in callers for call in caller["made"] if call[0] < end]
-    doubted = sorted(moment for caller in callers for moment in caller["doubted"])
     reached = sorted(ended for _, outcome, ended in made if ended and outcome != "unreached")
     reached.append(end)
     # From the beginning of a call until any call reached an instance.
     outages = [(reached[bisect_left(reached, began)] - began, began) for began, _, _ in made]
     outage, since = max(outages)
-    told = next((moment - since for moment in doubted if since <= moment < since + outage), None)
+    # The caller that was warned last decides.
+    warned = [
+        min((at - since for at in caller["doubted"] if at >= since), default=outage)
+        for caller in callers
+    ]
+    told = max(warned) if max(warned) < outage else None
     outcomes = [outcome for _, outcome, _ in made]
     return Reach(
         service=service,

@@ -188,7 +188,7 @@ def _changes(callers: Sequence[ServiceCaller]) -> dict[str, dict[str, Any]]:
     """Return the changes that are one for at least one of the callers, by their names."""
     found: dict[str, dict[str, Any]] = {}
     if any(each.timeout > _TIMEOUT for each in callers):
-        found[f"a time-out of {_TIMEOUT:g} s"] = {"timeout": _TIMEOUT}
+        found[f"a timeout of {_TIMEOUT:g} s"] = {"timeout": _TIMEOUT}
     if any(each.retries < _RETRIES for each in callers):
         found[f"{_RETRIES} retries"] = {"retries": _RETRIES}
     if any(each.policy != _POLICY for each in callers):

@@ -106,9 +106,13 @@ def test_scenarios_in_the_pages_print_the_output_that_follows(
 
     ran = gossamer(*words)
 
-    dots = shown.index("…")
-    assert ran.out.splitlines()[:dots] == shown[:dots]
-    assert ran.err.splitlines() == shown[dots + 1 :]
+    printed = (ran.out + ran.err).splitlines()
+    if shown[-1] == "…":
+        assert not ran.err
+        printed[len(shown) - 1 :] = ["…"]
+    # Bars and small figures move with every change of the protocol; words and outages must not.
+    noise = re.compile(r"[·▁-█]|(?<!for )\b\d[\d.,]*( m?s\b)?")
+    assert [noise.sub("", line) for line in printed] == [noise.sub("", line) for line in shown]
     assert ran.code == (1 if ran.err else 0)
 
 

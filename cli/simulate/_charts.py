@@ -6,6 +6,8 @@ Without colours, the bands consist of letters, since all blocks would look the s
 
 from __future__ import annotations
 
+from math import ceil
+from statistics import fmean
 from typing import TYPE_CHECKING
 
 from rich.text import Text
@@ -20,6 +22,7 @@ from gossamer.simulations.report import (
     is_logarithmic,
     lanes,
     per_peer_per_second,
+    percent,
     reaches,
     size,
     slices,
@@ -51,6 +54,56 @@ COLOURS = {
 _STEPS = (0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 14400)
 _EIGHTHS = " ▁▂▃▄▅▆▇█"
 _ASCII_EIGHTHS = " ...::::#"
+_TO_ASCII = str.maketrans("·▁▂▃▄▅▆▇█━▼…", ".::::####=v~")
+_TIMELINE_WIDTH = 91  # a column for each second of a minute
+
+
+def timeline(report: SimulationReport, width: int, *, blocks: bool = True) -> list[Text]:
+    """Return the faults above what they did; a dot means none, and a blank means no data."""
+    columns, series = min(width, _TIMELINE_WIDTH) - LABEL - SIDE, report.series
+    if not series.seconds or columns < 16:
+        return []
+    end = max(report.duration, series.seconds[-1])
+    ranges = slices(series.seconds, columns, end)
+    lines = [
+        line
+        for lane in lanes(report.timeline, report.duration)
+        for line in _lane(lane, columns, end)
+    ]
+    diverged = [fmean(roots > 1 for roots in series.roots[low:high]) for low, high in ranges]
+    lines.append(
+        _row(
+            "peers disagree",
+            Text(_bars(diverged, 1), "yellow"),
+            "in a region" if report.regions else "",
+        )
+    )
+    if peak := max(series.pending, default=0):
+        pending = _maxima(series.pending, series.seconds, columns, end)
+        lines.append(_row("pending changes", Text(_bars(pending, peak), "cyan"), f"max {peak:,}"))
+    failed = [_failed_share(report, low, high) for low, high in ranges]
+    if worst := max(share or 0.0 for share in failed):
+        side = f"max {percent(float(f'{worst:.2g}'))}"
+        lines.append(_row("failed calls", Text(_bars(failed, worst), "red"), side))
+    lines.append(_row("", Text(_axis(columns, end), QUIET), ""))
+    for line in lines:
+        line.rstrip()
+        if not blocks:
+            line.plain = line.plain.translate(_TO_ASCII)
+    return lines
+
+
+def _bars(values: Sequence[float | None], highest: float) -> str:
+    signs = "·" + _EIGHTHS[1:]
+    return "".join(" " if value is None else signs[ceil(8 * value / highest)] for value in values)
+
+
+def _failed_share(report: SimulationReport, low: int, high: int) -> float | None:
+    judged = {row.service for row in report.judged_reach()}
+    calls = [counts for counts in report.series.calls if counts.service in judged]
+    failed = sum(sum(counts.unreached[low:high]) for counts in calls)
+    reached = sum(sum(counts.first[low:high] + counts.retried[low:high]) for counts in calls)
+    return failed / (failed + reached) if failed or reached else None
 
 
 def over_time(report: SimulationReport, width: int, *, coloured: bool) -> list[Text]:
@@ -117,8 +170,12 @@ def _lane(lane: EventLane, columns: int, end: float) -> list[Text]:
     marks = [" "] * columns
     places: list[int] = []
     for start, until in lane.spans:
-        first = min(columns - 1, int(start / end * columns))
-        last = first if until is None else min(columns - 1, int(until / end * columns))
+        first = min(columns - 1, int(round(start / end * columns, 6)))
+        last = (
+            first
+            if until is None
+            else min(columns - 1, max(first, ceil(round(until / end * columns, 6)) - 1))
+        )
         places += [first, last]
         for place in range(first, last + 1):
             marks[place] = "▼" if until is None else "━"
@@ -213,7 +270,7 @@ def convergence_curve(report: SimulationReport, width: int, *, blocks: bool = Tr
 
     shares = [_known(found, at((x + 1) / columns)) for x in range(columns)]
     signs = _EIGHTHS if blocks else _ASCII_EIGHTHS
-    lines = [_row("", Text("Peers that have a change, over time", QUIET), "")]
+    lines = [_row("", Text("Reachable peers that have a change", QUIET), "")]
     for level in range(CURVE_LINES, 0, -1):
         eighths = (round(8 * (share * CURVE_LINES - level + 1)) for share in shares)
         row = "".join(signs[min(8, max(0, each))] for each in eighths)

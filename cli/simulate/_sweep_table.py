@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 WIDEST: Final = 100
 # Measures that are omitted if they are 0, as in most sweeps.
-_RARE = ("outage", "unreached", "changes_unseen", "crashes_unseen", "false_deaths")
+_RARE = ("outage", "unreached", "changes_unseen", "crashes_unseen", "false_deaths", "diverged")
 NOTHING = "-"
 
 
@@ -48,6 +48,8 @@ class Figures:
             return cls(NOTHING)
         n = str(estimate.n) if estimate.n < runs else ""
         mean = estimate.mean * factor
+        if estimate.censored:
+            return cls(f">{mean:.{_decimals(mean, 3)}f}", "", n)
         if estimate.margin is None:
             return cls(f"{mean:.{_decimals(mean, 4)}f}", "", n)
         if extremes and estimate.is_rough and estimate.extremes:
@@ -88,6 +90,8 @@ def show_table(table: SweepTable, *, wide: bool = False) -> None:
     runs = _SweepColumn("runs", [str(row.runs) for row in rows])
     failed = _SweepColumn("failed", [str(row.failed) for row in rows])
     warning = left_out_finding(scenario.left_out)
+    if ignored := table.model_warning():
+        note(f"Warning: {ignored}.")
     if wide:
         measured = [_in_a_line(rows, each, extremes=False) for each in MEASURES]
         _show_plain([*keys, models, runs, failed, *measured])
@@ -168,6 +172,9 @@ def _legend(rows: Sequence[Row], measures: Sequence[Measure]) -> str:
         ),
         "(a..b): the lowest and the highest run, where an interval needs more --seeds": any(
             each.is_rough for each, _ in found
+        ),
+        ">N: more than N, since the wait was not over when a run ended": any(
+            estimate.censored for estimate, _ in found
         ),
         "in N: only N runs had a value": any(0 < each.n < runs for each, runs in found),
     }

@@ -132,7 +132,7 @@ def changing_the_scenario(command: Callable[..., None]) -> Callable[..., None]:
     """Add the options that change a scenario; the command gets them as `changes` and `mesh`."""
 
     @click.option("--peers", metavar="N", help="Start with N peers.")
-    @click.option("--loss", metavar="P", help="Lose this share of all datagrams, such as 0.05.")
+    @click.option("--loss", metavar="P", help="Lose this share of all packets, such as 0.05.")
     @click.option("--latency", metavar="MS", help="Mean latency of packets, in milliseconds.")
     @click.option(
         "--set",
@@ -176,12 +176,12 @@ model_option = click.option(
 
 
 def _costs(_ctx: click.Context, _param: click.Parameter, text: str | None) -> Costs | None:
-    from gossamer.simulations.mesh import DEFAULT_TABLE, CostError, Costs
+    from gossamer.simulations.mesh import CostError, Costs
 
     if text == "none":
         return None
     try:
-        return Costs.read(DEFAULT_TABLE if text is None else Path(text))
+        return Costs.builtin() if text is None else Costs.read(Path(text))
     except CostError as error:
         raise UserError(f"--cost {error}.") from None
 
@@ -192,7 +192,7 @@ cost_option = click.option(
     metavar="FILE",
     shell_complete=suggest_files,
     callback=_costs,
-    help="Processor time that peers need, from 'gossamer bench cost', or 'none'.  [default: a"
+    help="CPU time that peers need, from 'gossamer bench cost', or 'none'.  [default: a"
     " built-in table]",
 )
 
@@ -218,7 +218,7 @@ class _RunScenario(Command):
 @click.option(
     "--theory", is_flag=True, help="Add charts, all times, and the values that theory predicts."
 )
-@click.option("--verbose", is_flag=True, help="Add the digest, the costs and the work of the run.")
+@click.option("--verbose", is_flag=True, help="Add lookups, traffic, all outages and the digest.")
 @click.option(
     "--advise/--no-advise",
     default=None,
@@ -244,14 +244,14 @@ def run(
     SCENARIO is a name from 'gossamer simulate list', or the path of a TOML file.
     The same seed gives the same report; --verbose shows its digest.
 
-    The exit code is 1 if the peers did not agree at the end, or the run missed an expectation of
-    the scenario.
+    The exit code is 1 if the peers did not agree at the end, or an expectation of the scenario
+    was missed or not measured.
     """
+    from gossamer.simulations.report import document_text, unmet_finding
+
     _change(changes, "seed", seed)
     report = _report(scenario, changes, mesh, model, costs, out, advise, quiet=as_json)
     if as_json:
-        from gossamer.simulations.report import document_text
-
         click.echo(document_text(report.as_json()), nl=False)
     else:
         from ._summary import show_summary
@@ -260,24 +260,24 @@ def run(
         sys.stdout.flush()
     if out is not None:
         _write(report, out)
-    if missed := [each.measure for each in report.expectations if not each.met]:
-        raise NegativeAnswer(f"The run missed the limit of {', '.join(missed)}.")
+    if unmet := unmet_finding(report):
+        raise NegativeAnswer(f"The run {unmet}.")
     if not report.converged:
         raise NegativeAnswer(f"The mesh had not converged when the scenario ended; {_hint(report)}")
 
 
-# A longer run does not help if a partition lasts until its end.
+# A longer run does not help if a fault lasts until its end.
 def _hint(report: SimulationReport) -> str:
-    partitions = [each for each in report.timeline if each.what.startswith(("cut ", "lost all"))]
-    last = max((each.at for each in partitions if each.until is None), default=None)
+    faults = [each for each in report.timeline if each.ongoing or each.what.startswith("cut ")]
+    last = max((each.at for each in faults if each.until is None), default=None)
     if last is None:
         return f"give it more time with --set duration={report.duration * 2:g}."
-    name = next((name for name in ("cut_for", "lost_for") if name in report.parameters), None)
+    name = next((name for name in report.parameters if name.endswith("_for")), None)
     if name is not None:
         sooner = f"--set {name}={(report.duration - last) / 2:.3g}"
     else:
         sooner = f"a 'for' of less than {report.duration - last:g} s at its event"
-    return f"a partition lasted until then; let it end sooner, with {sooner}."
+    return f"a fault lasted until then; let it end sooner, with {sooner}."
 
 
 def _report(
@@ -382,6 +382,6 @@ def simulate() -> None:
     seconds, and the same seed repeats a run packet by packet.
 
     SCENARIO is one of the names below, or the path of a TOML file (docs/reference/scenarios.md).
-    The exit code is 1 if the peers did not agree at the end, or the run missed an expectation of
-    the scenario.
+    The exit code is 1 if the peers did not agree at the end, or an expectation of the scenario
+    was missed or not measured.
     """

@@ -6,6 +6,9 @@ from gossamer.simulations.report import Detection, FalseAccusations, Spread
 
 from ._truth import Reachability
 
+Incarnation = tuple[int, int]
+"""A member's epoch, and its incarnation number."""
+
 
 class AccusationCounter:
     """Counts suspicions and deaths of running members, at observers that could reach them.
@@ -31,20 +34,25 @@ class AccusationCounter:
         self._deaths_at_healthy = 0
         self._suspicions_by_partition = 0
         self._deaths_by_partition = 0
-        # One byte for each pair of observer and member: 1 if a partition caused the accusation.
-        self._caused_by_partition: dict[int, bytearray] = {}
+        # A bit for each observer at which a partition caused the accusation of an incarnation. The
+        # member refutes it with a new incarnation, so later accusations are not excused.
+        self._caused_by_partition: dict[tuple[int, Incarnation], int] = {}
 
-    def suspected(self, observer: int, subject: int, accuser: int) -> None:
+    def suspected(
+        self, observer: int, subject: int, accuser: int, incarnation: Incarnation = (0, 0)
+    ) -> None:
         """Count a suspicion at `observer`, which `accuser` reported."""
-        by_partition = self._note_cause(observer, subject, accuser)
+        by_partition = self._note_cause(observer, subject, accuser, incarnation)
         if self._present[subject] and self._reach.linked(observer, subject):
             self._suspicions += 1
             self._suspicions_of_healthy += not self._touched[subject]
             self._suspicions_by_partition += by_partition
 
-    def failed(self, observer: int, subject: int, accuser: int) -> None:
+    def failed(
+        self, observer: int, subject: int, accuser: int, incarnation: Incarnation = (0, 0)
+    ) -> None:
         """Count a death at `observer`, which `accuser` reported."""
-        by_partition = self._note_cause(observer, subject, accuser)
+        by_partition = self._note_cause(observer, subject, accuser, incarnation)
         if self._present[subject] and self._reach.linked(observer, subject):
             self._deaths += 1
             self._deaths_by_partition += by_partition
@@ -52,15 +60,14 @@ class AccusationCounter:
                 self._deaths_of_healthy += 1
                 self._deaths_at_healthy += not self._touched[observer]
 
-    def _note_cause(self, observer: int, subject: int, accuser: int) -> bool:
+    def _note_cause(
+        self, observer: int, subject: int, accuser: int, incarnation: Incarnation
+    ) -> bool:
         """Record and return whether a partition caused an accusation."""
-        theirs = self._caused_by_partition.get(accuser)
-        by_partition = not self._reach.linked(observer, subject) or (
-            theirs is not None and bool(theirs[subject])
-        )
+        excused = self._caused_by_partition.get((subject, incarnation), 0)
+        by_partition = not self._reach.linked(observer, subject) or bool(excused >> accuser & 1)
         if by_partition:
-            ours = self._caused_by_partition.setdefault(observer, bytearray(len(self._present)))
-            ours[subject] = 1
+            self._caused_by_partition[subject, incarnation] = excused | 1 << observer
         return by_partition
 
     @property

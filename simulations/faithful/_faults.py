@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from gossamer.simulations import Block, Duplication, Lag, Loss, ProcessState, Reordering, Rule
-from gossamer.simulations.scenario import BlockAction, DisturbAction
+from gossamer.simulations import Block, Duplication, Lag, ProcessState, Reordering, Rule
+from gossamer.simulations.network import Bandwidth, OnLink, PacketLoss
+from gossamer.simulations.scenario import BlockAction, DisturbAction, NetworkSettings, ScenarioError
 
 from ._world import World
 
@@ -14,8 +15,8 @@ Undo = Callable[[], object]
 
 def partition(world: World, sides: Sequence[Sequence[int]], *, one_way: bool) -> Undo:
     """Partition the network between the sides; if `one_way`, only from the first to the second."""
-    peers = [[world.peers[peer] for peer in side] for side in sides]
-    guard = world.mesh.cut_one_way(*peers) if one_way else world.mesh.cut(*peers)
+    hosts, fabric = [world.addresses(side) for side in sides], world.mesh.fabric
+    guard = fabric.cut_one_way(*hosts) if one_way else fabric.cut(*hosts)
     barrier = world.reach.raise_barrier(sides, one_way=one_way)
     if world.measures is not None:
         world.measures.heals.parted()
@@ -34,8 +35,10 @@ def partition(world: World, sides: Sequence[Sequence[int]], *, one_way: bool) ->
 def add_rules(world: World, rules: Sequence[Rule]) -> Undo:
     """Add rules to the network."""
     guards = [world.mesh.fabric.add(rule) for rule in rules]
+    world.impairments += 1
 
     def undo() -> None:
+        world.impairments -= 1
         for guard in guards:
             guard.remove()
 
@@ -74,23 +77,46 @@ def silence(world: World, peers: Sequence[int], undo: Undo) -> Undo:
     return end
 
 
-def disturbance(action: DisturbAction, hosts: Sequence[str], later: float) -> list[Rule]:
-    """Return the rules of a disturbance; reordered packets are `later` seconds late."""
+def disturb(
+    world: World, sides: Sequence[Sequence[int]], action: DisturbAction, network: NetworkSettings
+) -> Undo:
+    """Disturb all packets of one group of peers, or the link between two."""
+    hosts = [world.addresses(side) for side in sides]
+    if not action.to:
+        undo = add_rules(world, _disturbance(action, hosts[0], network))
+        return silence(world, sides[0], undo) if action.loss >= 1 else undo
+    if action.loss >= 1:
+        return partition(world, sides, one_way=action.one_way)
+    directions = [hosts] if action.one_way else [hosts, hosts[::-1]]
+    rules = [
+        OnLink(rule, *ends) for ends in directions for rule in _disturbance(action, None, network)
+    ]
+    return add_rules(world, rules)
+
+
+def _disturbance(
+    action: DisturbAction, hosts: Sequence[str] | None, network: NetworkSettings
+) -> list[Rule]:
     rules: list[Rule] = []
     if action.loss:
-        rules.append(Loss(action.loss, hosts))
+        rules.append(PacketLoss(action.loss, hosts))
     if action.duplication:
         rules.append(Duplication(action.duplication, hosts))
     if action.reordering:
-        rules.append(Reordering(action.reordering, later, hosts))
+        rules.append(Reordering(action.reordering, network.reordering_ms / 1000, hosts))
     if action.lag_ms:
         rules.append(Lag(action.lag_ms / 1000, hosts))
+    if action.bandwidth_mbit:
+        rate, queue = action.bandwidth_mbit * 1e6, round(network.queue_kib * 1024)
+        rules.append(Bandwidth(rate, queue, hosts, shared=bool(action.to)))
     return rules
 
 
 def pause(world: World, peers: Sequence[int]) -> Undo:
     """Pause the running processes; the undo resumes those that have not ended in the meantime."""
     lives = {peer: world.registries[peer] for peer in peers if world.active[peer]}
+    if not lives:
+        raise ScenarioError("none of its peers is running")
     for peer in lives:
         world.pause(peer)
     world.reach_changed()
@@ -106,15 +132,26 @@ def pause(world: World, peers: Sequence[int]) -> Undo:
 
 def slow(world: World, peers: Sequence[int], seconds: float) -> Undo:
     """Let the peers need `seconds` for each packet."""
-    slowed = world.cores(peers)
-    for peer in slowed:
-        peer.slow_down(seconds)
+    world.impairments += 1
+    for peer in peers:
+        world.slowdowns.setdefault(peer, []).append(seconds)
+        _apply_slowness(world, peer)
 
     def undo() -> None:
-        for peer in slowed:
-            peer.speed_up()
+        world.impairments -= 1
+        for peer in peers:
+            world.slowdowns[peer].remove(seconds)
+            _apply_slowness(world, peer)
 
     return undo
+
+
+def _apply_slowness(world: World, peer: int) -> None:
+    for core in world.cores([peer]):
+        if seconds := world.slowness(peer):
+            core.slow_down(seconds)
+        else:
+            core.speed_up()
 
 
 def skew(world: World, peers: Sequence[int], seconds: float) -> Undo:

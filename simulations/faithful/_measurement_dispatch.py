@@ -1,6 +1,9 @@
 """Passes the events of a run to all its measurements."""
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from itertools import compress
 
 from gossamer.gossip import (
     Event,
@@ -15,11 +18,14 @@ from gossamer.gossip import (
 )
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Mesh, SimulatedPeer
+from gossamer.simulations.report import Convergence, Detection
 
-from ._detection import AccusationCounter, CrashTracker
+from ._arrivals import Arrivals, ArrivalTimes
+from ._detection import AccusationCounter, CrashTracker, Incarnation
 from ._lookup_accuracy import AnswerChecks
-from ._propagation import HealingTimer, Propagation
-from ._truth import DEAD, UNKNOWN, GroundTruth, MemberViews, Reachability
+from ._propagation import Propagation
+from ._recovery import HealingTimer, RecoveryTimer
+from ._truth import ALIVE, DEAD, SUSPECT, UNKNOWN, GroundTruth, MemberViews, Reachability
 
 
 class Measures:
@@ -51,6 +57,11 @@ class Measures:
         self.heals = HealingTimer(mesh, peers, present, reach.meshes)
         self.returns = HealingTimer(mesh, peers, present, reach.meshes)
         """As `heals`, from the latest start of a peer."""
+        self.recovery = RecoveryTimer(self._clock, self._is_recovered)
+        self._changes = Arrivals(ArrivalTimes(), reach.path, present, reach.meshes)
+        # If all peers start together, their joins count as changes.
+        self._first_joins = Arrivals(self._changes.times, reach.path, present, reach.meshes)
+        self._crashes = Arrivals(ArrivalTimes(), reach.linked, present, reach.meshes)
         self.starts = 0
         self.answers = AnswerChecks(truth, reach, registries, active, number, self._clock, callers)
 
@@ -61,18 +72,19 @@ class Measures:
             if kind is MemberSuspected:
                 subject = self._update_view(observer, event)
                 assert isinstance(event, MemberSuspected)
-                self.accusations.suspected(observer, subject, self._accuser(event.by, observer))
+                self.accusations.suspected(observer, subject, *self._accusation(event, observer))
             elif kind is MemberFailed:
                 subject = self._update_view(observer, event)
                 assert isinstance(event, MemberFailed)
-                self.accusations.failed(observer, subject, self._accuser(event.by, observer))
+                self.accusations.failed(observer, subject, *self._accusation(event, observer))
                 self.crashes.failed(observer, subject, self._clock.now)
+                self._check_crash(observer, subject)
             elif kind is MemberReturned or kind is MemberJoined:
                 subject = self._update_view(observer, event)
                 self._on_alive(observer, subject, event)
             elif kind is PartChanged:
                 assert isinstance(event, PartChanged)
-                self._part_changed(observer, event.owner)
+                self._part_changed(observer, event)
             elif kind is MemberLeft:
                 self._update_view(observer, event)
             elif isinstance(event, MemberForgotten):
@@ -89,6 +101,7 @@ class Measures:
         for peer, present in enumerate(self._present):
             if present:
                 self.joins.made(peer, self._peers[peer].gossip.epoch, 0, self._clock.now)
+                self._first_joins.begin(peer, self._clock.now)
 
     def started(self, peer: int) -> None:
         """Add a process that has just started."""
@@ -96,6 +109,7 @@ class Measures:
         if self._reach.whole:
             self.returns.healed()
         self.crashes.returned(peer)
+        self._crashes.abandon(peer, self._clock.now)
         self.views.started(peer)
         self.joins.made(peer, self._peers[peer].gossip.epoch, 0, self._clock.now)
         self.answers.peer_changed(peer)
@@ -109,6 +123,13 @@ class Measures:
                 if present and self.views.status(observer, peer) == DEAD
             ]
             self.crashes.crashed(peer, self._clock.now, knew)
+            self._crashes.begin(peer, self._clock.now)
+            for observer, _ in self._crashes.waits(peer):
+                self._check_crash(observer, peer)
+        self._crashes.stopped(peer, self._clock.now)
+        for arrivals in (self._changes, self._first_joins):
+            arrivals.abandon(peer, self._clock.now)
+            arrivals.stopped(peer, self._clock.now)
         self.crashes.stopped(peer)
         self.views.stopped(peer)
         self.changes.stopped(peer)
@@ -122,6 +143,57 @@ class Measures:
         self.changes.reach_changed()
         self.joins.reach_changed()
         self.answers.reach_changed()
+        for arrivals in (self._changes, self._first_joins, self._crashes):
+            arrivals.reach_changed(self._clock.now)
+        for observer, subject in self._crashes.waits():
+            self._check_crash(observer, subject)
+
+    @property
+    def pending(self) -> int:
+        """The number of changes that some peer lacks."""
+        return self._changes.pending + self._first_joins.pending
+
+    def find_silent_arrivals(self) -> None:
+        """Look for changes that caused no event, since a later one had undone them."""
+        for observer, owner in self._changes.waits():
+            self._note_version(observer, owner)
+
+    def finish_changes(self, *, with_joins: bool) -> Convergence:
+        """End the measurement of changes, and return it."""
+        self._changes.close(self._clock.now)
+        self._first_joins.close(self._clock.now)
+        times = self._changes.times
+        return replace(
+            self.changes.result(*([self.joins] if with_joins else [])),
+            to_reachable=times.to_reachable.result(),
+            to_all=times.to_all.result(),
+            outcomes=times.outcomes(),
+        )
+
+    def finish_crashes(self) -> Detection:
+        """End the measurement of crashes, and return it."""
+        self._crashes.close(self._clock.now)
+        times = self._crashes.times
+        return replace(
+            self.crashes.result(),
+            to_first=times.to_first.result(),
+            to_reachable=times.to_reachable.result(),
+            to_all=times.to_all.result(),
+        )
+
+    # Behind a partition every member looks dead, so that verdict says nothing about a crash.
+    def _check_crash(self, observer: int, subject: int) -> None:
+        is_listed = self.views.status(observer, subject) in (ALIVE, SUSPECT)
+        if not is_listed and self._reach.linked(observer, subject):
+            self._crashes.seen(observer, subject, self._clock.now)
+
+    # Equal digests are not enough: peers also agree while none of them has noticed a crash.
+    def _is_recovered(self) -> bool:
+        if self.views.totals[SUSPECT]:
+            return False
+        sizes = Counter(compress(self._reach.meshes, self._present))
+        pairs = sum(size * (size - 1) for size in sizes.values())
+        return self.views.totals[ALIVE] == pairs and self.heals.equal()
 
     def _update_view(self, observer: int, event: Event) -> int:
         member = event.member  # type: ignore[union-attr]
@@ -129,24 +201,36 @@ class Measures:
         self.views.set_status(observer, subject, member.status + 1)
         return subject
 
-    def _accuser(self, name: str, observer: int) -> int:
+    def _accusation(
+        self, event: MemberSuspected | MemberFailed, observer: int
+    ) -> tuple[int, Incarnation]:
         # Updates from an exchange do not name an accuser.
-        return self._number.get(name, observer)
+        return self._number.get(event.by, observer), (event.member.epoch, event.member.incarnation)
 
     def _on_alive(self, observer: int, subject: int, event: Event) -> None:
         member = event.member  # type: ignore[union-attr]
         if member.status is Status.ALIVE:
             self.joins.seen(observer, subject, member.epoch, 0, self._clock.now)
+            self._first_joins.seen(observer, subject, self._clock.now)
 
-    def _part_changed(self, observer: int, owner: str) -> None:
+    def _part_changed(self, observer: int, event: PartChanged) -> None:
+        owner = self._number[event.owner]
+        if owner != observer:
+            self._note_version(observer, owner)
+        elif (part := self._peers[owner].gossip.parts.get(event.owner)) is not None:
+            keys = (key for key, _ in event.changes)
+            self.changes.made(owner, part.epoch, part.version, self._clock.now)
+            self._changes.begin(owner, self._clock.now, (part.epoch, part.version), keys)
+
+    def _note_version(self, observer: int, owner: int) -> None:
         peer = self._peers[observer]
-        part = peer.gossip.parts.get(owner)
+        part = peer.gossip.parts.get(self._peers[owner].name)
         if part is None:
-            # It was removed at the same instant.
             return
-        subject = self._number[owner]
-        if subject == observer:
-            self.changes.made(observer, part.epoch, part.version, self._clock.now)
-        else:
-            seen = (observer, subject, part.epoch, part.version)
-            peer.when_done(lambda: self.changes.seen(*seen, self._clock.now))
+        version = part.epoch, part.version
+
+        def arrived() -> None:
+            self.changes.seen(observer, owner, *version, self._clock.now)
+            self._changes.seen(observer, owner, self._clock.now, version)
+
+        peer.when_done(arrived)

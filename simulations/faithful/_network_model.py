@@ -1,19 +1,20 @@
 """Converts the network of a scenario into rules of a fabric."""
 
 from collections.abc import Mapping
+from math import inf
 
 from gossamer.simulations import (
     Bandwidth,
     ConstantLatency,
     Duplication,
     LogNormalLatency,
-    Loss,
     Reordering,
     Rule,
     UniformLatency,
     ZoneLatency,
 )
-from gossamer.simulations.scenario import Latency, NetworkSettings, ScenarioError
+from gossamer.simulations.network import PacketLoss
+from gossamer.simulations.scenario import Latency, NetworkSettings, Scenario, ScenarioError
 
 
 def latency_rule(spec: Latency) -> Rule:
@@ -45,6 +46,23 @@ def network_rules(network: NetworkSettings, zones: Mapping[str, str]) -> tuple[R
         raise ScenarioError(f"network: {error}") from error
 
 
+def worst_latency(scenario: Scenario) -> float:
+    """Return the most seconds that a packet takes without events; infinite if it can be lost."""
+    network, links = scenario.network, scenario.links
+    if network.loss or network.bandwidth_mbit or any(link.loss for link in links):
+        return inf
+    latencies = [network.latency, *(path.latency for path in network.paths)]
+    latencies += [link.latency for link in links]
+    return max(map(_worst_ms, latencies)) / 1000
+
+
+def _worst_ms(latency: Latency) -> float:
+    if latency.kind == "lognormal":
+        # Twice the deviation of the 99th percentile: two packets in a million take longer.
+        return latency.high_ms**2 / latency.low_ms
+    return max(latency.low_ms, latency.high_ms)
+
+
 def _latency(network: NetworkSettings, zones: Mapping[str, str]) -> Rule:
     default = latency_rule(network.latency)
     if not network.paths:
@@ -64,7 +82,7 @@ def _disturbances(network: NetworkSettings) -> list[Rule]:
     if network.reordering:
         rules.append(Reordering(network.reordering, network.reordering_ms / 1000))
     if network.loss:
-        rules.append(Loss(network.loss))
+        rules.append(PacketLoss(network.loss))
     if network.duplication:
         rules.append(Duplication(network.duplication))
     if network.bandwidth_mbit is not None:

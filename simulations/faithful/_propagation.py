@@ -2,85 +2,12 @@
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from math import ceil
 
-from gossamer.simulations import Mesh, SimulatedPeer
-from gossamer.simulations.report import Convergence, Curve, HealingTimes, Spread
+from gossamer.simulations.report import Convergence, Curve, Spread
 
 from ._truth import Reachability
-
-# The interval at which digests are compared after a partition, and so the precision of the result.
-_CHECK_INTERVAL = 0.01
-
-
-class HealingTimer:
-    """Measures the time from the end of the last partition until all digests are equal.
-
-    With regions, only the digests of one mesh are compared, and `bridges_agree` must be true.
-    """
-
-    def __init__(
-        self,
-        mesh: Mesh,
-        peers: Sequence[SimulatedPeer],
-        present: Sequence[bool],
-        meshes: Sequence[int] = (),
-    ) -> None:
-        self.bridges_agree: Callable[[], bool] = lambda: True
-        self._meshes = meshes or [0] * len(present)
-        self._mesh = mesh
-        self._peers = peers
-        self._present = present
-        self._heals = 0
-        self._under_way: int | None = None
-        self._took: list[float] = []
-        # Two peers that differed at the last check; checked first, since mostly they still do.
-        self._last_different = (0, 0)
-
-    def healed(self) -> None:
-        """Start a measurement, because the last partition has ended."""
-        self._heals += 1
-        self._under_way = self._heals
-        self._mesh.clock.call_at(self._mesh.now, self._check, (self._heals, self._mesh.now))
-
-    def parted(self) -> None:
-        """Abandon the current measurement, because there is a new partition."""
-        self._under_way = None
-
-    def result(self) -> HealingTimes:
-        """Return the healing times."""
-        return HealingTimes(heals=self._heals, equal_roots=Spread.of(self._took))
-
-    def equal(self) -> bool:
-        """Return whether all running peers have equal digests."""
-        one, other = self._last_different
-        if one != other and self._differ(one, other):
-            return False
-        firsts: dict[int, int] = {}
-        for peer, present in enumerate(self._present):
-            if present:
-                first = firsts.setdefault(self._meshes[peer], peer)
-                if self._differ(first, peer):
-                    self._last_different = first, peer
-                    return False
-        return self.bridges_agree()
-
-    def _differ(self, one: int, other: int) -> bool:
-        if not (self._present[one] and self._present[other]):
-            return False
-        return self._peers[one].gossip.root != self._peers[other].gossip.root
-
-    def _check(self, heal: tuple[int, float]) -> None:
-        number, since = heal
-        if number != self._under_way:
-            return
-        if self.equal():
-            self._under_way = None
-            self._took.append(self._mesh.now - since)
-        else:
-            self._mesh.clock.call_at(self._mesh.now + _CHECK_INTERVAL, self._check, heal)
-
 
 # Bounds of the curve's steps, from a tenth of a millisecond; each is 2 % above the previous one.
 _STEP = 1.02

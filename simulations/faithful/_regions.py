@@ -17,13 +17,13 @@ from gossamer.peers.model import FAILOVER_KEYS, Lookup, Traffic
 from gossamer.peers.state.regions.bridge import Bridge, BridgeSettings, bridge_config
 from gossamer.simulations import (
     Carrier,
-    Loss,
     Packet,
     ProcessState,
     Rule,
     SimulatedPeer,
     ZoneTraffic,
 )
+from gossamer.simulations.network import PacketLoss
 from gossamer.simulations.report import RegionTotals
 from gossamer.simulations.scenario import BRIDGES, Scenario
 
@@ -52,7 +52,7 @@ class LongLinks(Rule):
         self._inside = inside
         self._links: dict[tuple[str, ...], tuple[Rule, Rule]] = {}
         for link in scenario.links:
-            rules = Loss(link.loss), latency_rule(link.latency)
+            rules = PacketLoss(link.loss), latency_rule(link.latency)
             self._links[link.regions] = self._links[link.regions[::-1]] = rules
 
     def judge(self, packet: Packet, fabric: Carrier) -> float | None:

@@ -14,11 +14,19 @@ from time import perf_counter, process_time
 
 from gossamer import __version__
 from gossamer.gossip import GossipConfig
-from gossamer.simulations import Mesh
+from gossamer.simulations import Mesh, Rule
 from gossamer.simulations._shared import Progress, Watcher
-from gossamer.simulations.report import SimulationReport, Spread, Starts, Work, check_expectations
-from gossamer.simulations.scenario import Scenario, peer_zones
+from gossamer.simulations.report import (
+    Recovery,
+    SimulationReport,
+    Spread,
+    Starts,
+    Work,
+    check_expectations,
+)
+from gossamer.simulations.scenario import Scenario, all_peer_zones
 
+from ._blind_spots import theory_warning
 from ._measurement_dispatch import Measures
 from ._network_model import network_rules
 from ._samples import EventPeriods, Sampler, TrafficMeter
@@ -43,7 +51,7 @@ def run_faithful(
 ) -> SimulationReport:
     """Run the protocol's own code on a virtual clock and network.
 
-    Raises `ScenarioError` for settings that conflict.
+    Raises `ScenarioError` for settings that conflict, and for an event that cannot happen.
     """
     began, cpu = perf_counter(), process_time()
     if next(_RUNS):
@@ -56,12 +64,10 @@ def run_faithful(
         world: World = RegionWorld(scenario, latency)
     else:
         world = World(scenario, latency)
-    for rule in rules:
-        world.mesh.fabric.add(rule)
     workload = Workload(world, scenario)
-    writers = KeyWriters(world, scenario)
+    writers = workload.writers
     with _few_collections():
-        measures = _warm_up(world, workload, scenario, progress)
+        measures = _warm_up(world, workload, scenario, rules, progress)
     zero = world.now
     meter = TrafficMeter(world.mesh, _zones(scenario))
     sampler = Sampler(world, measures, meter, workload.calls, zero, scenario.duration)
@@ -82,7 +88,7 @@ def run_faithful(
 
 
 def _zones(scenario: Scenario) -> dict[str, str]:
-    zones = peer_zones(scenario.peers, scenario.zones)
+    zones = all_peer_zones(scenario)
     return {peer_address(scenario, number)[0]: zone for number, zone in enumerate(zones) if zone}
 
 
@@ -105,12 +111,20 @@ def _few_collections() -> Iterator[None]:
 
 
 def _warm_up(
-    world: World, workload: Workload, scenario: Scenario, progress: Watcher | None
+    world: World,
+    workload: Workload,
+    scenario: Scenario,
+    rules: list[Rule],
+    progress: Watcher | None,
 ) -> Measures:
     if scenario.start == "settled":
         world.add_converged_peers(scenario.peers)
         workload.prepare()
         world.await_converged()
+    # Only now, so that even a network in which no mesh could form can be measured.
+    for rule in rules:
+        world.mesh.fabric.add(rule)
+    if scenario.start == "settled":
         measures = world.measure(workload.callers)
     else:
         world.open()
@@ -158,9 +172,8 @@ def _report(
     chapters: EventPeriods,
 ) -> Callable[[float, float], SimulationReport]:
     joins = measures.joins.result()
-    together = scenario.start == "together"
-    convergence = measures.changes.result(*([measures.joins] if together else []))
-    detection = measures.crashes.result()
+    convergence = measures.finish_changes(with_joins=scenario.start == "together")
+    detection = measures.finish_crashes()
     traffic = meter.result()
     processor = meter.processor_time(scenario)
     config = GossipConfig.profile(scenario.profile, name="p0", **dict(scenario.settings))
@@ -171,7 +184,9 @@ def _report(
     events = chapters.result()
     series = sampler.result()
     named = dict.fromkeys(service.name for service in scenario.services)
-    reach, calls = workload.calls.result(world.now - scenario.duration, series.seconds)
+    reach, calls = workload.calls.finish(
+        world.now - scenario.duration, series.seconds, timeline.all_clear
+    )
     series.calls.extend(calls)
 
     def finish(wall: float, cpu: float) -> SimulationReport:
@@ -219,6 +234,11 @@ def _report(
             ),
             left_out=scenario.left_out,
             regions=world.region_totals(),
+            recovery=Recovery(
+                times=measures.recovery.result(), ongoing=len(timeline.active_faults())
+            ),
+            cost_table=scenario.costs.name if scenario.costs else "none",
+            theory_warning=theory_warning(scenario, config),
         )
         return replace(report, expectations=check_expectations(scenario.expectations, report))
 

@@ -244,6 +244,9 @@ class Sampler:
         digests = {(meshes[number], world.peers[number].gossip.root) for number in running}
         # Regions that agree count as one digest together.
         series.roots.append(len(digests) - len(sizes) + bool(sizes))
+        if series.roots[-1] == 1:
+            self._measures.find_silent_arrivals()
+        series.pending.append(self._measures.pending)
         answers = self._measures.answers
         series.wrong.append(answers.wrong_pairs)
         series.wrong_missing.append(answers.wrong[WrongKind.MISSING])

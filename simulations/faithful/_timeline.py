@@ -10,9 +10,11 @@ from typing import assert_never
 
 from gossamer.simulations.mesh import ProcessState
 from gossamer.simulations.network import Hold
-from gossamer.simulations.report import Happening, listed, many
+from gossamer.simulations.report import Happening, listed, many, percent
 from gossamer.simulations.scenario import (
+    Action,
     BlockAction,
+    BurstAction,
     CrashAction,
     CutAction,
     DisturbAction,
@@ -31,33 +33,39 @@ from gossamer.simulations.scenario import (
     StopAction,
     event_name,
     is_group_word,
+    place_later_peers,
     resolve,
 )
 
-from ._faults import Undo, add_rules, block, disturbance, partition, pause, silence, skew, slow
+from ._faults import Undo, add_rules, block, disturb, partition, pause, silence, skew, slow
 from ._samples import HEAL, EventPeriods
 from ._workload import Workload
 from ._world import World
 
 # Longer lists of peers are shown as a number.
 _NAMES_SHOWN = 3
+_NetworkAction = CutAction | HoldAction | BlockAction | DisturbAction
 
 
 @dataclass(slots=True)
 class _TimelineEntry:
+    number: int
+    action: Action
     at: float
-    what: str
+    what: str = ""
     until: float | None = None
+
+    def error(self, cause: object) -> ScenarioError:
+        name = event_name(self.action)
+        return ScenarioError(f"the event {name!r} at {self.at:g} s cannot happen: {cause}")
 
 
 @dataclass(slots=True)
 class _OpenEvent:
     """An event that has not ended."""
 
-    number: int
     undo: Undo
     entry: _TimelineEntry
-    heals: bool
 
 
 class Timeline:
@@ -66,6 +74,8 @@ class Timeline:
     `zero` is the beginning of the scenario, on the mesh's clock.
     If an event repeats, random groups stay the same for faults of the network, so that a flapping
     link is always the same link. For processes they are drawn again each time.
+    Faults of the network also apply to peers that join one of their groups later.
+    An event that cannot happen ends the run with a `ScenarioError`.
     """
 
     def __init__(
@@ -85,8 +95,13 @@ class Timeline:
         self._entries: list[_TimelineEntry] = []
         self._open: dict[int, _OpenEvent] = {}
         self._opened = 0
-        self._drawn: dict[int, list[list[str]]] = {}
+        self._drawn: dict[int, list[list[int]]] = {}
+        self._zones = {f"p{peer}": world.zone(peer) for peer in range(world.capacity)}
+        self.all_clear: list[float] = []
+        """The times, on the mesh's clock, at which a fault ended and no other was active."""
         for number, event in enumerate(scenario.events):
+            if event.at >= scenario.duration:
+                raise _TimelineEntry(number, event.action, event.at).error("the run ends first")
             for turn in range(event.times):
                 at = event.at + turn * event.every
                 if at < scenario.duration:
@@ -95,7 +110,16 @@ class Timeline:
     def happenings(self) -> list[Happening]:
         """Return the events that took place, in order."""
         ordered = sorted(self._entries, key=lambda entry: entry.at)
-        return [Happening(at=each.at, what=each.what, until=each.until) for each in ordered]
+        active = {id(entry) for entry in self.active_faults()}
+        return [
+            Happening(at=entry.at, what=entry.what, until=entry.until, ongoing=id(entry) in active)
+            for entry in ordered
+        ]
+
+    def active_faults(self) -> list[_TimelineEntry]:
+        """Return the events that have not ended, except those that cannot hinder gossip."""
+        entries = (event.entry for event in self._open.values())
+        return [entry for entry in entries if not isinstance(entry.action, SkewAction | StopAction)]
 
     @property
     def _seconds(self) -> float:
@@ -108,29 +132,27 @@ class Timeline:
         self._world.mesh.clock.call_at(self._world.now + seconds, _call, action)
 
     def _happen(self, number: int, event: Event) -> None:
-        entry = _TimelineEntry(self._seconds, "")
+        entry = _TimelineEntry(number, event.action, self._seconds)
         chapter = self._chapters.turn(number, event_name(event.action))
         try:
             undo = self._start_event(number, event, entry)
         except ScenarioError as error:
             # This depends on the peers that exist now, so no earlier check could find it.
-            entry.what = f"{event_name(event.action)}: {error}"
-            undo = None
+            raise entry.error(error) from None
         chapter.what = chapter.what or entry.what
         self._entries.append(entry)
         if undo is None:
             return
-        heals = isinstance(event.action, CutAction | HoldAction | BlockAction | DisturbAction)
         self._opened += 1
         key = self._opened
-        self._open[key] = _OpenEvent(number, undo, entry, heals)
+        self._open[key] = _OpenEvent(undo, entry)
         if event.lasts is not None:
             self._after(event.lasts, partial(self._expire, key))
 
     def _expire(self, key: int) -> None:
         each = self._open.get(key)
         if each is not None:
-            chapter = self._chapters.turn(each.number, HEAL)
+            chapter = self._chapters.turn(each.entry.number, HEAL)
             chapter.what = chapter.what or f"end of: {each.entry.what}"
             self._end(key)
 
@@ -139,20 +161,33 @@ class Timeline:
         if each is not None:
             each.entry.until = self._seconds
             each.undo()
+            self._fault_ended(self._zero + each.entry.at)
+
+    def _fault_ended(self, began: float) -> None:
+        assert self._world.measures is not None
+        self._world.measures.recovery.fault_ended(began)
+        if not self.active_faults():
+            self.all_clear.append(self._world.now)
+
+    def _in_turn(self, entry: _TimelineEntry, apart: float, steps: Sequence[Undo]) -> None:
+        in_time = sum(
+            entry.at + turn * apart <= self._scenario.duration for turn in range(len(steps))
+        )
+        if in_time < len(steps):
+            entry.what += f", only {in_time:,} before the end"
+        for turn, step in enumerate(steps):
+            self._after(turn * apart, step)
 
     def _start_event(self, number: int, event: Event, entry: _TimelineEntry) -> Undo | None:
         action = event.action
         match action:
-            case CutAction(groups=groups, one_way=one_way):
-                sides = self._same(number, groups)
-                entry.what = _partition_label(groups, sides, one_way=one_way)
-                numbers = [[self._number(name) for name in side] for side in sides]
-                self._check_hosts(numbers)
-                return partition(self._world, numbers, one_way=one_way)
+            case CutAction() | HoldAction() | BlockAction() | DisturbAction():
+                return self._network_fault(action, entry)
             case HealAction():
                 entry.what = "healed everything"
-                for key in [key for key, each in self._open.items() if each.heals]:
-                    self._end(key)
+                for key, fault in list(self._open.items()):
+                    if isinstance(fault.entry.action, _NetworkAction):
+                        self._end(key)
                 return None
             case CrashAction(who=who, host=host):
                 return self._crash(who, entry, host=host, returns=event.lasts is not None)
@@ -162,63 +197,72 @@ class Timeline:
             case LeaveAction(who=who, apart=apart):
                 leaving = self._draw(who, self._numbers(self._world.active))
                 entry.what = f"{_label(who, leaving)} left"
-                for turn, name in enumerate(leaving):
-                    self._after(turn * apart, partial(self._leave, self._number(name)))
+                self._in_turn(entry, apart, [partial(self._leave, name, entry) for name in leaving])
                 return None
             case JoinAction(count=count, apart=apart):
-                entry.what = f"{count} new peers joined"
-                for turn in range(count):
-                    self._after(turn * apart, self._world.join)
+                entry.what = f"{many(count, 'new peer')} joined"
+                self._in_turn(entry, apart, [self._world.join] * count)
                 return None
-            case StopAction(service=service, who=who):
-                names = self._same(number, (who,))[0]
-                count, undo = self._workload.stop(service, [self._number(name) for name in names])
-                where = "" if who == ("all",) else f" in {', '.join(who)}"
-                entry.what = f"stopped {many(count, 'instance')} of {service}{where}"
-                return undo
+            case StopAction():
+                return self._stop(action, entry)
+            case BurstAction(rates=rates):
+                load = listed([f"{rate:g} {name}" for name, rate in rates], whole=True)
+                entry.what = f"burst of {load} a second"
+                rng = Random(f"{self._scenario.seed} burst {number} {entry.at}")
+                return self._workload.burst(dict(rates), rng)
             case _:
-                return self._lasting(number, action, entry)
+                return self._process_fault(action, entry)
 
-    def _lasting(
-        self,
-        number: int,
-        action: PauseAction | SlowAction | HoldAction | BlockAction | DisturbAction | SkewAction,
-        entry: _TimelineEntry,
-    ) -> Undo:
-        world = self._world
-        peers = [self._number(name) for name in self._same(number, (action.who,))[0]]
-        if not isinstance(action, PauseAction | SlowAction):
-            peers = world.at_hosts_of(peers)
-        label = _label(action.who, [f"p{peer}" for peer in peers])
-        hosts = [world.peers[peer].address[0] for peer in peers]
-        if not isinstance(action, SkewAction):
-            for peer in peers:
-                world.touched[peer] = True
+    def _stop(self, action: StopAction, entry: _TimelineEntry) -> Undo:
+        [peers] = self._same(entry, (action.who,))
+        count, undo = self._workload.stop(action.service, peers)
+        where = "" if action.who == ("all",) else f" in {', '.join(action.who)}"
+        if not count:
+            raise ScenarioError(f"no instance of {action.service} is running{where}")
+        entry.what = f"stopped {many(count, 'instance')} of {action.service}{where}"
+        return undo
+
+    def _network_fault(self, action: _NetworkAction, entry: _TimelineEntry) -> Undo:
+        world, groups = self._world, _groups(action)
+        sides = self._same(entry, groups)
+        labels = [self._label_of(*pair) for pair in zip(groups, sides, strict=True)]
+        if isinstance(action, CutAction):
+            entry.what = _partition_label(labels, one_way=action.one_way)
+            return partition(world, sides, one_way=action.one_way)
+        peers, hosts = sides[0], world.addresses(sides[0])
+        for peer in peers:
+            world.touched[peer] = True
         match action:
-            case PauseAction():
-                entry.what = f"paused {label} (SIGSTOP)"
-                return pause(world, peers)
-            case SlowAction(each_ms=each_ms):
-                entry.what = f"slowed {label}: {each_ms:g} ms for each packet"
-                return slow(world, peers, each_ms / 1000)
             case HoldAction():
-                entry.what = f"held all packets of {label}"
+                entry.what = f"held all packets of {labels[0]}"
                 return silence(world, peers, add_rules(world, [Hold(hosts)]))
             case BlockAction(transport=transport, above=above):
                 blocked = "UDP" if transport == "udp" else "streams"
                 size = f" above {above:,} bytes" if above else ""
-                entry.what = f"blocked {blocked} of {label}{size}"
+                entry.what = f"blocked {blocked} of {labels[0]}{size}"
                 return block(world, peers, action, hosts)
             case DisturbAction():
-                entry.what = f"disturbed the network of {label}"
-                later = self._scenario.network.reordering_ms / 1000
-                undo = add_rules(world, disturbance(action, hosts, later))
-                return silence(world, peers, undo) if action.loss >= 1 else undo
-            case SkewAction(seconds=seconds):
-                entry.what = f"set the clocks of {label} {seconds:+g} s"
-                return skew(world, peers, seconds)
+                entry.what = _disturbance_label(action, labels)
+                return disturb(world, sides, action, self._scenario.network)
             case _:
                 assert_never(action)
+
+    def _process_fault(
+        self, action: PauseAction | SlowAction | SkewAction, entry: _TimelineEntry
+    ) -> Undo:
+        world = self._world
+        peers = [peer for peer in self._same(entry, (action.who,))[0] if peer < len(world.peers)]
+        label = self._label_of(action.who, peers)
+        if isinstance(action, SkewAction):
+            entry.what = f"set the clocks of {label} {action.seconds:+g} s"
+            return skew(world, peers, action.seconds)
+        for peer in peers:
+            world.touched[peer] = True
+        if isinstance(action, PauseAction):
+            entry.what = f"paused {label} (SIGSTOP)"
+            return pause(world, peers)
+        entry.what = f"slowed {label}: {action.each_ms:g} ms for each packet"
+        return slow(world, peers, action.each_ms / 1000)
 
     def _check_hosts(self, sides: Sequence[Sequence[int]]) -> None:
         side_of: dict[str, int] = {}
@@ -251,6 +295,7 @@ class Timeline:
         for peer in numbers:
             world.crash(peer, host=host)
         if not returns:
+            self._fault_ended(world.now)
             return None
 
         def undo() -> None:
@@ -270,46 +315,72 @@ class Timeline:
         chosen = self._draw(action.who, stopped)
         manner = "gracefully" if action.graceful else "by a crash"
         entry.what = f"restarted {_label(action.who, chosen)} {manner}"
-        for turn, name in enumerate(chosen):
-            self._after(turn * action.apart, partial(self._end_life, self._number(name), action))
+        steps = [partial(self._end_life, self._number(name), action, entry) for name in chosen]
+        self._in_turn(entry, action.apart, steps)
 
-    def _end_life(self, peer: int, action: RestartAction) -> None:
+    def _end_life(self, peer: int, action: RestartAction, entry: _TimelineEntry) -> None:
         world = self._world
-        again = partial(self._start, peer, keep_epoch=action.keep_epoch)
+        again = partial(self._start, peer, world.now, keep_epoch=action.keep_epoch)
         if world.active[peer] and action.graceful:
             world.leave(peer, lambda: self._after(action.down, again))
             return
         if world.present[peer]:
             world.crash(peer)
-        if world.peers[peer].state is ProcessState.CRASHED:
-            self._after(action.down, again)
+        if world.peers[peer].state is not ProcessState.CRASHED:
+            raise entry.error(f"p{peer} has left before its turn")
+        self._after(action.down, again)
 
-    def _start(self, peer: int, *, keep_epoch: bool) -> None:
+    def _start(self, peer: int, stopped_at: float, *, keep_epoch: bool) -> None:
         if not self._world.peers[peer].running:
             self._world.start(peer, keep_epoch=keep_epoch)
+            self._fault_ended(stopped_at)
 
-    def _leave(self, peer: int) -> None:
-        if self._world.active[peer]:
-            self._world.leave(peer)
+    def _leave(self, name: str, entry: _TimelineEntry) -> None:
+        if not self._world.active[self._number(name)]:
+            raise entry.error(f"{name} is not running at its turn")
+        self._world.leave(self._number(name))
+        self._fault_ended(self._world.now)
 
     # Groups
 
-    def _same(self, number: int, groups: Sequence[Group]) -> list[list[str]]:
-        drawn = self._drawn.get(number)
-        if drawn is None:
-            names = [f"p{peer}" for peer in range(len(self._world.peers))]
-            drawn = self._drawn[number] = self._resolve(groups, names)
-        return drawn
+    def _same(self, entry: _TimelineEntry, groups: Sequence[Group]) -> list[list[int]]:
+        """Return the peers of each group, with those that join it later; once for each event."""
+        if entry.number in self._drawn:
+            return self._drawn[entry.number]
+        world, names = self._world, list(self._zones)
+        current, future = names[: len(world.peers)], names[len(world.peers) :]
+        of_hosts = isinstance(entry.action, _NetworkAction | SkewAction)
+        drawn = self._resolve(groups, current, whole_hosts=of_hosts)
+        sides = [[self._number(name) for name in side] for side in drawn]
+        if of_hosts:
+            self._check_hosts(sides)
+            sides = [world.at_hosts_of(side) for side in sides]
+        later = place_later_peers(groups, future, self._zones, world.hosts, world.groups)
+        for side, joining in zip(sides, later, strict=True):
+            side.extend(map(self._number, joining))
+        self._drawn[entry.number] = sides
+        return sides
 
     def _draw(self, who: Group, candidates: Sequence[int]) -> list[str]:
-        return self._resolve((who,), [f"p{peer}" for peer in candidates])[0]
+        try:
+            return self._resolve((who,), [f"p{peer}" for peer in candidates])[0]
+        except ScenarioError as error:
+            raise ScenarioError(f"among the peers that are left, {error}") from None
 
-    def _resolve(self, groups: Sequence[Group], candidates: Sequence[str]) -> list[list[str]]:
-        zones = {name: self._world.zone(self._number(name)) for name in candidates}
-        return resolve(groups, candidates, zones, self._rng, self._world.hosts, self._world.groups)
+    def _resolve(
+        self, groups: Sequence[Group], names: Sequence[str], *, whole_hosts: bool = False
+    ) -> list[list[str]]:
+        hosts, regions = self._world.hosts, self._world.groups
+        return resolve(
+            groups, names, self._zones, self._rng, hosts, regions, whole_hosts=whole_hosts
+        )
 
-    def _number(self, name: str) -> int:
-        return self._world.number[name]
+    def _label_of(self, group: Group, peers: Sequence[int]) -> str:
+        return _label(group, [f"p{peer}" for peer in peers if peer < len(self._world.peers)])
+
+    @staticmethod
+    def _number(name: str) -> int:
+        return int(name.removeprefix("p"))
 
     @staticmethod
     def _numbers(chosen: Sequence[bool]) -> list[int]:
@@ -328,10 +399,31 @@ def _label(group: Group, found: Sequence[str]) -> str:
     return f"{', '.join(words)} ({len(found)} {'peer' if len(found) == 1 else 'peers'})"
 
 
-def _partition_label(
-    groups: Sequence[Group], sides: Sequence[Sequence[str]], *, one_way: bool
-) -> str:
-    labels = [_label(group, side) for group, side in zip(groups, sides, strict=True)]
+def _groups(action: _NetworkAction) -> Sequence[Group]:
+    if isinstance(action, CutAction):
+        return action.groups
+    if isinstance(action, DisturbAction) and action.to:
+        return action.who, action.to
+    return (action.who,)
+
+
+def _disturbance_label(action: DisturbAction, labels: Sequence[str]) -> str:
+    shares = {
+        "loss": action.loss,
+        "duplication": action.duplication,
+        "reordering": action.reordering,
+    }
+    effects = [f"{percent(share)} {name}" for name, share in shares.items() if share]
+    if action.lag_ms:
+        effects.append(f"{action.lag_ms:g} ms delay")
+    if action.bandwidth_mbit:
+        effects.append(f"{action.bandwidth_mbit:g} Mbit/s")
+    link = "from {} to {}" if action.one_way else "between {} and {}"
+    where = link.format(*labels) if action.to else f"at {labels[0]}"
+    return f"{', '.join(effects) or 'no disturbance'} {where}"
+
+
+def _partition_label(labels: Sequence[str], *, one_way: bool) -> str:
     if one_way:
         return f"lost all that {labels[0]} sent to {labels[1]}"
     return f"cut {labels[0]} from {' and from '.join(labels[1:])}"

@@ -212,8 +212,6 @@ class Reachability:
         # Those of a peer that do not concern the other programs of its host.
         self._pauses = [0] * peers
         self._streamless = [0] * peers
-        self.streamless = 0
-        """The number of these reasons at all peers."""
         self._class = [0] * peers
         self._direct = [[True]]
         self._path = [[True]]
@@ -263,12 +261,10 @@ class Reachability:
     def block_streams(self, peer: int) -> None:
         """Add a reason why no stream passes from and to a peer; datagrams may pass."""
         self._streamless[peer] += 1
-        self.streamless += 1
 
     def unblock_streams(self, peer: int) -> None:
         """Remove one of the reasons."""
         self._streamless[peer] -= 1
-        self.streamless -= 1
 
     def stream(self, one: int, other: int, *, beside: bool = False) -> bool:
         """Return whether one peer can open a stream to the other, or to a program beside it."""

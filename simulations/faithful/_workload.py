@@ -2,7 +2,7 @@
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from hashlib import blake2b
@@ -13,7 +13,7 @@ from typing import Literal, assert_never
 from gossamer.peers.model import NotFound, Registration, Unavailable
 from gossamer.peers.state.registry import Registry
 from gossamer.simulations.report import KeyWrites
-from gossamer.simulations.scenario import Group, Scenario, ServiceCaller, resolve
+from gossamer.simulations.scenario import Group, Scenario, ScenarioError, ServiceCaller, resolve
 
 from ._calls import Calls
 from ._truth import Provider, Subject
@@ -83,6 +83,14 @@ class Workload:
             self._callers.append(_LookingPeers(caller, peers, rate, rng))
             self.callers.setdefault(caller.service, set()).update(peers)
         self.calls = Calls(world, scenario, [*self._named, *self._names])
+        self.writers = KeyWriters(world, scenario)
+        self._actions: dict[str, Callable[[Random], None]] = {
+            "registrations": self._on_registration,
+            "changes": self._on_change,
+            "deregistrations": self._on_deregistration,
+            "lookups": self._on_lookup,
+            "writes": self.writers.write,
+        }
         world.restarted = self._register_again
 
     @property
@@ -168,19 +176,29 @@ class Workload:
                 assert_never(stream)
 
     def _arrive(self, stream: Stream) -> None:
-        rng = self._rng[stream]
-        match stream:
-            case "registrations":
-                self._on_registration(rng)
-            case "changes":
-                self._on_change(rng)
-            case "deregistrations":
-                self._on_deregistration(rng)
-            case "lookups":
-                self._on_lookup(rng)
-            case _:
-                assert_never(stream)
+        self._actions[stream](self._rng[stream])
         self._plan_next(stream)
+
+    def burst(self, rates: Mapping[str, float], rng: Random) -> Callable[[], None]:
+        """Add arrivals at these rates, and return a function that ends them."""
+        world, active = self._world, {name: rate for name, rate in rates.items() if rate}
+        needs_instances = active and active.keys() <= {"changes", "deregistrations"}
+        if needs_instances and self._some_provider(rng) is None:
+            raise ScenarioError("[workload] has no instance to change")
+        if "lookups" in active:
+            active["lookups"] *= len(world.peers)
+
+        def plan(name: str) -> None:
+            world.mesh.clock.call_at(world.now + rng.expovariate(active[name]), arrive, name)
+
+        def arrive(name: str) -> None:
+            if active and world.now < self.quiet_from:
+                self._actions[name](rng)
+                plan(name)
+
+        for name in active:
+            plan(name)
+        return active.clear
 
     # The actions
 
@@ -379,7 +397,7 @@ class KeyWriters:
     @property
     def digest(self) -> bytes:
         """A fingerprint of every write; empty if there are none."""
-        return self._hash.digest() if self._plan.writes else b""
+        return self._hash.digest() if self._writes else b""
 
     def schedule_until(self, ends_at: float) -> None:
         """Start the writes, which continue until `ends_at`."""
@@ -388,7 +406,7 @@ class KeyWriters:
 
     def result(self) -> KeyWrites | None:
         """Compare the stores within each mesh; return None if there are no writes."""
-        if not self._plan.writes:
+        if not (self._plan.writes or self._writes):
             return None
         now = self._world.now
         stores = [
@@ -412,13 +430,17 @@ class KeyWriters:
                 self._world.mesh.clock.call_at(when, self._write, None)
 
     def _write(self, _: None) -> None:
+        self.write(self._rng)
+        self._plan_next()
+
+    def write(self, rng: Random) -> None:
+        """Write a random key at a random peer."""
         active = [number for number, active in enumerate(self._world.active) if active]
-        key = f"key-{self._rng.randrange(self._plan.keys)}"
+        key = f"key-{rng.randrange(self._plan.keys)}"
         if active:
             self._writes += 1
-            number = self._rng.choice(active)
+            number = rng.choice(active)
             peer = self._world.peers[number]
             self._world.stores[number].kv.start().put(key, str(self._writes), now=self._world.now)
             peer.drain()
             self._hash.update(f"{self._world.now!r} {number} {key}\n".encode())
-        self._plan_next()

@@ -12,11 +12,10 @@ from gossamer.peers.state.registry import Registry
 from gossamer.simulations import Address, Mesh, Rule, SimulatedPeer
 from gossamer.simulations.report import RegionTotals
 from gossamer.simulations.scenario import (
-    JoinAction,
     Scenario,
     ScenarioError,
+    all_peer_zones,
     peer_hosts,
-    peer_zones,
     region_groups,
 )
 
@@ -42,12 +41,8 @@ class World:
     """
 
     def __init__(self, scenario: Scenario, latency: Rule | None) -> None:
-        joins = [
-            (event.action.count, event.times)
-            for event in scenario.events
-            if isinstance(event.action, JoinAction)
-        ]
-        self.capacity = capacity = scenario.peers + sum(count * times for count, times in joins)
+        self._zones = all_peer_zones(scenario)
+        self.capacity = capacity = len(self._zones)
         # Any, since only the configuration has the names and types of settings, and checks them.
         settings: dict[str, Any] = dict(scenario.settings)
         try:
@@ -59,7 +54,6 @@ class World:
                 keep_history=False,
                 **settings,
             )
-            self._zones = peer_zones(scenario.peers, scenario.zones)
         except SettingError as error:
             raise ScenarioError(str(error)) from error
         self._address = partial(peer_address, scenario)
@@ -75,13 +69,19 @@ class World:
         self.stores: dict[int, PeerState] = {}
         """The key-value store of each running peer."""
         self.touched = [False] * capacity
+        self.impairments = 0
+        """The number of active faults that can fail a call although `reach` has a path."""
+        self.slowdowns: dict[int, list[float]] = {}
+        """By peer: the seconds per packet of each active `slow` event."""
         self.groups = region_groups(scenario.peers, scenario.zones, scenario.regions)
         """The peers of each region, and its bridges, by their words in groups."""
         self._regions = [self.groups[region.name] for region in scenario.regions]
         meshes = [mesh for mesh, peers in enumerate(self._regions) for _ in peers]
         if meshes:
-            # Peers that join later go to the regions in turn.
-            meshes += [turn % len(self._regions) for turn in range(capacity - scenario.peers)]
+            # Peers that join later without a zone go to the regions in turn.
+            mesh_of = dict(zip(self._zones, meshes, strict=False))
+            later = enumerate(self._zones[scenario.peers :])
+            meshes += [mesh_of.get(zone, turn % len(self._regions)) for turn, zone in later]
             for mesh, region in enumerate(scenario.regions):
                 self.groups[region.name] = [n for n, each in enumerate(meshes) if each == mesh]
         self.reach = Reachability(capacity, meshes)
@@ -101,8 +101,16 @@ class World:
         return self.mesh.now
 
     def zone(self, peer: int) -> str:
-        """Return the zone of a peer; peers that join later have none."""
+        """Return the zone of a peer; empty if it has none."""
         return self._zones[peer] if peer < len(self._zones) else ""
+
+    def addresses(self, peers: Sequence[int]) -> list[str]:
+        """Return the IP address of each peer, even if it has not joined yet."""
+        return [self._address(peer)[0] for peer in peers]
+
+    def slowness(self, peer: int) -> float:
+        """Return the seconds that a peer needs for each packet."""
+        return max(self.slowdowns.get(peer, ()), default=0.0)
 
     def cores(self, peers: Sequence[int]) -> list[SimulatedPeer]:
         """Return the cores that run in the processes of these peers."""

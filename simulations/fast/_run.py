@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from hashlib import blake2b
-from math import ceil, isfinite
+from math import ceil, inf, isfinite
 from resource import RUSAGE_SELF, getrusage
 from sys import platform
 from time import perf_counter, process_time
@@ -12,11 +12,13 @@ import numpy as np
 from gossamer import __version__
 from gossamer.gossip import GossipConfig
 from gossamer.simulations._shared import Progress, Watcher
-from gossamer.simulations.faithful import theory as theory_of
+from gossamer.simulations.faithful import fast_model_warning, theory as theory_of, theory_warning
 from gossamer.simulations.report import (
+    ChangeOutcomes,
     Convergence,
     Curve,
     Detection,
+    Durations,
     FalseAccusations,
     HealingTimes,
     Series,
@@ -48,6 +50,15 @@ _BOUNDS = 0.0001 * 1.02 ** np.arange(1050)
 _CURVE_POINTS = 240
 
 
+# The time that something takes, and the time that is left of the run.
+_Wait = tuple[float, float]
+
+
+def _durations(waits: list[_Wait]) -> Durations:
+    finished = [took for took, left in waits if took <= left]
+    return Durations.of(finished, [left for took, left in waits if took > left])
+
+
 class ChangeTimes:
     """Collects the times of changes, for the same figures as in a faithful run."""
 
@@ -59,17 +70,24 @@ class ChangeTimes:
         self._everybody: list[float] = []
         self._steps = np.zeros(len(_BOUNDS) + 1, dtype=np.int64)
         self._targets = 0
+        self._to_reachable: list[_Wait] = []
+        self._to_all: list[_Wait] = []
 
     @property
     def digest(self) -> bytes:
         """A fingerprint of every time at every peer."""
         return self._digest.digest()
 
-    def add(self, times: Seconds, limit: float) -> None:
+    def add(self, times: Seconds, limit: float, *, partitioned: bool = False) -> None:
         """Add the times at which the other peers had a change; later ones than `limit` are open."""
         self._digest.update(times.tobytes())
+        if partitioned:
+            self._to_all.append((inf, limit))
         if not len(times):
             return  # there was no other peer
+        self._to_reachable.append((float(times.max()), limit))
+        if not partitioned:
+            self._to_all.append(self._to_reachable[-1])
         self._made += 1
         self._targets += len(times)
         seen = np.sort(times[times <= limit])
@@ -87,6 +105,7 @@ class ChangeTimes:
     def result(self) -> Convergence:
         """Return the totals."""
         everybody = Spread.of(self._everybody)
+        to_all = _durations(self._to_all)
         return Convergence(
             changes=self._made,
             complete=everybody.count,
@@ -97,6 +116,11 @@ class ChangeTimes:
             nearly=Spread.of(self._nearly),
             everybody=everybody,
             curve=self._curve(),
+            to_reachable=_durations(self._to_reachable),
+            to_all=to_all,
+            outcomes=ChangeOutcomes(
+                made=to_all.count, arrived=to_all.count - to_all.censored, open=to_all.censored
+            ),
         )
 
     def _curve(self) -> Curve:
@@ -150,7 +174,7 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
             progress(Progress((number + 1) / drawn, f"{number + 1} of {drawn} changes"))
     fingerprint.update(changes.digest)
     convergence = changes.result()
-    detection = _detection(found, scenario.duration)
+    detection = _detection(found, scenario.duration, situation.partitioned_at)
     eager, in_rounds = totals.means()
     sent = traffic(
         rule,
@@ -185,7 +209,9 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
             suspicions_by_cut=0,
             deaths_by_cut=0,
         ),
-        healing=HealingTimes(heals=0, equal_roots=Spread()),
+        healing=HealingTimes(
+            heals=0, equal_roots=Spread(), unhealed=isfinite(situation.partitioned_at)
+        ),
         lookups=None,
         traffic=sent,
         theory=theory(scenario, config, convergence, detection, sent),
@@ -204,6 +230,9 @@ def run(scenario: Scenario, reason: str, progress: Watcher | None) -> Simulation
         ),
         version=__version__,
         left_out=scenario.left_out,
+        cost_table="none",
+        model_warning=fast_model_warning(scenario, config),
+        theory_warning=theory_warning(scenario, config),
     )
 
 
@@ -273,13 +302,19 @@ def _change(
     )
     totals.last = wave.times
     reached[origin] = False
-    changes.add(wave.times[reached], end - at)
+    changes.add(wave.times[reached], end - at, partitioned=at >= situation.partitioned_at)
     totals.eager += wave.eager
     totals.in_rounds += wave.in_rounds
     totals.waves += 1
 
 
-def _detection(found: list[tuple[float, CrashTimes]], end: float) -> Detection:
+def _detection(
+    found: list[tuple[float, CrashTimes]], end: float, partitioned_at: float
+) -> Detection:
+    to_all = [
+        (seen.everybody if at + seen.everybody < partitioned_at else inf, end - at)
+        for at, seen in found
+    ]
     first = [seen.first for at, seen in found if at + seen.first <= end]
     everybody = [seen.everybody for at, seen in found if at + seen.everybody <= end]
     return Detection(
@@ -289,6 +324,10 @@ def _detection(found: list[tuple[float, CrashTimes]], end: float) -> Detection:
         everybody=Spread.of(everybody),
         first_times=first,
         all_times=everybody,
+        open=len(found) - len(everybody),
+        to_first=_durations([(seen.first, end - at) for at, seen in found]),
+        to_reachable=_durations([(seen.everybody, end - at) for at, seen in found]),
+        to_all=_durations(to_all),
     )
 
 

@@ -50,6 +50,18 @@ class Costs:
             raise CostError(f"{path} {error}") from None
         return cls(**_checked(document, path))
 
+    @classmethod
+    def builtin(cls) -> Self:
+        """Return the table that `gossamer simulate` uses by default."""
+        return cls.read(DEFAULT_TABLE)
+
+    @property
+    def name(self) -> str:
+        """The name of the table in reports."""
+        if self == self.builtin():
+            return "built-in"
+        return f"custom ({self.measured})" if self.measured else "custom"
+
     def as_toml(self) -> str:
         """Return the text of a file for `read`."""
         lines = [

@@ -39,6 +39,8 @@ from ._rules import (
     Lag as Lag,
     Loss as Loss,
     OneWayCut as OneWayCut,
+    OnLink as OnLink,
+    PacketLoss as PacketLoss,
     Reordering as Reordering,
     Silence as Silence,
 )

@@ -136,6 +136,8 @@ class ZoneTraffic(Rule):
         self.bytes = 0
 
     def judge(self, packet: Packet, fabric: Carrier) -> Verdict:
+        if not packet.metered:
+            return None
         if self._zones.get(packet.source[0]) != self._zones.get(packet.destination[0]):
             size = len(packet.data)
             if packet.kind is PacketKind.UDP:
@@ -173,12 +175,21 @@ class Bandwidth(Rule):
     A piece of a stream needs room for its first segment only, since TCP waits with the next ones
     until there is room again.
     With `hosts` the rule applies to packets from these hosts. It never applies to packets that a
-    host sends to itself.
+    host sends to itself. With `shared`, all senders use one link.
     """
 
-    __slots__ = ("_free_at", "_hosts", "_longest_wait", "_seconds_per_byte", "overflowed")
+    __slots__ = (
+        "_free_at",
+        "_hosts",
+        "_longest_wait",
+        "_seconds_per_byte",
+        "_shared",
+        "overflowed",
+    )
 
-    def __init__(self, rate: float, queue: int, hosts: Iterable[str] | None = None) -> None:
+    def __init__(
+        self, rate: float, queue: int, hosts: Iterable[str] | None = None, *, shared: bool = False
+    ) -> None:
         if not 1.0 <= rate < inf:
             raise ValueError(
                 f"rate must be a finite number of bits per second, at least 1, not {rate}"
@@ -188,6 +199,7 @@ class Bandwidth(Rule):
                 f"queue must have room for one packet, {LARGEST_PACKET} bytes, not {queue}"
             )
         self._hosts = hosts_of(hosts)
+        self._shared = shared
         self._seconds_per_byte = 8.0 / rate
         # Half a byte more, so that rounding does not drop a packet that just fits.
         self._longest_wait = (queue + 0.5) * self._seconds_per_byte
@@ -209,19 +221,21 @@ class Bandwidth(Rule):
             needed = min(size, LARGEST_PACKET)
         now = fabric.clock.now
         seconds_per_byte = self._seconds_per_byte
-        wait = self._free_at.get(host, now) - now
+        link = "" if self._shared else host
+        wait = self._free_at.get(link, now) - now
         wait = max(wait, 0.0)
         if wait + needed * seconds_per_byte > self._longest_wait:
             self.overflowed += 1
             return DROP
         wait += size * seconds_per_byte
-        self._free_at[host] = now + wait
+        self._free_at[link] = now + wait
         packet.lag += wait
         return None
 
     def waiting(self, host: str, now: float) -> float:
         """Return the bytes in the queue of the host's link at `now`."""
-        return max(self._free_at.get(host, 0.0) - now, 0.0) / self._seconds_per_byte
+        link = "" if self._shared else host
+        return max(self._free_at.get(link, 0.0) - now, 0.0) / self._seconds_per_byte
 
     def statistics(self) -> Mapping[str, int]:
         """Return counts of dropped packets, by reason."""

@@ -117,6 +117,12 @@ class Fabric:
         self.datagram_bytes = 0
         self.stream_bytes = 0
 
+    def overlay(self, rng: random.Random) -> "Fabric":
+        """Return a fabric with the same rules, now and later, but its own counters and `rng`."""
+        other = Fabric(self.clock, rng, latency=self._latency)
+        other._rules, other._arrival_rules = self._rules, self._arrival_rules
+        return other
+
     # ports
 
     def attach(self, address: Address, port: Port) -> None:
@@ -158,13 +164,13 @@ class Fabric:
         if any(known is rule for known in self._rules):
             raise ValueError(f"{type(rule).__name__} is in the chain already: add a new one")
         self._rules.insert(0, rule)
-        self._arrival_rules = [known for known in self._rules if known.on_arrival]
+        self._arrival_rules[:] = [known for known in self._rules if known.on_arrival]
         rule.added(self)
         return Guard(self, rule)
 
     def _remove(self, rule: Rule) -> None:
-        self._rules = [known for known in self._rules if known is not rule]
-        self._arrival_rules = [known for known in self._rules if known.on_arrival]
+        self._rules[:] = [known for known in self._rules if known is not rule]
+        self._arrival_rules[:] = [known for known in self._rules if known.on_arrival]
         rule.removed(self)
 
     def cut(self, *groups: Iterable[str]) -> Guard:

@@ -73,6 +73,8 @@ class Packet:
     """
 
     __slots__ = ("copied", "data", "destination", "kind", "lag", "source")
+    # Whether it counts as traffic of the mesh; the calls between services do not.
+    metered = True
 
     def __init__(
         self, source: Address, destination: Address, kind: PacketKind, data: bytes

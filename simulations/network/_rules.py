@@ -257,6 +257,35 @@ class Loss(ScopedRule):
         return None
 
 
+class PacketLoss(Loss):
+    """Each packet is lost with `probability`, and the sender of a stream has to retransmit it.
+
+    Unlike with `Loss`, nothing guarantees that a stream gets through.
+    """
+
+    __slots__ = ()
+
+    def judge(self, packet: Packet, fabric: Carrier) -> Verdict:
+        is_lost = self._concerns(packet) and fabric.rng.random() < self._probability
+        return DROP if is_lost else None
+
+
+class OnLink(Rule):
+    """Applies a rule that loses or delays packets only to those from `sources` to `targets`."""
+
+    __slots__ = ("_rule", "_sources", "_targets")
+
+    def __init__(self, rule: Rule, sources: Iterable[str], targets: Iterable[str]) -> None:
+        self._rule = rule
+        self._sources = frozenset(sources)
+        self._targets = frozenset(targets)
+
+    def judge(self, packet: Packet, fabric: Carrier) -> Verdict:
+        if packet.source[0] in self._sources and packet.destination[0] in self._targets:
+            return self._rule.judge(packet, fabric)
+        return None
+
+
 class Duplication(ScopedRule):
     """Each datagram arrives twice with `probability`; the copy has a delay of its own."""
 

@@ -4,6 +4,7 @@ from ._convergence_summary import (
     accused_finding as accused_finding,
     speed_findings as speed_findings,
 )
+from ._durations import Duration as Duration, Durations as Durations
 from ._expectations import check_expectations as check_expectations
 from ._files import (
     document_text as document_text,
@@ -27,6 +28,7 @@ from ._results import (
     SHORTEST_OUTAGE as SHORTEST_OUTAGE,
     Advice as Advice,
     CallSeries as CallSeries,
+    ChangeOutcomes as ChangeOutcomes,
     Checked as Checked,
     Convergence as Convergence,
     Curve as Curve,
@@ -42,6 +44,7 @@ from ._results import (
     Outage as Outage,
     ProcessorTime as ProcessorTime,
     Reach as Reach,
+    Recovery as Recovery,
     RegionLoss as RegionLoss,
     RegionTotals as RegionTotals,
     Series as Series,
@@ -64,10 +67,14 @@ from ._style import (
 )
 from ._verdict import (
     advice_findings as advice_findings,
+    failed_calls as failed_calls,
     left_out_finding as left_out_finding,
     reach_findings as reach_findings,
+    unmet_finding as unmet_finding,
+    verdict as verdict,
 )
 from ._wording import (
+    bounded as bounded,
     convergence_finding as convergence_finding,
     detection_finding as detection_finding,
     digits as digits,

@@ -24,8 +24,8 @@ _HEIGHTS: Final = (0.34, 0.44)
 _MARGIN: Final = 0.12
 # The widest name of a band, in inches.
 _WIDEST: Final = 2.2
-# A pause of this many times the mean time between two calls is not by chance.
-_PAUSE: Final = 12
+# A sample without calls is grey, unless a call began within these seconds before it.
+_HELD_FOR: Final = 1.0
 
 # In the order of `CallBand.layers`.
 _OUTCOMES: Final = (
@@ -57,9 +57,9 @@ class CallBand:
 
 def call_bands(report: SimulationReport) -> list[CallBand]:
     """Return the bands of the calls that `reach_findings` describes, the worst first."""
-    judged = report.judged_reach()
+    judged, seconds = report.judged_reach(), report.series.seconds
     bands = [
-        CallBand(reach, _shares(calls), _failed_over(calls))
+        CallBand(reach, _shares(calls, seconds), _failed_over(calls, seconds))
         for reach, calls in zip(report.reach, report.series.calls, strict=True)
         if reach in judged
     ]
@@ -75,32 +75,24 @@ def _outage(reach: Reach) -> int:
     return round(reach.outage) if is_outage(reach) else 0
 
 
-# A sample without calls repeats the one before it, since most callers do not call all the time.
-# That ends when the callers do.
-def _shares(calls: CallSeries) -> list[tuple[float, ...]]:
-    counts = list(zip(calls.first, calls.retried, calls.unreached, strict=True))
-    longest = max(1, _PAUSE * len(counts) / max(1, sum(map(sum, counts))))
+def _shares(calls: CallSeries, seconds: Sequence[float]) -> list[tuple[float, ...]]:
     idle = set(calls.idle)
     shares = []
-    # The first sample is taken at the beginning, before any call.
-    latest, pause = _divided(next(filter(any, counts), (0, 0, 0))), 0
-    for sample, made in enumerate(counts):
-        pause += 1
-        if any(made):
-            latest, pause = _divided(made), 0
-        elif sample in idle or pause > longest:
-            latest = _divided(made)
+    latest, called_at = _divided((0, 0, 0)), 0.0
+    for sample, made in enumerate(zip(calls.first, calls.retried, calls.unreached, strict=True)):
+        if any(made) or sample in idle or seconds[sample] - called_at >= _HELD_FOR:
+            latest, called_at = _divided(made), seconds[sample]
         shares.append(latest)
     return shares
 
 
-def _failed_over(calls: CallSeries) -> list[float]:
+def _failed_over(calls: CallSeries, seconds: Sequence[float]) -> list[float]:
     if not calls.failed_over:
         return []
     rows = zip(calls.first, calls.retried, calls.unreached, calls.failed_over, strict=True)
     others = [first + retried + unreached - far for first, retried, unreached, far in rows]
     apart = replace(calls, first=calls.failed_over, retried=others, unreached=[0] * len(others))
-    return [shares[0] for shares in _shares(apart)]
+    return [shares[0] for shares in _shares(apart, seconds)]
 
 
 def _divided(counts: tuple[int, int, int]) -> tuple[float, ...]:
@@ -161,7 +153,7 @@ def calls_panel(
         for place, sign in enumerate(_OUTCOMES)
         if any(shares[place] for band in shown for shares in band.layers)
     ]
-    if not all(any(shares) for band in shown for shares in band.shares):
+    if not all(any(shares) for band in shown for shares in band.shares[1:]):
         outcomes.append(_NO_CALLS)
 
     def draw(axes: Axes) -> None:

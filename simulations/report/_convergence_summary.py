@@ -5,91 +5,100 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from ._durations import Duration, Durations
 from ._results import SimulationReport, Spread
-from ._wording import duration, listed, many
+from ._wording import bounded, duration, listed, many
 
 # In a band: a peer that has just started is dead to the others until they hear of it.
 _JUST_STARTED: Final = re.compile(r"[xdDl.][sS]*[cC]+")
 
 
 def speed_findings(report: SimulationReport) -> list[tuple[str, str]]:
-    """Return a subject and a sentence for changes, and for crashes, starts and healing if any."""
-    found = [
-        ("convergence", _changes(report)),
-        ("crashes", _crashes(report)),
-        ("starts", _starts(report)),
-        ("healing", _healing(report)),
+    """Return a label and a line for each measured time; a further line has an empty label."""
+    subjects = {
+        "convergence": _changes(report),
+        "detection": _crashes(report),
+        "joins": [_starts(report)],
+        "recovery": _recovery(report),
+    }
+    return [
+        ("" if number else label, line)
+        for label, lines in subjects.items()
+        for number, line in enumerate(filter(None, lines))
     ]
-    # What was measured comes before the remark that there was no change.
-    if not report.convergence.changes:
-        found.append(found.pop(0))
-    return [(subject, said) for subject, said in found if said]
 
 
-def _changes(report: SimulationReport) -> str:
-    found = report.convergence
-    if not found.changes:
-        return "no change of a service to measure"
-    shares = (("half of the peers", found.half), ("99 %", found.nearly), ("all", found.everybody))
-    steps = [f"{who} in {duration(took.p50)}" for who, took in shares if took.count]
-    changes = many(found.changes, f"{_sampled(report)}change")
-    if not steps:
-        return f"none of {changes} reached half of the peers before the end"
-    said = f"{changes} reached {listed(steps)}"
-    if found.changes > 1:
-        slowest = f"; the slowest took {duration(found.max)}" if found.complete else ""
-        said += f" (medians){slowest}"
-    if missed := found.changes - found.complete:
-        said += f"; {missed:,} had not reached all at the end"
-    if any(each.what.startswith(("cut ", "lost all")) for each in report.timeline):
-        said += "; peers behind a partition do not count"
-    return said
+def _changes(report: SimulationReport) -> list[str]:
+    changes = report.convergence
+    lines = _all_and_reachable(
+        changes.to_all, changes.reachable_times(), f"{_sampled(report)}change", "s"
+    )
+    if (outcomes := changes.outcomes) is not None:
+        fates = {
+            "had not reached all peers at the end": outcomes.open,
+            "lost their owner on the way": outcomes.lost,
+        }
+        lines += [
+            f"{count:,} of {outcomes.made:,} {fate}" for fate, count in fates.items() if count
+        ]
+    return lines or ["not measured: no service changed"]
 
 
-def _crashes(report: SimulationReport) -> str:
-    found = report.detection
-    if not found.crashes:
-        return ""
-    crash = f"{_sampled(report)}crash"
-    crashes = many(found.crashes, crash, f"{crash}es")
-    missed = found.crashes - found.detected
-    why = "the run ended first"
-    # The fast model has no restarts, and does not count open crashes.
-    if report.model == "faithful" and found.open < missed:
-        why = "the peer came back first, or no other was left to notice"
-        why += ", or the run ended" if found.open else ""
-    if not found.detected:
-        return f"{crashes} did not become known to all peers: {why}"
-    said = f"{many(found.detected, f'{crash} was', f'{crash}es were')} known to all peers"
-    said += f" after {_typical(found.everybody)}"
-    said += f"; the first peer knew after {duration(found.first.p50)}"
-    return f"{said}; {missed:,} more never were: {why}" if missed else said
+def _crashes(report: SimulationReport) -> list[str]:
+    crashes = report.detection
+    times = crashes.to_all or crashes.reachable_times()
+    if crashes.crashes and times.max in (None, Duration(0.0, censored=True)):
+        return ["not measured: the peers restarted at once, or none was left to notice"]
+    lines = _all_and_reachable(
+        crashes.to_all, crashes.reachable_times(), f"{_sampled(report)}crash", "es"
+    )
+    if times.censored:
+        lines.append(
+            f"{times.censored:,} of {times.count:,} not known to all before a restart or the end"
+        )
+    return lines
+
+
+def _all_and_reachable(
+    to_all: Durations | None, reachable: Durations, noun: str, plural: str
+) -> list[str]:
+    lines = []
+    if to_all is not None and to_all.count:
+        lines.append(
+            f"all peers: {_percentiles(to_all)} ({many(to_all.count, noun, noun + plural)})"
+        )
+    if reachable.count and _percentiles(reachable) != _percentiles(to_all or Durations()):
+        lines.append(f"reachable peers: {_percentiles(reachable)}")
+    return lines
+
+
+def _percentiles(times: Durations) -> str:
+    if bounded(times.p50) == bounded(times.max):
+        return bounded(times.max)
+    p99 = "" if times.p99 == times.max else f" p99 {bounded(times.p99)},"
+    return f"p50 {bounded(times.p50)},{p99} max {bounded(times.max)}"
 
 
 def _starts(report: SimulationReport) -> str:
     found = report.starts
     if not found.count:
         return ""
-    said = [f"{many(found.count, 'peer')} joined or came back"]
-    if found.listed.count:
-        said.append(f"all others listed a peer after {_typical(found.listed)}")
-    if found.agreed.count:
-        said.append(f"all peers agreed again after {_typical(found.agreed)}")
-    return "; ".join(said)
+    said = f"{many(found.count, 'peer')} joined or restarted"
+    if not found.listed.count:
+        return f"{said}; no other peer, or not all, listed them"
+    some = f"{found.listed.count:,} " if found.listed.count < found.count else ""
+    return f"{said}; {some}known to the others: {_typical(found.listed)}"
 
 
-def _healing(report: SimulationReport) -> str:
-    heals, took = report.healing.heals, report.healing.equal_roots
-    if not heals:
-        return ""
-    if not took.count:
-        return "the peers did not agree again before the next partition or the end"
-    if heals == 1:
-        return f"all peers agreed {duration(took.max)} after the partition healed"
-    said = f"{heals:,} partitions healed, and all peers agreed after {_typical(took)}"
-    if missed := heals - took.count:
-        said += f"; after {missed:,} they did not before the next one or the end"
-    return said
+def _recovery(report: SimulationReport) -> list[str]:
+    times = report.recovery.times if report.recovery.times.count else report.healing.all_times()
+    lines = []
+    if times.count:
+        faults = "the fault" if times.count == 1 else f"{times.count:,} faults"
+        lines.append(f"{_percentiles(times)} until all peers agreed after {faults}")
+    if ongoing := max(report.recovery.ongoing, int(report.healing.unhealed)):
+        lines.append(f"not measured for {many(ongoing, 'fault')} that never ended")
+    return lines
 
 
 # The fast model computes only some of the changes and crashes of a scenario.
@@ -99,7 +108,7 @@ def _sampled(report: SimulationReport) -> str:
 
 def _typical(took: Spread) -> str:
     median, slowest = duration(took.p50), duration(took.max)
-    return median if median == slowest else f"{median} (median; slowest {slowest})"
+    return median if median == slowest else f"p50 {median}, max {slowest}"
 
 
 def accused_finding(report: SimulationReport) -> str:

@@ -1,63 +1,73 @@
 """Compares the expectations of a scenario with its report."""
 
 from collections.abc import Sequence
-from math import ceil
+from dataclasses import asdict, replace
 
 from gossamer.simulations.scenario import OF_REGIONS, Expectation
 
+from ._durations import Duration
 from ._results import Checked, LookupTotals, RegionTotals, ServiceLookups, SimulationReport
+
+# A value, a time that may be only a lower bound, or the reason why nothing was measured.
+_Reading = float | Duration | str
+_NO_LOOKUPS = "no lookups were made"
 
 
 def check_expectations(wanted: Sequence[Expectation], report: SimulationReport) -> list[Checked]:
-    """Return each expectation with its measured value."""
-    checked = []
-    for each in wanted:
-        found = _of_the_run(each, report) if not each.event else _after_events(each, report)
-        # None: it had not ended when the run did, so its duration is unknown.
-        measured = None if None in found else max((one for one in found if one), default=0.0)
-        checked.append(
-            Checked(
-                measure=each.measure,
-                event=each.event,
-                service=each.service,
-                zone=each.zone,
-                at_most=each.at_most,
-                measured=measured,
-                met=measured is not None and measured <= each.at_most,
-            )
-        )
-    return checked
+    """Return each expectation as met, missed or not measured."""
+    return [_check(expectation, report) for expectation in wanted]
 
 
-def _of_the_run(wanted: Expectation, report: SimulationReport) -> list[float | None]:
-    if wanted.measure in OF_REGIONS and report.regions is not None:
-        # What never happened has not met its limit.
-        return _of_regions(wanted.measure, report.regions) or [None]
+def _check(wanted: Expectation, report: SimulationReport) -> Checked:
+    unknown = Checked(**asdict(wanted), measured=None, met=False, status="not measured")
+    reading = _after_events(wanted, report) if wanted.event else _of_the_run(wanted, report)
+    if isinstance(reading, str):
+        return replace(unknown, reason=reading)
+    if isinstance(reading, Duration):
+        if reading.censored:
+            bound = replace(unknown, more_than=reading.seconds, reason="it never finished")
+            return replace(bound, status="missed") if reading.seconds > wanted.at_most else bound
+        reading = reading.seconds
+    met = reading <= wanted.at_most
+    return replace(unknown, measured=reading, met=met, status="met" if met else "missed")
+
+
+def _of_the_run(wanted: Expectation, report: SimulationReport) -> _Reading:
+    if wanted.measure in OF_REGIONS:
+        times = _of_regions(wanted.measure, report.regions) if report.regions else []
+        known = [time for time in times if time is not None]
+        return max(known) if known and known == times else "did not happen before the end"
     alarms = report.false_accusations
     match wanted.measure:
         case "convergence_p99":
-            changes = report.convergence
-            known = ceil(0.99 * changes.changes) <= changes.complete
-            return [(changes.p99 or 0.0) if known else None]
+            return report.convergence.reachable_times().p99 or "no change had a peer to reach"
         case "detection_max":
-            crashes = report.detection
-            return [None if crashes.open else crashes.everybody.max or 0.0]
+            return report.detection.reachable_times().max or "no reachable peer crashed"
         case "healing_max":
-            took = report.healing.equal_roots
-            known = report.converged or took.count == report.healing.heals
-            return [(took.max or 0.0) if known else None]
+            return _healing(report)
         case "false_suspicions":
-            return [alarms.suspicions - alarms.suspicions_by_cut]
+            return alarms.suspicions - alarms.suspicions_by_cut
         case "false_deaths":
-            return [alarms.deaths - alarms.deaths_by_cut]
+            return alarms.deaths - alarms.deaths_by_cut
         case "outage" | "unreached" as name:
-            called = [
-                float(getattr(each, name))
-                for each in report.judged_reach()
-                if wanted.service in ("", each.service) and wanted.zone in ("", each.zone)
+            values = [
+                float(getattr(row, name))
+                for row in report.judged_reach()
+                if wanted.service in ("", row.service) and wanted.zone in ("", row.zone)
             ]
-            return [max(called, default=None)]
-    return [_of_lookups(wanted, report.lookups, report.services)]
+            return max(values) if values else "no calls were made"
+    value = _of_lookups(wanted, report.lookups, report.services)
+    return _NO_LOOKUPS if value is None else value
+
+
+def _healing(report: SimulationReport) -> _Reading:
+    if report.healing.unhealed:
+        return "a partition never healed"
+    if after_partitions := report.healing.all_times().max:
+        return after_partitions
+    if report.recovery.ongoing:
+        return "a fault never ended"
+    return report.recovery.times.max or "there was no fault to recover from"
 
 
 def _of_regions(measure: str, found: RegionTotals) -> list[float | None]:
@@ -77,26 +87,28 @@ def _of_regions(measure: str, found: RegionTotals) -> list[float | None]:
 
 
 # There are no totals for `start` if the first event is at 0 s.
-def _after_events(wanted: Expectation, report: SimulationReport) -> list[float | None]:
-    events = [each for each in report.events if each.event == wanted.event]
-    match wanted.measure:
-        case "false_suspicions":
-            return [each.false_suspicions for each in events]
-        case "false_deaths":
-            return [each.false_deaths for each in events]
-    return [_of_lookups(wanted, each.lookups, each.services) for each in events]
+def _after_events(wanted: Expectation, report: SimulationReport) -> _Reading:
+    periods = [period for period in report.events if period.event == wanted.event]
+    if not any(period.seconds for period in periods):
+        return "no time passed before the next event"
+    if wanted.measure in ("false_suspicions", "false_deaths"):
+        return max(int(getattr(period, wanted.measure)) for period in periods)
+    values = [_of_lookups(wanted, period.lookups, period.services) for period in periods]
+    known = [value for value in values if value is not None]
+    return max(known) if known else _NO_LOOKUPS
 
 
 def _of_lookups(
     wanted: Expectation, lookups: LookupTotals | None, services: Sequence[ServiceLookups]
-) -> float:
+) -> float | None:
     if wanted.service:
         [lookups] = [each.lookups for each in services if each.service == wanted.service]
     assert lookups is not None, "the fast model refuses expectations"
     match wanted.measure:
+        # These two are read from the peers' views, so they need no lookups.
         case "wrong_for":
             return lookups.wrong_for.max or 0.0
         case "dead_verified_for":
             return lookups.dead_verified_for.max or 0.0
         case name:
-            return float(getattr(lookups, name) or 0)
+            return float(getattr(lookups, name)) if lookups.made else None

@@ -98,7 +98,7 @@ def _gravest(letters: list[str]) -> str:
 
 # More rows would leave too little room for the data.
 MOST = 6
-LONGEST = 56
+LONGEST = 64
 
 _NUMBERED = re.compile(r"\d+(\.\d+)?")
 
@@ -125,6 +125,8 @@ def lanes(timeline: list[Happening], duration: float, most: int = MOST) -> list[
 
 
 def _span(one: Happening, duration: float) -> tuple[float, float | None]:
+    if one.ongoing:
+        return one.at, duration
     return one.at, None if one.until is None else min(one.until, duration)
 
 

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from ._call_bands import call_bands, calls_panel
+from ._durations import Duration
 from ._event_markers import ROW, draw_events, mark, place
 from ._figure_layout import EDGE, LEFT, RIGHT, LineStyle, Panel, Sign, stack
 from ._panels import (
@@ -23,6 +24,7 @@ from ._results import SimulationReport
 from ._style import BLUE, GREEN, INK, ORANGE, WIDTH
 from ._verdict import left_out_finding, reach_findings
 from ._wording import (
+    bounded,
     convergence_finding,
     detection_finding,
     digits,
@@ -138,7 +140,12 @@ def draw_convergence(report: SimulationReport) -> Figure | None:
         lambda axes: _draw_curve(axes, report, marks),
         [sign for _, sign in marks],
     )
-    return stack(convergence_finding(report), [panel], "Time since the change was made")
+    return stack(
+        convergence_finding(report),
+        [panel],
+        "Time since the change was made",
+        warning=report.model_warning,
+    )
 
 
 def _draw_curve(axes: Axes, report: SimulationReport, marks: Sequence[tuple[float, Sign]]) -> None:
@@ -166,14 +173,14 @@ def _draw_curve(axes: Axes, report: SimulationReport, marks: Sequence[tuple[floa
 
 # Vertical lines. Their names are in the key, since any place in the panel can have the curve.
 def _marks(report: SimulationReport) -> list[tuple[float, Sign]]:
-    found = report.convergence
-    names: dict[float, list[str]] = {}
+    found = report.convergence.reachable_times()
+    names: dict[Duration, list[str]] = {}
     for name, at in (("median", found.p50), ("p99", found.p99), ("slowest", found.max)):
         if at is not None:
             names.setdefault(at, []).append(name)
     lines: tuple[LineStyle, ...] = ("--", ":", "-")
     marks = [
-        (at, Sign(INK, None, f"known to all, {listed(same)}: {duration(at)}", line=line))
+        (at.seconds, Sign(INK, None, f"all reachable, {listed(same)}: {bounded(at)}", line=line))
         for (at, same), line in zip(names.items(), lines, strict=False)
     ]
     if tree := tree_time(report):
@@ -199,11 +206,13 @@ def draw_detection(report: SimulationReport) -> Figure | None:
             title,
             CURVE,
             partial(_draw_times, times=times, edges=edges, colour=colour, middle=middle),
-            [Sign(INK, None, f"median {duration(middle)}", line="--")],
+            [Sign(INK, None, f"median of the detected {duration(middle)}", line="--")],
         )
         for times, title, colour, middle in rows
     ]
-    return stack(detection_finding(report), panels, "Time since the crash")
+    return stack(
+        detection_finding(report), panels, "Time since the crash", warning=report.model_warning
+    )
 
 
 def _draw_times(

@@ -14,6 +14,8 @@ from typing import Any, Final, Literal, Self
 from gossamer.simulations._shared import has_grown
 from gossamer.simulations.scenario import Value, ZonePath
 
+from ._durations import Duration, Durations
+
 Model = Literal["faithful", "fast"]
 
 
@@ -43,6 +45,28 @@ class Spread:
         )
 
 
+# Older reports have only the finished ones of `total` waits.
+def _as_durations(finished: Spread, total: int, censored: int) -> Durations:
+    if not total:
+        return Durations()
+    values = finished.mean, finished.p50, finished.p99, finished.max
+    return Durations(total, censored, *(Duration(value or 0.0, censored > 0) for value in values))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChangeOutcomes:
+    """What became of the changes: `made` is the sum of the other four."""
+
+    made: int = 0
+    arrived: int = 0
+    superseded: int = 0
+    """Overwritten by their owner on the way; all peers got the change or its successor."""
+    lost: int = 0
+    """Their owner stopped before all peers had them."""
+    open: int = 0
+
+
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Convergence:
     """Changes of the registry, from the owner's action until other peers have them.
@@ -66,6 +90,17 @@ class Convergence:
     """Time until all of them had it."""
     curve: Curve
     """Share of the reachable peers that have a change, by the time since it was made."""
+    to_reachable: Durations | None = None
+    """Time until no reachable peer lacked a change, including the changes that never arrived."""
+    to_all: Durations | None = None
+    """The same for all running peers of the mesh, even behind a partition."""
+    outcomes: ChangeOutcomes | None = None
+
+    def reachable_times(self) -> Durations:
+        """Return `to_reachable`, or the closest that an older report has."""
+        return self.to_reachable or _as_durations(
+            self.everybody, self.changes, self.changes - self.complete
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +111,7 @@ class Curve:
     y: list[float] = field(default_factory=list)
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Detection:
     """Crashed peers, and the time until others declared them dead."""
@@ -90,6 +126,17 @@ class Detection:
     all_times: list[float]
     open: int = 0
     """Crashes that at least one reachable peer had not detected at the end."""
+    to_first: Durations | None = None
+    to_reachable: Durations | None = None
+    """Like `first` and `everybody`, but including the crashes that were never detected."""
+    to_all: Durations | None = None
+    """For all running peers; those behind a partition cannot know before it heals."""
+
+    def reachable_times(self) -> Durations:
+        """Return `to_reachable`, or the closest that an older report has."""
+        return self.to_reachable or _as_durations(
+            self.everybody, self.crashes, max(self.open, self.crashes - self.detected)
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,12 +159,32 @@ class FalseAccusations:
     deaths_by_cut: int
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HealingTimes:
     """The time from the end of a partition until all running peers had equal digests again."""
 
     heals: int
     equal_roots: Spread
+    times: Durations | None = None
+    """Like `equal_roots`, but including waits that the next partition or the end cut short."""
+    unhealed: bool = False
+    """Whether a partition lasted until the end."""
+
+    def all_times(self) -> Durations:
+        """Return `times`, or the closest that an older report has."""
+        return self.times or _as_durations(
+            self.equal_roots, self.heals, self.heals - self.equal_roots.count
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Recovery:
+    """The time from the end of any fault until all peers agreed, and knew which of them run."""
+
+    times: Durations = field(default_factory=Durations)
+    ongoing: int = 0
+    """Faults that lasted until the end, so that there was no recovery to time."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -173,14 +240,17 @@ class ServiceLookups:
 SHORTEST_OUTAGE: Final = 1.0
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outage:
-    """A time in which calls reached no instance."""
+    """A time in which callers reached no instance, as the worst-hit of them saw it."""
 
     at: float
     seconds: float
     told_after: float | None
     """The time from `at` until answers said that they were doubtful; None if none did."""
+    callers: int = 0
+    """The number of calling peers that it hit."""
 
 
 @has_grown
@@ -199,12 +269,16 @@ class Reach:
     unreached: float
     """Share that reached none."""
     outage: float
-    """The longest time, in seconds, in which calls reached no instance."""
+    """The longest time, in seconds, in which a caller reached no instance."""
     told_after: float | None
     """The time from the start of that outage until answers said that they were doubtful; None if
     there was no outage, or if no answer in it said so."""
     outages: list[Outage] = field(default_factory=list)
     """All outages of a second or more, in order."""
+    callers: int = 0
+    """The number of peers that made calls."""
+    callers_hit: int = 0
+    """Those that had an outage or a failed call."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -310,6 +384,7 @@ class KeyWrites:
     """Whether all running peers had the same keys, values and conflicts at the end."""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Checked:
     """An expectation and its measured value; if its event is repeated, the worst one."""
@@ -326,6 +401,12 @@ class Checked:
     """None if it had not ended when the run did, so that its duration is unknown; for measures of
     calls, None if there were none."""
     met: bool
+    status: Literal["met", "missed", "not measured", ""] = ""
+    """Empty in older reports."""
+    more_than: float | None = None
+    """A lower bound, for a time that was not over."""
+    reason: str = ""
+    """Why there is no `measured` value."""
 
 
 @has_grown
@@ -357,6 +438,7 @@ class Theory:
     remark: str = ""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Happening:
     """An event that took place, for the timeline."""
@@ -364,6 +446,8 @@ class Happening:
     at: float
     what: str
     until: float | None = None
+    ongoing: bool = False
+    """Whether it is a fault that was still active at the end."""
 
 
 @has_grown
@@ -382,6 +466,7 @@ class CallSeries:
     """Those of `first` that reached another region; empty if there were none."""
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Series:
     """Samples over the scenario; all lists but `peers` and `bands` have one item per sample."""
@@ -413,6 +498,8 @@ class Series:
     off; one that has ended has `x` in place of `a`."""
     calls: list[CallSeries] = field(default_factory=list)
     """One item for each item of the report's `reach`, in the same order."""
+    pending: list[int] = field(default_factory=list)
+    """Changes that had not reached all peers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -496,6 +583,13 @@ class SimulationReport:
     """The parts of a real mesh that the scenario lacks, in words; no result is about them."""
     regions: RegionTotals | None = None
     """None for one mesh."""
+    recovery: Recovery = Recovery()
+    cost_table: str = ""
+    """The CPU costs of the run: `none`, `built-in`, or `custom` with the table's `measured`."""
+    model_warning: str = ""
+    """What the model ignores in this scenario, and how far off that can be."""
+    theory_warning: str = ""
+    """The same for `theory`."""
 
     def judged_reach(self) -> list[Reach]:
         """Return `reach`, without the workload's services if the scenario names services."""

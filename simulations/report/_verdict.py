@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from ._results import SHORTEST_OUTAGE, Outage, Reach, SimulationReport
-from ._wording import listed, percent
+from ._wording import listed, many, percent
 
 # Two outages are one if they share this much of the longer one, or all but these seconds.
 _OVERLAP: Final = 2 / 3
@@ -19,7 +19,53 @@ _JITTER: Final = 3.0
 # Outages of at most these seconds, in which no call was lost, count as one whenever they were.
 _BRIEF: Final = 6.0
 # A short sentence has the times of this many outages.
-_TIMES: Final = 5
+_TIMES: Final = 3
+
+
+def verdict(report: SimulationReport) -> tuple[str, str]:
+    """Return `OK`, `WARNING` or `FAILED`, and why; only `FAILED` makes the command exit with 1."""
+    mesh = "the mesh converged" if report.converged else "the mesh did not converge"
+    if unmet := unmet_finding(report):
+        return "FAILED", f"{unmet}; {mesh}"
+    if not report.converged:
+        return "FAILED", mesh
+    if report.expectations:
+        mesh += " and met all expectations"
+    harms = _harms(report)
+    if not harms:
+        return "OK", f"{mesh}; no call failed" if report.judged_reach() else mesh
+    limited = {check.measure for check in report.expectations}
+    is_accepted = all(limited & measures for measures in harms.values())
+    return "OK" if is_accepted else "WARNING", f"{mesh}, but {listed(list(harms))}"
+
+
+def _harms(report: SimulationReport) -> dict[str, set[str]]:
+    """Return what went wrong, each with the measures by which a scenario can accept it."""
+    rows, alarms, harms = report.judged_reach(), report.false_accusations, {}
+    if failed := failed_calls(rows):
+        harms[f"{many(failed, 'call')} failed"] = {"outage", "unreached"}
+    elif any(map(is_outage, rows)):
+        harms["calls stalled"] = {"outage", "unreached"}
+    if alarms.deaths > alarms.deaths_by_cut:
+        harms["live peers were declared dead"] = {"false_deaths"}
+    if report.recovery.times.censored:
+        harms["member lists were still wrong"] = set()
+    return harms
+
+
+def unmet_finding(report: SimulationReport) -> str:
+    """Return what the run did not meet, as in `missed the limit of outage`; empty if nothing."""
+    measures: dict[str, dict[str, None]] = {}
+    for check in report.expectations:
+        if not check.met:
+            verb = "could not measure" if check.status == "not measured" else "missed the limit of"
+            measures.setdefault(verb, {})[check.measure] = None
+    return " and ".join(f"{verb} {', '.join(names)}" for verb, names in measures.items())
+
+
+def failed_calls(rows: Iterable[Reach]) -> int:
+    """Return the number of calls that reached no instance."""
+    return sum(round(row.unreached * row.calls) for row in rows)
 
 
 def reach_findings(report: SimulationReport, *, whole: bool = False) -> list[str]:
@@ -66,7 +112,7 @@ def left_out_finding(left_out: str) -> str:
 
 def is_outage(reach: Reach) -> bool:
     """Return whether calls failed for some time; a single failed call is no outage."""
-    failed = (reach.unreached or reach.retried) * reach.calls
+    failed = (reach.unreached + reach.retried) * reach.calls
     return reach.outage >= SHORTEST_OUTAGE and failed > 1.5
 
 
@@ -159,8 +205,18 @@ def _outcome(rows: Sequence[Reach], lasts: float, *, whole: bool = False) -> str
     if len(rows) == 1 and 0 < unreached * rows[0].calls < 1.5:
         return f"1 of {rows[0].calls:,} calls reached no instance"
     if unreached:
-        return _missed(rows)
+        return _missed(rows) + _hit(rows)
     return f"every call reached an instance{_retries(rows)}"
+
+
+def _hit(rows: Sequence[Reach]) -> str:
+    by_service: dict[str, tuple[int, int]] = {}
+    for row in rows:
+        hit, callers = by_service.get(row.service, (0, 0))
+        by_service[row.service] = hit + row.callers_hit, callers + row.callers
+    hit, callers = max(by_service.values())
+    most = "up to " if len(set(by_service.values())) > 1 else ""
+    return f"; {most}{hit:,} of {many(callers, 'caller')} hit" if hit else ""
 
 
 def _missed(rows: Sequence[Reach]) -> str:
@@ -202,17 +258,17 @@ def _unreachable(rows: Sequence[Reach], lasts: float, *, whole: bool) -> str:
         said += ", until a retry reached one"
     elif between:
         said += f"; {_missed(rows)}"
-    return f"{said}; {told}"
+    return f"{said}{_hit(rows)}; {told}"
 
 
 def _told(times: Sequence[float | None]) -> str:
     known = [each for each in times if each is not None]
     if not known:
-        return "no answer said so"
+        return "lookups gave no warning"
     when = "at once" if max(known) < 0.1 else f"after {_seconds([max(known)])}"
     if len({round(each) for each in known}) > 1:
         when = f"within {_seconds([max(known)])}"
-    return f"answers said so {when}" + ("" if len(known) == len(times) else ", but not always")
+    return f"lookups warned {when}" + ("" if len(known) == len(times) else ", but not always")
 
 
 # Calls come at random, so further digits of a measured time or share would be chance.

@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from math import floor, log10
 from textwrap import wrap
 
-from ._results import Series, SimulationReport
+from ._durations import Duration, Durations
+from ._results import Convergence, Detection, Series, SimulationReport
 
 
 def duration(seconds: float | None) -> str:
@@ -20,6 +21,13 @@ def duration(seconds: float | None) -> str:
     if abs(float(f"{seconds:.3g}")) < 1:
         return f"{digits(seconds * 1000)} ms"
     return f"{digits(seconds)} s"
+
+
+def bounded(time: Duration | None) -> str:
+    """Return a time that may be only a lower bound: `1.2 s`, `more than 40 s`."""
+    if time is None:
+        return "not measured"
+    return f"more than {duration(time.seconds)}" if time.censored else duration(time.seconds)
 
 
 def digits(value: float | None) -> str:
@@ -82,32 +90,36 @@ def listed(names: Sequence[str], *, whole: bool = False) -> str:
 
 def convergence_finding(report: SimulationReport) -> str:
     """Return one sentence on the speed of changes."""
-    found = report.convergence
-    if not found.changes:
+    changes = report.convergence
+    times = changes.to_all or changes.reachable_times()
+    if not times.count:
         return "No change was made"
-    missed = found.changes - found.complete
-    if not found.complete:
-        return f"None of {many(found.changes, 'change')} reached all reachable peers"
-    said = f"All reachable peers knew a change after {duration(found.p99)} (p99)"
-    if missed:
-        said += f"; {missed:,} of {many(found.changes, 'change')} did not reach all"
-    return said
+    return f"A change reached {_to_whom(changes, 'p99')} (p99){_unfinished(times)}"
 
 
 def detection_finding(report: SimulationReport) -> str:
     """Return one sentence on the detection of crashes."""
-    found = report.detection
-    if not found.crashes:
+    crashes = report.detection
+    if not crashes.crashes:
         return "Nothing crashed"
-    if not found.detected:
-        return f"None of {many(found.crashes, 'crash', 'crashes')} became known to all"
-    said = (
-        f"A crash was known to the first peer after {duration(found.first.p50)},"
-        f" to all after {duration(found.everybody.p50)} (medians)"
-    )
-    if missed := found.crashes - found.detected:
-        said += f"; {missed:,} of {found.crashes:,} never to all"
-    return said
+    times = crashes.to_all or crashes.reachable_times()
+    return f"A crash was known to {_to_whom(crashes, 'p50')} (median){_unfinished(times)}"
+
+
+def _to_whom(updates: Convergence | Detection, statistic: str) -> str:
+    groups = {"all peers": updates.to_all}
+    if updates.reachable_times() != updates.to_all:
+        groups["all reachable peers"] = updates.reachable_times()
+    said = [
+        f"{who} in {bounded(getattr(times, statistic))}"
+        for who, times in groups.items()
+        if times and times.count
+    ]
+    return ", and ".join(said) or "no peer"
+
+
+def _unfinished(times: Durations) -> str:
+    return f"; {times.censored:,} of {times.count:,} did not reach all" if times.censored else ""
 
 
 def members_finding(report: SimulationReport) -> str:
@@ -154,9 +166,8 @@ def _agreement(report: SimulationReport, *, healing: bool) -> str:
         digests = report.series.roots
         seen = f", with {many(digests[-1], 'digest')}" if digests and digests[-1] > 1 else ""
         return f"The running peers did not agree at the end{seen}"
-    if healing and report.healing.equal_roots.max is not None:
-        said = duration(report.healing.equal_roots.max)
-        return f"All running peers agreed at the end, {said} at most after healing"
+    if healing and (longest := report.healing.all_times().max):
+        return f"All running peers agreed at the end; healing took {bounded(longest)}"
     return "All running peers agreed at the end"
 
 

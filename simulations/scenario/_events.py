@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from math import floor
 from typing import Any, Final, Literal, cast
@@ -13,6 +13,7 @@ from ._groups import PEER_LIMIT, check_groups
 from ._model import (
     Action,
     BlockAction,
+    BurstAction,
     CrashAction,
     CutAction,
     DisturbAction,
@@ -39,6 +40,8 @@ TIMES_LIMIT: Final = 100_000
 ITEM_LIMIT: Final = 10_000
 
 MOMENTS: Final = ("at", "for", "times", "every", "if", "unless")
+_DISTURBANCES: Final = ("loss", "duplication", "reordering", "lag_ms", "bandwidth_mbit")
+_RATES: Final = ("registrations", "changes", "deregistrations", "lookups", "writes")
 # Each action, with the other keys that it allows.
 ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "cut": (),
@@ -47,18 +50,17 @@ ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
     "crash": ("host",),
     "restart": ("down", "apart", "graceful", "keep_epoch"),
     "leave": ("apart",),
-    "join": ("apart",),
+    "join": ("apart", "zone"),
     "pause": (),
     "slow": ("each_ms",),
     "hold": (),
     "block": ("transport", "above"),
-    "disturb": ("loss", "duplication", "reordering", "lag_ms"),
+    "disturb": (*_DISTURBANCES, "to", "one_way"),
+    "burst": (),
     "skew": ("seconds",),
     "stop": ("peers",),
 }
-_LASTING: Final = (
-    "cut", "cut_one_way", "crash", "pause", "slow", "hold", "block", "disturb", "skew", "stop",
-)  # fmt: skip
+_INSTANT: Final = ("heal", "restart", "leave", "join")
 _INSTEAD: Final = {"restart": "down says how long the peers are away"}
 
 
@@ -72,6 +74,7 @@ class PlannedMesh:
     """The numbers of the peers in each zone and region, on each shared host, and of bridges."""
     regions: Sequence[str] = ()
     services: Sequence[str] = ()
+    zones: Sequence[str] = ()
 
 
 def read_events(document: Table, mesh: PlannedMesh) -> tuple[Event, ...]:
@@ -123,7 +126,7 @@ def _event(table: Table, mesh: PlannedMesh) -> Event:
         )
     lasts = _lasts(table, key)
     times, every = _repetition(table, at, lasts, mesh.duration)
-    action = _stop(table, mesh) if key == "stop" else _action(table, key)
+    action = _READERS[key](table, mesh) if key in _READERS else _action(table, key)
     return Event(at=at, action=action, lasts=lasts, times=times, every=every)
 
 
@@ -145,7 +148,7 @@ def _action_key(table: Table) -> str:
 def _lasts(table: Table, key: str) -> float | None:
     if "for" not in table:
         return None
-    if key not in _LASTING:
+    if key in _INSTANT:
         instead = _INSTEAD.get(key, "remove it")
         raise table.error("for", f"{key} has no duration: {instead}")
     return table.seconds("for", 0, most=DAY, open=True)
@@ -221,11 +224,6 @@ def _action(table: Table, key: str) -> Action:
             )
         case "leave":
             return LeaveAction(who=_who(table, key), apart=table.seconds("apart", 0.0, most=DAY))
-        case "join":
-            return JoinAction(
-                count=table.whole("join", 1, least=1, most=PEER_LIMIT - 1),
-                apart=table.seconds("apart", 0.0, most=DAY),
-            )
         case "pause":
             return PauseAction(who=_who(table, key))
         case "hold":
@@ -275,19 +273,54 @@ def _fault(table: Table, key: str) -> Action:
                 transport=cast(Literal["udp", "stream"], transport),
                 above=table.whole("above", 0, least=0, most=MTU),
             )
-        case "skew":
-            return SkewAction(who=who, seconds=table.number("seconds", 0, least=-1e9, most=1e9))
         case _:
-            disturb = DisturbAction(
-                who=who,
-                loss=table.number("loss", 0.0, most=1),
-                duplication=table.number("duplication", 0.0, most=1),
-                reordering=table.number("reordering", 0.0, most=1),
-                lag_ms=table.milliseconds("lag_ms", 0.0, most=MINUTE_MS),
-            )
-            if not any(option in table for option in ACTIONS["disturb"]):
-                raise table.error(key, f"needs one of {', '.join(ACTIONS['disturb'])} beside it")
-            return disturb
+            return SkewAction(who=who, seconds=table.number("seconds", 0, least=-1e9, most=1e9))
+
+
+def _disturb(table: Table, _: PlannedMesh) -> DisturbAction:
+    if not any(option in table for option in _DISTURBANCES):
+        raise table.error("disturb", f"needs one of {', '.join(_DISTURBANCES)} beside it")
+    if table.flag("one_way") and "to" not in table:
+        raise table.error("one_way", 'needs the other end of the link, such as to = "rest"')
+    return DisturbAction(
+        who=_who(table, "disturb"),
+        loss=table.number("loss", 0.0, most=1),
+        duplication=table.number("duplication", 0.0, most=1),
+        reordering=table.number("reordering", 0.0, most=1),
+        lag_ms=table.milliseconds("lag_ms", 0.0, most=MINUTE_MS),
+        bandwidth_mbit=table.number("bandwidth_mbit", 0.0, least=0.0001, most=1e6) or None,
+        to=_who(table, "to") if "to" in table else (),
+        one_way=table.flag("one_way"),
+    )
+
+
+def _join(table: Table, mesh: PlannedMesh) -> JoinAction:
+    zone = table.text("zone", "", limit=100)
+    if zone and zone not in mesh.zones:
+        near = suggestion(zone, mesh.zones)
+        raise table.error("zone", f"there is no [[zone]] named {shown(zone)}; {near}")
+    return JoinAction(
+        count=table.whole("join", 1, least=1, most=PEER_LIMIT - 1),
+        apart=table.seconds("apart", 0.0, most=DAY),
+        zone=zone,
+    )
+
+
+def _burst(table: Table, _: PlannedMesh) -> BurstAction:
+    rates = table.table("burst")
+    rates.allow(_RATES)
+    if not rates.values:
+        raise table.error("burst", "needs a rate, as in burst = { registrations = 100 }")
+    names = [name for name in _RATES if name in rates]
+    return BurstAction(rates=tuple((name, rates.number(name, 0.0, most=1e6)) for name in names))
+
+
+_READERS: Final[Mapping[str, Callable[[Table, PlannedMesh], Action]]] = {
+    "stop": _stop,
+    "disturb": _disturb,
+    "join": _join,
+    "burst": _burst,
+}
 
 
 def _who(table: Table, key: str) -> Group:
@@ -314,10 +347,12 @@ def read_group(table: Table, path: TomlPath, value: Any) -> Group:
 def _check_groups(table: Table, event: Event, mesh: PlannedMesh, later: int) -> None:
     key = "peers" if isinstance(event.action, StopAction) else _action_key(table)
     match event.action:
-        case HealAction() | JoinAction():
+        case HealAction() | JoinAction() | BurstAction():
             return
         case CutAction(groups=groups):
             pass
+        case DisturbAction(who=who, to=to) if to:
+            groups = (who, to)
         case action:
             groups = (action.who,)
     if isinstance(event.action, CutAction) and mesh.peers + later < 2:
@@ -327,6 +362,8 @@ def _check_groups(table: Table, event: Event, mesh: PlannedMesh, later: int) -> 
         path = table.at(key)
         if isinstance(event.action, CutAction):
             path = (*path, place)
+        elif place:
+            path = table.at("to")
         for item_place, item in enumerate(group):
             item_path = (*path, item_place)
             paths += [item_path, path]

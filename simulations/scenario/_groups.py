@@ -13,7 +13,7 @@ from difflib import get_close_matches
 from random import Random
 from typing import Final, assert_never
 
-from ._model import Group, Region, Zone
+from ._model import Group, JoinAction, Region, Scenario, Zone
 from ._table import LISTED, ScenarioError, shown, suggestion
 
 # Shared hosts. They take the peers in order, like zones: of 64 peers on 4 hosts, `h0` has `p0` to
@@ -172,6 +172,20 @@ def peer_zones(peers: int, zones: Sequence[Zone]) -> list[str]:
     return [name for name, block in zone_blocks(peers, zones).items() for _ in block]
 
 
+def all_peer_zones(scenario: Scenario) -> list[str]:
+    """Return the zone of each peer by number, including the peers that join during the run."""
+    joins = []
+    for event in scenario.events:
+        if isinstance(action := event.action, JoinAction):
+            for turn in range(event.times):
+                start = event.at + turn * event.every
+                joins += [
+                    (start + n * action.apart, start, action.zone) for n in range(action.count)
+                ]
+    joins.sort(key=lambda join: join[:2])
+    return peer_zones(scenario.peers, scenario.zones) + [zone for _, _, zone in joins]
+
+
 def region_groups(
     peers: int, zones: Sequence[Zone], regions: Sequence[Region]
 ) -> dict[str, Sequence[int]]:
@@ -275,11 +289,13 @@ def resolve(
     rng: Random,
     hosts: Mapping[str, str] = _ALONE,
     regions: Mapping[str, Sequence[int]] = _ONE_MESH,
+    *,
+    whole_hosts: bool = False,
 ) -> list[list[str]]:
     """Return the peers of each group, chosen from `names` and in that order.
 
     `zones` has the zone of each peer, and `hosts` the host of each peer that shares one.
-    `regions` is as from `region_groups`.
+    `regions` is as from `region_groups`. With `whole_hosts`, a draw never divides a host.
     A peer that is not in `names`, since it has left or has not joined yet, is ignored.
     Raises `ScenarioError` for an empty group, for a peer in two groups, and if fewer peers exist
     than the groups draw.
@@ -295,7 +311,7 @@ def resolve(
                     f"groups {owner[name] + 1} and {place + 1} both have {name}: "
                     "a peer can be in only one of them"
                 )
-    _draw(items, chosen, names, owner, rng)
+    _draw(items, chosen, names, owner, rng, hosts if whole_hosts else _ALONE)
     rests = [place for place, group in enumerate(items) if _Rest() in group]
     _check_rests(rests)
     for place in rests:
@@ -304,6 +320,27 @@ def resolve(
         if not found:
             raise ScenarioError(f"no peer is in group {place + 1} ({', '.join(groups[place])})")
     return [[name for name in names if name in found] for found in chosen]
+
+
+def place_later_peers(
+    groups: Sequence[Group],
+    names: Sequence[str],
+    zones: Mapping[str, str],
+    hosts: Mapping[str, str],
+    regions: Mapping[str, Sequence[int]],
+) -> list[list[str]]:
+    """Return which of `names`, who have not joined yet, will belong to each group."""
+    known = {*zones.values(), *hosts.values(), *regions}
+    items = [[_parse(text, known) for text in group] for group in groups]
+    unplaced = set(names)
+    chosen = []
+    for group in items:
+        chosen.append(_named(group, names, zones, hosts, regions) & unplaced)
+        unplaced -= chosen[-1]
+    for group, members in zip(items, chosen, strict=True):
+        if _Rest() in group:
+            members.update(unplaced)
+    return [sorted(members) for members in chosen]
 
 
 def _named(
@@ -341,6 +378,7 @@ def _draw(
     names: Sequence[str],
     owner: dict[str, int],
     rng: Random,
+    hosts: Mapping[str, str],
 ) -> None:
     for place, group in enumerate(items):
         for item in group:
@@ -351,12 +389,25 @@ def _draw(
                     pass
                 case _:
                     continue
-            free = [name for name in names if name not in owner]
+            taken = {hosts.get(name, name) for name in owner}
+            free = [name for name in names if hosts.get(name, name) not in taken]
             if count > len(free):
                 raise ScenarioError(
                     f"{count:,} peers are to be drawn from {len(free):,}: "
                     "ask for fewer, or for more peers"
                 )
-            for name in rng.sample(free, count):
+            for name in _sample(free, count, hosts, rng):
                 owner[name] = place
                 chosen[place].add(name)
+
+
+def _sample(free: Sequence[str], count: int, hosts: Mapping[str, str], rng: Random) -> list[str]:
+    """Draw `count` peers, rounded up to whole hosts."""
+    by_host: dict[str, list[str]] = {}
+    for name in free:
+        by_host.setdefault(hosts.get(name, name), []).append(name)
+    drawn: list[str] = []
+    for peers in rng.sample(list(by_host.values()), min(count, len(by_host))):
+        if len(drawn) < count:
+            drawn += peers
+    return drawn

@@ -191,12 +191,14 @@ class LeaveAction:
     apart: float = 0.0
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JoinAction:
     """New peers join through running members, `apart` seconds after one another."""
 
     count: int
     apart: float = 0.0
+    zone: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -230,6 +232,7 @@ class BlockAction:
     above: int = 0
 
 
+@has_grown
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DisturbAction:
     """The network loses, duplicates, reorders or delays packets from and to the hosts."""
@@ -239,6 +242,19 @@ class DisturbAction:
     duplication: float = 0.0
     reordering: float = 0.0
     lag_ms: float = 0.0
+    bandwidth_mbit: float | None = None
+    """What each host can send; with `to`, the capacity of the link in each direction."""
+    to: Group = ()
+    """The other end of the link that is disturbed; empty for all packets of the hosts."""
+    one_way: bool = False
+    """Whether only packets from `who` to `to` are affected."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BurstAction:
+    """Load on top of the workload; `rates` has the names and units of `WorkloadSettings`."""
+
+    rates: tuple[tuple[str, float], ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -271,6 +287,7 @@ Action = (
     | DisturbAction
     | SkewAction
     | StopAction
+    | BurstAction
 )
 
 

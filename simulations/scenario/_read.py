@@ -92,6 +92,7 @@ def _read(
     blocks = zone_blocks(peers, zones) | host_blocks(peers, hosts)
     groups = {**blocks, **region_groups(peers, zones, regions)}
     mesh = PlannedMesh(peers, duration, groups, [region.name for region in regions])
+    mesh.zones = [zone.name for zone in zones]
     services = read_services(top, mesh)
     mesh.services = list(dict.fromkeys(service.name for service in services))
     callers = read_callers(top, mesh, services)
@@ -377,7 +378,7 @@ def _settings(table: Table, profile: Profile) -> dict[str, int | float]:
 _BUILTIN: Final = (
     "join", "propagate", "crash", "partition", "asymmetric", "flapping-link", "churn",
     "restart-storm", "slow-peers", "lossy", "rolling-deploy", "one-host", "mass-death",
-    "kv-partition", "zone-loss", "region-loss",
+    "kv-partition", "zone-loss", "region-loss", "partial-partition", "gray-host", "lossy-link",
 )  # fmt: skip
 # Room for the largest number of services, each in many zones.
 FILE_LIMIT: Final = 4096 * 1024

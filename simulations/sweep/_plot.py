@@ -13,6 +13,8 @@ from gossamer.simulations.report import (
     GREEN,
     ORANGE,
     WIDTH,
+    Duration,
+    bounded,
     digits,
     left_out_finding,
     require_plots,
@@ -47,21 +49,25 @@ _BELOW: Final = 0.5
 _EDGE: Final = 0.15
 _ASIDE: Final = 0.012  # of the width of a panel
 _LINE: Final = 0.27  # a line of the headline, or of the key
-# Longer names than in the table, which has less room.
+# Longer names than in the table, which has less room; in the order of the panels.
 _TITLES: Final[Mapping[str, str]] = {
+    "convergence_all_p99": "Change at all peers, p99",
+    "diverged": "Runs that did not converge",
     "outage": "Longest outage of a service",
     "unreached": "Calls without an instance, worst service",
     "missed": "Runs that missed a limit",
-    "convergence_p50": "Change known to all, median",
-    "convergence_p99": "Change known to all, 99th percentile",
-    "convergence_max": "Change known to all, longest",
-    "changes_unseen": "Changes not known to all at the end",
+    "convergence_p50": "Change at reachable peers, median",
+    "convergence_p99": "Change at reachable peers, p99",
+    "convergence_max": "Change at reachable peers, longest",
+    "changes_unseen": "Changes that a reachable peer missed",
     "detection_first": "Crash known to the first",
-    "detection_all": "Crash known to all",
-    "crashes_unseen": "Crashes not known to all at the end",
+    "detection_all": "Crash known to reachable peers",
+    "detection_all_peers": "Crash known to all peers",
+    "crashes_unseen": "Crashes that a reachable peer missed",
     "false_deaths": "False deaths in a run",
     "wrong_lookups": "Lookups that were wrong",
     "healing": "Equal digests after a partition",
+    "recovery": "Recovery after a fault",
     "datagrams": "Datagrams per peer",
     "bytes": "Bytes per peer",
 }
@@ -79,6 +85,7 @@ def write_plots(table: SweepTable, directory: Path) -> list[Path]:
         return []
     lines = _lines(table, across)
     shown = [measure for measure in MEASURES if _has_data(measure, table.rows)]
+    shown.sort(key=lambda measure: list(_TITLES).index(measure.name))
     if len(lines) > len(_LINES) or not shown:
         return []
     require_plots()
@@ -163,7 +170,11 @@ def _captions(table: SweepTable, shown: Sequence[Measure]) -> list[str]:
     said = "; ".join([f"Each point is the mean over {seeds} seeds", *bars])
     if seeds == 1:
         said = "Each point is one run; more --seeds give intervals"
-    return [said, *wrap(left_out_finding(table.plan.runs[0].scenario.left_out), 110)]
+    remarks = [table.model_warning(), said]
+    if any(estimate.censored for estimate in found):
+        remarks.append("Arrow: more than this, since the wait was not over when a run ended")
+    remarks.append(left_out_finding(table.plan.runs[0].scenario.left_out))
+    return [line for remark in remarks for line in wrap(remark, 110)]
 
 
 # The first measure for which the intervals of the lowest and of the highest value do not meet.
@@ -178,15 +189,24 @@ def _finding(
         low, high = (row.measures[measure.name] for row in (ends[0], ends[-1]))
         if low.mean is None or high.mean is None or low.margin is None or high.margin is None:
             continue
+        if (low if low.mean < high.mean else high).censored:
+            continue  # its true value may be the larger one
         if abs(high.mean - low.mean) > low.margin + high.margin:
             said = ", ".join(
-                f"{digits(float(f'{mean * measure.factor:.3g}'))} {measure.unit}".rstrip()
-                + f" with {across} {as_text(row.values[across])}"
-                for mean, row in ((low.mean, ends[0]), (high.mean, ends[-1]))
+                f"{_amount(row.measures[measure.name], measure)}"
+                f" with {across} {as_text(row.values[across])}"
+                for row in (ends[0], ends[-1])
             )
             title = _TITLES[measure.name]
             return f"{name}: {title[:1].lower()}{title[1:]} {said}"
     return f"{name}: {across} made no clear difference"
+
+
+def _amount(estimate: Estimate, measure: Measure) -> str:
+    assert estimate.mean is not None
+    if measure.bound:
+        return bounded(Duration(estimate.mean, estimate.censored > 0))
+    return f"{digits(float(f'{estimate.mean * measure.factor:.3g}'))} {measure.unit}".rstrip()
 
 
 def _draw_panel(panel: Axes, across: str, lines: Mapping[str, list[Row]], measure: Measure) -> None:
@@ -199,9 +219,10 @@ def _draw_panel(panel: Axes, across: str, lines: Mapping[str, list[Row]], measur
     width = max(places.values()) - min(places.values())
     panel.set_xlim(min(places.values()) - width / 20, max(places.values()) + width / 20)
     named: dict[float, str] = {}
-    for value, at in places.items():
+    # From the right, so that the most extreme value always has its label.
+    for value, at in reversed(places.items()):
         text = as_text(value)
-        if not named or at - max(named) > width * (0.02 * len(text) + 0.02):
+        if not named or min(named) - at > width * (0.02 * len(text) + 0.02):
             named[at] = text
     panel.set_xticks(list(named), list(named.values()))
     for number, ((label, rows), (colour, marker)) in enumerate(
@@ -217,11 +238,19 @@ def _draw_panel(panel: Axes, across: str, lines: Mapping[str, list[Row]], measur
             x, means, color=colour, marker=marker, ms=5, linewidth=1.4, label=label, clip_on=False
         )
         for at, each in zip(x, found, strict=True):
-            if ends := [end * measure.factor for end in _interval(each)]:
+            if each.censored and each.mean is not None:
+                _draw_arrow(panel, at, each.mean * measure.factor, colour)
+            elif ends := [end * measure.factor for end in _interval(each)]:
                 line = ":" if each.is_rough else "-"
                 panel.plot([at, at], ends, color=colour, ls=line, lw=1.0, marker="_", clip_on=False)
-    panel.set_ylim(bottom=0)
+    has_arrows = any(row.measures[measure.name].censored for rows in lines.values() for row in rows)
+    panel.set_ylim(0, panel.get_ylim()[1] * (1.2 if has_arrows else 1))
     panel.yaxis.set_major_formatter(lambda value, _: digits(value))
+
+
+def _draw_arrow(panel: Axes, x: float, y: float, colour: str) -> None:
+    arrow = {"arrowstyle": "<-", "color": colour}
+    panel.annotate("", (x, y), xytext=(0, 18), textcoords="offset points", arrowprops=arrow)
 
 
 # On a logarithmic scale if the largest value is many times the smallest.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from hashlib import sha256
 from math import atan, cos, pi, sin, sqrt, tan
@@ -41,6 +41,8 @@ class Estimate:
     """Half the width of the 95 % confidence interval; None for fewer than two values."""
     extremes: tuple[float, float] | None = field(default=None, compare=False)
     """The lowest and the highest value; None for fewer than two."""
+    censored: int = 0
+    """How many values are only lower bounds; if any is, so is the mean."""
 
     @classmethod
     def of(cls, values: Sequence[float]) -> Estimate:
@@ -95,6 +97,7 @@ def _within(angle: float, degrees: int) -> float:
     return sin(angle) * total
 
 
+@has_grown
 @dataclass(frozen=True, slots=True)
 class Measure:
     """A figure of a run, with its heading and unit."""
@@ -111,9 +114,17 @@ class Measure:
     """Converts the report's figure into `unit`."""
     short_of: tuple[str, ...] | None = None
     """The path of a larger number; the measure is how much larger it is."""
+    bound: tuple[str, ...] | None = None
+    """The path of a `Duration` that replaces `path`, in the reports that have it."""
+
+    def is_censored(self, result: Result) -> bool:
+        """Return whether the figure of one run is only a lower bound."""
+        return self.bound is not None and bool(_at(result, (*self.bound, "censored")))
 
     def value(self, result: Result) -> float | None:
         """Return the figure of one run, in the report's unit; None if it has none."""
+        if self.bound and (seconds := _at(result, (*self.bound, "seconds"))) is not None:
+            return seconds
         found = _at(result, self.path)
         if self.short_of is None or found is None:
             return found
@@ -121,14 +132,42 @@ class Measure:
         return None if wanted is None else wanted - found
 
 
+def _time(name: str, what: str, which: str, *path: str) -> Measure:
+    return Measure(name, what, which, "s", (*path, "seconds"), bound=path)
+
+
 MEASURES: Final = (
     Measure("outage", "calls", "outage", "s", ("reach", "outage")),
     Measure("unreached", "calls", "unreached", "%", ("reach", "unreached"), 100),
     # The share of runs that missed a limit.
     Measure("missed", "limits", "missed", "%", ("expectations", "met"), 100),
-    Measure("convergence_p50", "change", "p50", "ms", ("convergence", "p50"), 1e3),
-    Measure("convergence_p99", "change", "p99", "ms", ("convergence", "p99"), 1e3),
-    Measure("convergence_max", "change", "max", "ms", ("convergence", "max"), 1e3),
+    Measure(
+        "convergence_p50",
+        "change",
+        "p50",
+        "ms",
+        ("convergence", "p50"),
+        1e3,
+        bound=("convergence", "to_reachable", "p50"),
+    ),
+    Measure(
+        "convergence_p99",
+        "change",
+        "p99",
+        "ms",
+        ("convergence", "p99"),
+        1e3,
+        bound=("convergence", "to_reachable", "p99"),
+    ),
+    Measure(
+        "convergence_max",
+        "change",
+        "max",
+        "ms",
+        ("convergence", "max"),
+        1e3,
+        bound=("convergence", "to_reachable", "max"),
+    ),
     Measure(
         "changes_unseen",
         "change",
@@ -138,8 +177,22 @@ MEASURES: Final = (
         short_of=("convergence", "changes"),
     ),
     # Means over the crashes of a run; for healing, over its partitions.
-    Measure("detection_first", "crash", "first", "s", ("detection", "first", "mean")),
-    Measure("detection_all", "crash", "all", "s", ("detection", "everybody", "mean")),
+    Measure(
+        "detection_first",
+        "crash",
+        "first",
+        "s",
+        ("detection", "first", "mean"),
+        bound=("detection", "to_first", "mean"),
+    ),
+    Measure(
+        "detection_all",
+        "crash",
+        "all",
+        "s",
+        ("detection", "everybody", "mean"),
+        bound=("detection", "to_reachable", "mean"),
+    ),
     Measure(
         "crashes_unseen",
         "crash",
@@ -158,9 +211,21 @@ MEASURES: Final = (
         short_of=("false_accusations", "deaths"),
     ),
     Measure("wrong_lookups", "wrong", "lookups", "%", ("lookups", "rate"), 100),
-    Measure("healing", "equal", "roots", "s", ("healing", "equal_roots", "mean")),
+    Measure(
+        "healing",
+        "equal",
+        "roots",
+        "s",
+        ("healing", "equal_roots", "mean"),
+        bound=("healing", "times", "mean"),
+    ),
     Measure("datagrams", "sent", "datagrams", "/s", ("traffic", "datagrams_per_peer_per_second")),
     Measure("bytes", "sent", "bytes", "B/s", ("traffic", "bytes_per_peer_per_second")),
+    # Scripts count the columns of `--wide`, so add new measures at the end.
+    _time("convergence_all_p99", "all-peers", "p99", "convergence", "to_all", "p99"),
+    _time("detection_all_peers", "all-peers", "crash", "detection", "to_all", "mean"),
+    _time("recovery", "recovery", "max", "recovery", "times", "max"),
+    Measure("diverged", "runs", "diverged", "%", ("converged",), 100),
 )
 
 
@@ -188,6 +253,11 @@ class SweepTable:
     digest: str
     """Fingerprint of the results; the same runs give the same one on any machine."""
 
+    def model_warning(self) -> str:
+        """Return the fullest warning about the model of any run; empty if there is none."""
+        warnings = sorted(str(run.get("model_warning", "")) for run in self.results.values())
+        return max(warnings, key=len, default="")
+
     def as_json(self) -> dict[str, Any]:
         """Return the document for `--json` and `table.json`."""
         plan = self.plan
@@ -205,7 +275,12 @@ class SweepTable:
                     "runs": row.runs,
                     "failed": row.failed,
                     "measures": {
-                        name: {"n": each.n, "mean": each.mean, "margin": each.margin}
+                        name: {
+                            "n": each.n,
+                            "mean": each.mean,
+                            "margin": each.margin,
+                            "censored": each.censored,
+                        }
                         for name, each in row.measures.items()
                     },
                 }
@@ -257,12 +332,12 @@ def tabulate(
 
 
 def _estimates(results: Sequence[Result]) -> dict[str, Estimate]:
-    return {
-        measure.name: Estimate.of(
-            [value for value in map(measure.value, results) if value is not None]
-        )
-        for measure in MEASURES
-    }
+    estimates = {}
+    for measure in MEASURES:
+        values = [value for value in map(measure.value, results) if value is not None]
+        censored = sum(map(measure.is_censored, results))
+        estimates[measure.name] = replace(Estimate.of(values), censored=censored)
+    return estimates
 
 
 def _at(result: Result, path: tuple[str, ...]) -> float | None:
@@ -271,6 +346,10 @@ def _at(result: Result, path: tuple[str, ...]) -> float | None:
         named = {*(each["service"] for each in result["services"]), *result["uncalled"]}
         rows = [row for row in result["reach"] if not named or row["service"] in named]
         return max((float(row[path[1]]) for row in rows), default=None)
+    if path[0] == "converged":
+        return float(not result["converged"])
+    if path[0] == "false_accusations" and result.get("model") == "fast":
+        return None  # not modelled, which is not 0
     if path[0] == "expectations":
         limits = [each["met"] for each in result["expectations"]]
         return float(not all(limits)) if limits else None
@@ -278,7 +357,7 @@ def _at(result: Result, path: tuple[str, ...]) -> float | None:
     for name in path:
         if found is None:  # a report without lookups has no table of them
             return None
-        found = found[name]
+        found = found.get(name)
     return None if found is None else float(found)
 
 

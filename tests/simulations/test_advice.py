@@ -56,7 +56,7 @@ def test_retries_are_proposed_if_there_was_another_instance() -> None:
 
     helps = {each.change: each.helps for each in report.advice}
     assert helps["6 retries"]
-    assert not helps["a time-out of 1 s"]
+    assert not helps["a timeout of 1 s"]
 
 
 @pytest.mark.long

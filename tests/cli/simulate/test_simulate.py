@@ -15,6 +15,7 @@ from gossamer.cli import main
 from gossamer.cli.common.progress import remaining
 from gossamer.cli.simulate._charts import convergence_curve, over_time, sparkline
 from gossamer.cli.simulate._summary import show_summary
+from gossamer.simulations import Costs, load_scenario, simulate
 from gossamer.simulations.report import Reach, ServiceLookups
 
 # A run with seven peers for a few virtual seconds, which takes almost no time.
@@ -22,7 +23,7 @@ SMALL = ("--peers", "7", "--set", "duration=35")
 NAMES = (
     *("join", "propagate", "crash", "partition", "asymmetric", "flapping-link", "churn"),
     *("restart-storm", "slow-peers", "lossy", "rolling-deploy", "one-host", "mass-death"),
-    *("kv-partition", "zone-loss", "region-loss"),
+    *("kv-partition", "zone-loss", "region-loss", "partial-partition", "gray-host", "lossy-link"),
 )
 
 
@@ -43,7 +44,8 @@ def test_a_run_is_told_in_plain_text() -> None:
     ran = gossamer("simulate", "partition", *SMALL, "--theory", "--verbose")
     assert ran.code == 0, ran.err
     assert "\x1b" not in ran.out
-    assert ran.out.startswith("partition: 7 peers, 35 s of virtual time, seed ")
+    assert ran.out.startswith("Warning: Theory ignores zones")
+    assert "partition: 7 peers, 35 s of virtual time, seed 1, cost table: built-in" in ran.out
     for said in (
         "reached an instance",
         "faithful",
@@ -188,7 +190,7 @@ def test_a_mesh_that_has_not_converged_ends_with_1(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr("gossamer.simulations.simulate", lambda *_, **__: report)
     ended = gossamer("simulate", "partition")
     assert ended.code == 1
-    assert "The running peers did not agree at the end" in ended.out
+    assert "FAILED: the mesh did not converge" in ended.out
     assert "--set duration=120" in ended.err
     assert json.loads(gossamer("simulate", "partition", "--json").out)["converged"] is False
 
@@ -295,9 +297,13 @@ def test_what_the_fast_model_leaves_out_is_not_shown_as_nothing(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     """The fast model cannot measure false alarms, so the summary must not report zero."""
-    show_summary(replace(partition_report(), model="fast", lookups=None))
+    none = replace(partition_report().false_accusations, deaths=0, deaths_by_cut=0)
+    show_summary(
+        replace(partition_report(), model="fast", lookups=None, false_accusations=none),
+        verbose=True,
+    )
     shown = capsys.readouterr().out
-    assert "false alarms" not in shown
+    assert "false " not in shown
     assert "streams" not in shown
 
 
@@ -310,7 +316,7 @@ def test_a_report_without_lookups_crashes_or_theory_is_shown(
     shown = capsys.readouterr().out
     assert "lookups" not in shown
     assert "theory" not in shown
-    assert "no change of a service to measure" in shown
+    assert "not measured: no service changed" in shown
 
 
 def test_rows_that_are_left_out_are_counted(capsys: pytest.CaptureFixture[str]) -> None:
@@ -319,10 +325,10 @@ def test_rows_that_are_left_out_are_counted(capsys: pytest.CaptureFixture[str]) 
     assert report.lookups is not None
     services = [ServiceLookups(service=f"s{n}", lookups=report.lookups) for n in range(14)]
 
-    show_summary(replace(report, services=services, uncalled=["idle"]))
+    show_summary(replace(report, services=services, uncalled=["idle"]), verbose=True)
 
     shown = capsys.readouterr().out
-    assert shown.startswith("idle: not called, since there is no [[caller]]\n\n")
+    assert "idle: not called, since there is no [[caller]]" in shown
     assert "  s11\nand 2 more services; --json shows all\n" in shown
 
 
@@ -331,10 +337,10 @@ def test_the_first_lines_say_how_fast_the_mesh_converged(
 ) -> None:
     """Changes, crashes and healing follow the scenario's question."""
     show_summary(partition_report())
-    changes, crashes, healing = capsys.readouterr().out.splitlines()[2:5]
-    assert "60 changes reached half of the peers in 8.17 ms, 99 % in 20.4 ms and all in" in changes
-    assert "3 crashes were known to all peers after 1.75 s" in crashes
-    assert "all peers agreed 1.31 s after the partition healed" in healing
+    shown = capsys.readouterr().out
+    assert shown.splitlines()[3].startswith("WARNING: the mesh converged")
+    for said in ("peers disagree", "p50 24.5 ms, max 39.5 ms", "p50 1.75 s", "1.31 s until all"):
+        assert said in shown
 
 
 @pytest.mark.parametrize("verbose", [False, True])
@@ -361,10 +367,10 @@ def test_every_service_with_an_outage_is_named(capsys: pytest.CaptureFixture[str
     rows = [Reach(service=name, zone="", calls=100, **lost) for name in names]
     services = [ServiceLookups(service=name, lookups=report.lookups) for name in names]
 
-    show_summary(replace(report, reach=rows, services=services))
+    show_summary(replace(report, reach=rows, services=services), verbose=True)
 
     shown = capsys.readouterr().out
-    assert shown.startswith("db-0, db-1, db-2 and 27 more: unreachable for 30 s")
+    assert "db-0, db-1, db-2 and 27 more: unreachable for 30 s" in shown
     assert f"{', '.join(names[:-1])} and db-29: unreachable" in shown
 
 
@@ -376,7 +382,7 @@ def _complete(*arguments: str, incomplete: str) -> set[str]:
 def test_scenarios_and_their_parameters_complete() -> None:
     """`simulate` suggests scenarios and commands; `--set` suggests parameters."""
     assert _complete("simulate", incomplete="") == {*NAMES, "from-mesh", "list", "sweep"}
-    assert _complete("simulate", incomplete="par") == {"partition"}
+    assert _complete("simulate", incomplete="par") == {"partition", "partial-partition"}
     assert {"--peers", "--set"} <= _complete("simulate", "partition", incomplete="--")
     assert "cut_for=" in _complete("simulate", "partition", "--set", incomplete="cut")
     assert _complete("simulate", "partitoin", "--set", incomplete="cut") == set()
@@ -418,3 +424,22 @@ def test_a_process_writes_nothing_but_the_document() -> None:
     out, err = process.communicate(timeout=LIMIT)
     assert (process.returncode, err) == (0, "")
     assert json.loads(out)["scenario"] == "propagate"
+
+
+@pytest.mark.extras
+def test_the_fast_model_begins_with_what_it_ignores() -> None:
+    """Only what this scenario has is named."""
+    first = gossamer("simulate", "crash", *SMALL, "--model", "fast").out.splitlines()[0]
+    assert first.startswith("Warning: The fast model ignores death on evidence")
+    assert "zones" not in first
+
+
+def test_python_gives_the_figures_of_the_command() -> None:
+    """It needs the same cost table, which each report names."""
+    printed = gossamer(
+        "simulate", "propagate", "--peers", "3", "--set", "duration=2", "--json"
+    ).json()
+    scenario = load_scenario("propagate", {"peers": 3, "duration": 2})
+    report = simulate(replace(scenario, costs=Costs.builtin()))
+    assert (report.digest, report.cost_table) == (printed["digest"], "built-in")
+    assert simulate(scenario).cost_table == "none"

@@ -78,10 +78,10 @@ def test_calls_to_a_dead_host_reach_another_instance_on_a_retry() -> None:
 
 def test_the_system_asks_for_a_connection_until_the_time_out() -> None:
     """The attempts that still wait when the cut ends reach their instance, which is a retry."""
-    found = reach(CUT, ("p0",), timeout=60.0, retries=0)
+    found = reach(CUT, ("p0",), timeout=60.0, retries=0, duration=25.0)
 
     assert found.unreached == 0
-    assert found.retried == pytest.approx(15 / 20, abs=0.05)
+    assert found.retried == pytest.approx(15 / 25, abs=0.05)
     assert found.outage == pytest.approx(15, abs=0.3)
 
 

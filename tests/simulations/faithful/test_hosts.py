@@ -46,13 +46,11 @@ def test_a_host_dies_with_all_its_peers() -> None:
 
 
 def test_a_network_is_cut_between_hosts() -> None:
-    """A partition that would divide a host does not happen, and the report says why."""
-    through = CutAction(groups=(("p0..p2",), ("rest",)))
+    """A host is a group of its own."""
     between = CutAction(groups=(("h0",), ("rest",)))
-    report = run(Event(at=1, action=through), Event(at=2, action=between), hosts=2)
+    report = run(Event(at=2, action=between), hosts=2)
 
     assert [each.what for each in report.timeline] == [
-        "cut: both sides have peers of h0, but a partition cannot divide a host",
         "cut h0 (4 peers) from the rest (4 peers)",
     ]
 
@@ -61,4 +59,4 @@ def test_faults_of_a_network_are_those_of_hosts() -> None:
     """A disturbance of one peer also affects the other peers on its host."""
     report = run(Event(at=1, action=DisturbAction(who=("p0",), loss=0.5)), hosts=4)
 
-    assert report.timeline[0].what == "disturbed the network of p0 and p1"
+    assert report.timeline[0].what == "50 % loss at p0 and p1"

@@ -9,13 +9,13 @@ from gossamer.simulations import (
     Duplication,
     Fabric,
     LogNormalLatency,
-    Loss,
     Reordering,
     UniformLatency,
     VirtualClock,
     ZoneLatency,
 )
 from gossamer.simulations.faithful._network_model import latency_rule, network_rules
+from gossamer.simulations.network import PacketLoss
 from gossamer.simulations.scenario import Latency, NetworkSettings, ScenarioError, ZonePath
 
 HERE, THERE = ("10.0.0.1", 7940), ("10.0.0.2", 7940)
@@ -60,7 +60,7 @@ def test_everything_a_network_does_is_a_rule(fabric: Fabric) -> None:
     )
     _, rules = network_rules(network, {})
 
-    assert {type(rule) for rule in rules} == {Loss, Duplication, Reordering, Bandwidth}
+    assert {type(rule) for rule in rules} == {PacketLoss, Duplication, Reordering, Bandwidth}
     assert isinstance(rules[-1], Bandwidth)
     for rule in rules:
         fabric.add(rule)

@@ -400,13 +400,6 @@ def test_events_are_repeated() -> None:
     assert len({each.what for each in report.timeline}) == 1
 
 
-def test_what_nobody_is_there_for_is_said() -> None:
-    """An event for peers that no longer run changes nothing, and the timeline says why."""
-    report = run(at(1, CrashAction(who=("p0",))), at(2, CrashAction(who=("p0",))))
-    assert report.detection.crashes == 1
-    assert "no peer is in group" in report.timeline[1].what
-
-
 def test_zones_are_blocks() -> None:
     """Zones take consecutive peers, in proportion to their shares."""
     report = run(
@@ -476,10 +469,9 @@ def test_a_network_that_cannot_be_is_refused() -> None:
         run(network=NetworkSettings(latency=Latency(low_ms=2, high_ms=1)))
 
 
-def test_a_mesh_that_never_stands_is_said() -> None:
-    """If no packet arrives, the mesh cannot form, and the scenario is refused."""
-    with pytest.raises(ScenarioError, match="did not converge"):
-        run(peers=3, network=NetworkSettings(loss=1.0), settings={"stream_timeout": 0.1})
+def test_a_network_that_loses_everything_is_measured() -> None:
+    """The mesh settles before the loss begins, so that a sweep can go up to 100 %."""
+    assert not run(peers=3, network=NetworkSettings(loss=1.0)).converged
 
 
 def test_settings_that_cannot_work_are_refused() -> None:

@@ -61,13 +61,14 @@ def test_the_worst_band_comes_first():
     ]
 
 
-def test_busy_callers_make_no_pause_at_the_beginning():
-    """No call can precede the first sample, so it does not add "no calls" to the legend."""
+def test_time_without_calls_is_empty():
+    """A single call says nothing about the time before it, or long after it."""
     report = report_of_calls(row("orders"))
     [calls] = report.series.calls
-    busy = replace(calls, first=[0, *(100 for _ in calls.first[1:])])
-    [band] = call_bands(replace(report, series=replace(report.series, calls=[busy])))
-    assert band.shares[0] == (1, 0, 0)
+    rare = replace(calls, first=[int(sample == 20) for sample in range(SAMPLES)])
+    [band] = call_bands(replace(report, series=replace(report.series, calls=[rare])))
+    assert band.shares[20] == (1, 0, 0)
+    assert not any(map(any, band.shares[:20] + band.shares[25:]))
 
 
 def test_calls_of_the_background_load_are_left_out():

@@ -6,6 +6,7 @@ import pytest
 from samples.reports import partition_report
 
 from gossamer.simulations.report import (
+    Durations,
     Reach,
     ServiceLookups,
     SimulationReport,
@@ -42,24 +43,26 @@ def test_what_is_not_over_at_the_end_misses_every_limit() -> None:
     report = partition_report(changes=100, converged=False)
     late = replace(
         report,
-        convergence=replace(report.convergence, complete=98),
+        convergence=replace(
+            report.convergence, complete=98, to_reachable=Durations.of([0.1] * 98, [5.0] * 2)
+        ),
         detection=replace(report.detection, open=1),
         healing=replace(report.healing, heals=2),
     )
 
     for measure in ("convergence_p99", "detection_max", "healing_max"):
         assert measured(late, measure) == (None, False)
-    nearly = replace(report, convergence=replace(report.convergence, complete=99))
-    assert measured(nearly, "convergence_p99")[1]
+    nearly = replace(report.convergence, to_reachable=Durations.of([0.1] * 99, [5.0]))
+    assert measured(replace(report, convergence=nearly), "convergence_p99") == (0.1, True)
 
 
-def test_what_never_happened_took_no_time() -> None:
-    """Without changes, crashes and partitions, every limit is met."""
+def test_what_never_happened_is_not_met() -> None:
+    """Without changes, crashes and partitions, nothing was measured."""
     report = partition_report(crashes=0, changes=0)
     calm = replace(report, healing=replace(report.healing, heals=0, equal_roots=Spread()))
 
     for measure in ("convergence_p99", "detection_max", "healing_max"):
-        assert measured(calm, measure, 0) == (0, True)
+        assert measured(calm, measure, 0) == (None, False)
 
 
 def test_calls_count_for_their_service_and_zone() -> None:

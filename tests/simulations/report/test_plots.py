@@ -212,14 +212,14 @@ def _unlucky(report: SimulationReport) -> SimulationReport:
 def test_titles_state_what_was_found() -> None:
     """Each title is a sentence with a figure, and reports failures as such."""
     report = partition_report()
-    assert convergence_finding(report).endswith("knew a change after 39.5 ms (p99)")
-    assert "to all after 1.75 s" in detection_finding(report)
+    assert convergence_finding(report).endswith("reachable peers in 39.5 ms (p99)")
+    assert "reachable peers in 1.75 s" in detection_finding(report)
     assert "as dead, first at 14 s; at the end 0 %" in members_finding(report)
     assert "11.4 datagrams with 2.31 kB" in traffic_finding(report)
-    assert "1.31 s at most after healing" in outcome(report)
+    assert "healing took 1.31 s" in outcome(report)
     bad = _unlucky(report)
-    assert convergence_finding(bad).startswith("None of 3 changes")
-    assert detection_finding(bad).startswith("None of 3 crashes")
+    assert convergence_finding(bad).endswith("3 of 3 did not reach all")
+    assert detection_finding(bad).endswith("3 of 3 did not reach all")
     assert "did not agree" in outcome(bad)
 
 

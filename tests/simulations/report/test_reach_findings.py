@@ -34,7 +34,7 @@ def test_the_worst_outcome_comes_first_and_equal_ones_are_joined() -> None:
         reach("payments", "dublin", 2 / 3, outage=39.97, told_after=8.1),
         reach("payments", "frankfurt"),
     ) == [
-        "payments, called from dublin: unreachable for 40 s; answers said so after 8 s",
+        "payments, called from dublin: unreachable for 40 s; lookups warned after 8 s",
         "All other calls reached an instance",
     ]
 
@@ -53,7 +53,7 @@ def test_several_outages_and_single_failures_are_told_apart() -> None:
         reach("b", "x", 0.001, outage=3.0),
         reach("c", "x", retried=0.034),
     ) == [
-        f"{missed}, for up to 5 s at a time; no answer said so",
+        f"{missed}, for up to 5 s at a time; lookups gave no warning",
         "b, called from x: 1 of 1,000 calls reached no instance",
         "All other calls reached an instance, 3 % of them on a retry",
     ]
@@ -78,7 +78,7 @@ def test_every_outage_is_named() -> None:
     [said] = findings(away("db", "", (2, 30), (38, 20)))
     assert said == (
         "db: unreachable 2 times, for 30 s (from second 2) and for 20 s (from second 38);"
-        " answers said so after 2 s"
+        " lookups warned after 2 s"
     )
 
 

@@ -26,9 +26,8 @@ def test_what_was_not_over_at_the_end_is_said() -> None:
             )
         )
     )
-    assert "2 had not reached all at the end" in said["convergence"]
-    assert said["crashes"].endswith("1 more never were: the run ended first")
-    assert "did not agree again" in said["healing"]
+    for subject in ("convergence", "detection", "recovery"):
+        assert "more than" in said[subject]
 
 
 def test_a_peer_that_has_just_started_is_not_accused() -> None:

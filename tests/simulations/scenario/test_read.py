@@ -289,7 +289,7 @@ def test_the_builtins_stand_in_their_order() -> None:
     assert builtin_names() == (
         "join", "propagate", "crash", "partition", "asymmetric", "flapping-link", "churn",
         "restart-storm", "slow-peers", "lossy", "rolling-deploy", "one-host", "mass-death",
-        "kv-partition", "zone-loss", "region-loss",
+        "kv-partition", "zone-loss", "region-loss", "partial-partition", "gray-host", "lossy-link",
     )  # fmt: skip
 
 
@@ -303,7 +303,8 @@ OTHERS: Final = {
     "settings.part_bytes": "1000000", "duration": "70", "loss": "0.5",
     "victims": "5", "hosts": "4", "unheard": "p1..p3", "share": "25%",
     "network.duplication": "0.5", "network.reordering": "0.5", "zone": "zone-b",
-    "home": "us", "bridge": "us.bridges", "region": "ap",
+    "home": "us", "bridge": "us.bridges", "region": "ap", "other": "zone-b",
+    "host_loss": "0.5", "link_loss": "0.5",
 }  # fmt: skip
 
 
@@ -390,8 +391,8 @@ def test_hashes_do_not_show_in_a_scenario() -> None:
 def test_the_reference_names_every_key() -> None:
     """The manual and the complete example contain every key; `region-loss` has some."""
     regions = (files("gossamer.simulations.scenario") / "builtin/region-loss.toml").read_text()
-    examples = complete_example() + regions
     page = DOCUMENT.read_text("utf-8")
+    examples = complete_example() + regions + "".join(page.split("```")[1::2])
     options = {option for options in ACTIONS.values() for option in options}
     tables = {*NETWORK, *LATENCY, *WORKLOAD, *SERVICE, *CALLER, *EXPECT, *TOP}
     for key in {*tables, *ACTIONS, *options, *MOMENTS}:

@@ -172,3 +172,16 @@ def test_a_run_misses_its_limits_if_it_misses_one() -> None:
     assert missed.value({"expectations": [{"met": True}, {"met": False}]}) == 1
     assert missed.value({"expectations": [{"met": True}]}) == 0
     assert missed.value({"expectations": []}) is None
+
+
+def test_changes_that_never_arrive_are_lower_bounds() -> None:
+    """Almost total loss must not look fast."""
+    plan = make_plan(
+        "propagate", {"loss": ["0.999"]}, seeds=1, changes={"peers": "3", "duration": "5"}
+    )
+    [row] = tabulate(
+        plan, {run.fingerprint: attempt(run.scenario, run.model) for run in plan.runs}
+    ).rows
+    p99 = row.measures["convergence_p99"]
+    assert (p99.censored, row.measures["diverged"].mean) == (1, 1)
+    assert p99.mean > 3

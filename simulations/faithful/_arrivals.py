@@ -1,0 +1,174 @@
+"""Follows every change and crash until all peers know it; no sample is ever dropped.
+
+An update waits for the peers of its mesh that ran when it was made. A peer that stops is no longer
+waited for, but the time until then counts. An update that has not arrived when its observation
+ends is a censored sample.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from gossamer.simulations.report import ChangeOutcomes, Durations
+
+Version = tuple[int, int]
+"""An epoch, and a version within it."""
+
+
+@dataclass(slots=True, eq=False)
+class _Update:
+    at: float
+    version: Version
+    keys: set[str]
+    """Its records that no later change has overwritten."""
+    waiting: int
+    """A bit for each peer that lacks it."""
+    reachable: int
+    """Those of `waiting` that it could reach all the time."""
+    seen: bool = False
+    superseded: bool = False
+
+
+@dataclass(slots=True)
+class _Samples:
+    finished: list[float] = field(default_factory=list)
+    censored: list[float] = field(default_factory=list)
+
+    def result(self) -> Durations:
+        return Durations.of(self.finished, self.censored)
+
+
+@dataclass(slots=True)
+class ArrivalTimes:
+    """The samples of one or more `Arrivals`."""
+
+    to_first: _Samples = field(default_factory=_Samples)
+    to_reachable: _Samples = field(default_factory=_Samples)
+    to_all: _Samples = field(default_factory=_Samples)
+    counts: Counter[str] = field(default_factory=Counter)
+
+    def outcomes(self) -> ChangeOutcomes:
+        """Return what became of the updates."""
+        return ChangeOutcomes(**self.counts)
+
+
+class Arrivals:
+    """The updates in flight, by the peer that they are about."""
+
+    def __init__(
+        self,
+        times: ArrivalTimes,
+        reaches: Callable[[int, int], bool],
+        present: Sequence[bool],
+        meshes: Sequence[int],
+    ) -> None:
+        self.times = times
+        self._reaches = reaches
+        self._present = present
+        self._meshes = meshes
+        self._open: dict[int, list[_Update]] = {}
+
+    @property
+    def pending(self) -> int:
+        """The number of updates that some peer lacks."""
+        return sum(map(len, self._open.values()))
+
+    def waits(self, origin: int | None = None) -> Iterator[tuple[int, int]]:
+        """Yield each peer that lacks the latest update of an origin, and that origin."""
+        for source, updates in list(self._open.items()):
+            if origin in (None, source):
+                waiting = updates[-1].waiting
+                yield from ((n, source) for n in range(len(self._present)) if waiting >> n & 1)
+
+    def begin(
+        self, origin: int, now: float, version: Version = (0, 0), keys: Iterable[str] = ()
+    ) -> None:
+        """Add an update, unless its origin is the only peer."""
+        others = self._others(origin)
+        if not others:
+            return
+        update = _Update(now, version, set(keys), _bits(others), self._reachable(origin))
+        updates = self._open.setdefault(origin, [])
+        for earlier in updates:
+            if earlier.keys:
+                earlier.keys -= update.keys
+                earlier.superseded = not earlier.keys
+        updates.append(update)
+        self.times.counts["made"] += 1
+
+    def seen(self, peer: int, origin: int, now: float, version: Version = (0, 0)) -> None:
+        """Record that a peer has the updates of `origin` up to `version`."""
+        bit = 1 << peer
+        for update in tuple(self._open.get(origin, ())):
+            if update.waiting & bit and update.version <= version:
+                if not update.seen:
+                    update.seen = True
+                    self.times.to_first.finished.append(now - update.at)
+                self._stop_waiting(origin, update, bit, now)
+
+    def stopped(self, peer: int, now: float) -> None:
+        """Stop waiting for a peer that no longer runs."""
+        bit = 1 << peer
+        for origin, updates in list(self._open.items()):
+            for update in tuple(updates):
+                if update.waiting == bit and not (update.seen or self._present[origin]):
+                    # Nobody is left who could learn of it.
+                    self.abandon(origin, now)
+                    break
+                self._stop_waiting(origin, update, bit, now)
+
+    def reach_changed(self, now: float) -> None:
+        """Take the peers that a new fault has cut off out of the reachable ones."""
+        for origin, updates in self._open.items():
+            reachable = self._reachable(origin)
+            for update in updates:
+                if update.reachable and not (update.seen or update.reachable & reachable):
+                    # It reached nobody while it could, so this is no arrival.
+                    update.reachable = 0
+                    self.times.to_reachable.censored.append(now - update.at)
+                self._keep_reachable(update, reachable, now)
+
+    def abandon(self, origin: int, now: float, outcome: str = "lost") -> None:
+        """End the observation of the updates of one origin."""
+        for update in self._open.pop(origin, ()):
+            waited = now - update.at
+            self.times.counts[outcome] += 1
+            self.times.to_all.censored.append(waited)
+            if update.reachable:
+                self.times.to_reachable.censored.append(waited)
+            if not update.seen:
+                self.times.to_first.censored.append(waited)
+
+    def close(self, now: float) -> None:
+        """End all observations, because the run is over."""
+        for origin in list(self._open):
+            self.abandon(origin, now, "open")
+
+    def _stop_waiting(self, origin: int, update: _Update, bit: int, now: float) -> None:
+        update.waiting &= ~bit
+        self._keep_reachable(update, update.waiting, now)
+        if not update.waiting:
+            self.times.to_all.finished.append(now - update.at)
+            self.times.counts["superseded" if update.superseded else "arrived"] += 1
+            self._open[origin].remove(update)
+            if not self._open[origin]:
+                del self._open[origin]
+
+    def _keep_reachable(self, update: _Update, peers: int, now: float) -> None:
+        if update.reachable and not update.reachable & peers:
+            self.times.to_reachable.finished.append(now - update.at)
+        update.reachable &= peers
+
+    def _others(self, origin: int) -> list[int]:
+        running = (peer for peer, present in enumerate(self._present) if present)
+        mesh = self._meshes[origin]
+        return [peer for peer in running if peer != origin and self._meshes[peer] == mesh]
+
+    def _reachable(self, origin: int) -> int:
+        return _bits(peer for peer in self._others(origin) if self._reaches(origin, peer))
+
+
+def _bits(peers: Iterable[int]) -> int:
+    return sum(1 << peer for peer in peers)

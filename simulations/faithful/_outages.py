@@ -1,0 +1,143 @@
+"""Finds the outages of each caller in the outcomes of its calls.
+
+An outage begins with a call that fails or stalls, and goes on while that caller's further calls do,
+whatever other callers get. After the last of them, the next success of any caller in the zone ends
+it; otherwise it would last until a rare caller happens to call again. For the same reason, two
+failures are not joined across a moment at which all faults were over.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
+from math import inf
+from typing import NamedTuple
+
+from gossamer.simulations.report import SHORTEST_OUTAGE, Outage, Reach
+
+FIRST, RETRIED, UNREACHED = range(3)
+
+
+class CallLog:
+    """The calls of one caller; all times are those of the mesh's clock."""
+
+    __slots__ = ("began", "doubted", "failed_over", "outcomes", "peer", "reached", "troubled")
+
+    def __init__(self, peer: int) -> None:
+        self.peer = peer
+        self.began = array("d")
+        self.outcomes = bytearray()
+        self.reached = array("d")
+        self.doubted = array("d")
+        self.failed_over = array("d")
+        self.troubled: list[tuple[float, int]] = []
+        """The start and outcome of each call that failed or stalled."""
+
+    def add(self, began: float, outcome: int, now: float) -> None:
+        """Record a call that is over."""
+        self.began.append(began)
+        self.outcomes.append(outcome)
+        if outcome != UNREACHED:
+            self.reached.append(now)
+        if outcome != FIRST or now - began >= SHORTEST_OUTAGE:
+            self.troubled.append((began, outcome))
+
+
+class _Gap(NamedTuple):
+    """An outage of one caller."""
+
+    since: float
+    seconds: float
+    peer: int
+    told_after: float | None
+    last_call_after: float
+    outcomes: list[int]
+
+
+def summarize_calls(
+    service: str,
+    zone: str,
+    logs: Sequence[CallLog],
+    all_clear: Sequence[float],
+    zero: float,
+    end: float,
+) -> Reach:
+    """Return what the callers of a zone got; `all_clear` is when all faults were over."""
+    successes = [*sorted(time for log in logs for time in log.reached), end]
+    gaps = [gap for log in logs for gap in _gaps(log, successes, all_clear)]
+    worst = max(gaps, key=lambda gap: gap.seconds, default=None)
+    groups = [
+        group
+        for group in _overlapping(gap for gap in gaps if gap.seconds >= SHORTEST_OUTAGE)
+        if worst in group or not _is_one_slow_call(group)
+    ]
+    outages = [_outage(group, zero) for group in groups]
+    brief = _outage([worst], zero) if worst else Outage(at=0.0, seconds=0.0, told_after=None)
+    longest = max(outages, key=lambda outage: outage.seconds, default=brief)
+    hit = {gap.peer for group in groups for gap in group}
+    hit.update(log.peer for log in logs if UNREACHED in log.outcomes)
+    outcomes = b"".join(log.outcomes for log in logs)
+    return Reach(
+        service=service,
+        zone=zone,
+        calls=len(outcomes),
+        first=outcomes.count(FIRST) / len(outcomes),
+        retried=outcomes.count(RETRIED) / len(outcomes),
+        unreached=outcomes.count(UNREACHED) / len(outcomes),
+        outage=longest.seconds,
+        told_after=longest.told_after,
+        outages=outages,
+        callers=len({log.peer for log in logs}),
+        callers_hit=len(hit),
+    )
+
+
+def _gaps(log: CallLog, successes: Sequence[float], all_clear: Sequence[float]) -> Iterator[_Gap]:
+    def streak(call: tuple[float, int]) -> tuple[int, int]:
+        return bisect_left(log.reached, call[0]), bisect_right(all_clear, call[0])
+
+    for _, grouped in groupby(sorted(log.troubled), streak):
+        calls = list(grouped)
+        since, last = calls[0][0], calls[-1][0]
+        until, told = _next(successes, last), _next(log.doubted, since)
+        if until > since:
+            told_after = told - since if told < until else None
+            outcomes = [outcome for _, outcome in calls]
+            yield _Gap(since, until - since, log.peer, told_after, last - since, outcomes)
+
+
+def _next(times: Sequence[float], start: float) -> float:
+    index = bisect_left(times, start)
+    return times[index] if index < len(times) else inf
+
+
+def _overlapping(gaps: Iterable[_Gap]) -> list[list[_Gap]]:
+    groups: list[list[_Gap]] = []
+    until = -inf
+    for gap in sorted(gaps, key=lambda gap: gap.since):
+        if gap.since >= until:
+            groups.append([])
+        groups[-1].append(gap)
+        until = max(until, gap.since + gap.seconds)
+    return groups
+
+
+def _is_one_slow_call(group: Sequence[_Gap]) -> bool:
+    return len(group) == 1 and group[0].outcomes in ([FIRST], [RETRIED])
+
+
+def _outage(group: Sequence[_Gap], zero: float) -> Outage:
+    longest = max(group, key=lambda gap: gap.seconds)
+    # The caller that went longest without a warning decides.
+    told_last = max(
+        group,
+        key=lambda gap: (gap.last_call_after, 0) if gap.told_after is None else (gap.told_after, 1),
+    )
+    return Outage(
+        at=round(longest.since - zero, 9),
+        seconds=round(longest.seconds, 9),
+        told_after=None if told_last.told_after is None else round(told_last.told_after, 9),
+        callers=len({gap.peer for gap in group}),
+    )

@@ -1,0 +1,132 @@
+"""Each fault has its effect on calls and expectations, or the run is refused."""
+
+import pytest
+from samples.scenario_files import simulate_text
+
+from gossamer.simulations import ScenarioError
+from gossamer.simulations.report import Duration, Durations, reach_findings
+
+pytestmark = pytest.mark.long
+MESH = """
+peers = 6
+duration = 20
+zone = [{ name = "a" }, { name = "b" }, { name = "c" }]
+workload = { instances = 0, lookups = 0 }
+service = [{ name = "db", peers = "b" }]
+caller = [{ service = "db", peers = ["a", "c"], lookups = 4, timeout = 1, retries = 0 }]
+"""
+
+
+def run(*events, expect="", **changes):
+    tables = ", ".join(f"{{ {event} }}" for event in events)
+    return simulate_text(f"{MESH}event = [{tables}]\nexpect = [{expect}]", **changes)
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        'disturb = "b", loss = 0.99',
+        'disturb = "b", lag_ms = 10000',
+        'disturb = "b", bandwidth_mbit = 0.005',
+        'slow = "b", each_ms = 3000',
+        'block = "b", transport = "stream", above = 100',
+        'hold = "b"',
+        'pause = "b"',
+    ],
+)
+def test_calls_time_out_and_recovery_is_timed(fault):
+    """None of these is a partition."""
+    report = run(f"at = 2, for = 6, {fault}", expect='{ measure = "healing_max", at_most = 12 }')
+
+    assert [row.outage for row in report.reach] == pytest.approx([6, 6], abs=1)
+    assert report.expectations[0].measured == report.recovery.times.max.seconds
+
+
+def test_a_lucky_caller_does_not_hide_the_outage_of_another():
+    """The partition divides a zone."""
+    report = run('at = 2, for = 10, cut = ["p0", "rest"]')
+
+    assert report.reach[0].outage == pytest.approx(10, abs=1)
+    assert "1 of 2 callers hit" in reach_findings(report)[0]
+
+
+@pytest.mark.parametrize(("sender", "receiver", "fails"), [("a", "b", False), ("b", "a", True)])
+def test_a_fault_can_be_on_one_link_in_one_direction(sender, receiver, fails):
+    """Only the responses are too large for this link, and the third zone is unaffected."""
+    link = f'disturb = "{sender}", to = "{receiver}", one_way = true'
+    from_a, from_c = run(f"at = 2, {link}, bandwidth_mbit = 0.05").reach
+
+    assert (from_a.unreached > 0.5, from_c.unreached) == (fails, 0)
+
+
+def test_a_burst_ends():
+    """It makes about as many changes as its rate and duration say."""
+    report = run("at = 2, for = 2, burst = { registrations = 40, writes = 10 }")
+
+    assert report.convergence.outcomes.made == pytest.approx(100, abs=30)
+    assert report.keys.writes == pytest.approx(20, abs=12)
+
+
+@pytest.mark.parametrize(
+    ("event", "measure", "limit", "status"),
+    [
+        ('cut = ["a", "rest"]', "healing_max", 100, "not measured"),
+        ('disturb = "a", loss = 1', "healing_max", 100, "not measured"),
+        ('for = 12, disturb = "a", loss = 1', "healing_max", 0.001, "missed"),
+        ('crash = "p0", host = true', "healing_max", 1, "missed"),
+        ('for = 2, crash = "p0", host = true', "detection_max", 0.5, "missed"),
+        ('for = 2, crash = "p0", host = true', "detection_max", 100, "not measured"),
+        ('crash = "p0"', "detection_max", 100, "met"),
+    ],
+)
+def test_only_a_measured_expectation_is_met(event, measure, limit, status):
+    """A lower bound can miss a limit, but never meet it."""
+    expect = f'{{ measure = "{measure}", at_most = {limit} }}'
+    [check] = run(f"at = 2, {event}", expect=expect).expectations
+
+    assert (check.status, check.met) == (status, status == "met")
+
+
+def test_a_crash_is_not_known_behind_a_partition():
+    """The other side learns of it when the partition heals."""
+    crashes = run('at = 1, for = 15, cut = ["c", "rest"]', 'at = 2, crash = "p0"').detection
+
+    assert crashes.to_reachable.max.seconds < 10
+    assert crashes.to_all.max.seconds == pytest.approx(15, abs=1.1)
+
+
+def test_a_partition_excuses_only_its_own_accusations():
+    """Those of a later fault are mistakes of the detector."""
+    cut = 'at = 1, for = 10, cut = ["a", "rest"]'
+    alone = run(cut).false_accusations
+    both = run(cut, 'at = 20, disturb = "a", loss = 0.95', duration=45).false_accusations
+
+    assert both.suspicions_by_cut == alone.suspicions_by_cut
+    assert both.deaths > both.deaths_by_cut == alone.deaths_by_cut
+
+
+@pytest.mark.parametrize("event", ['crash = "b"', 'pause = "b"', 'leave = "p2"', 'stop = "db"'])
+def test_an_impossible_event_is_an_error(event):
+    """Its peers have crashed before."""
+    with pytest.raises(ScenarioError, match=f"the event '{event.split()[0]}' at 2 s cannot happen"):
+        run('at = 1, crash = "b"', f"at = 2, {event}")
+
+
+def test_a_partition_takes_whole_hosts():
+    """A share is rounded up; naming half of a host is an error."""
+    assert not run('at = 1, cut = ["10%", "rest"]', hosts=3).converged
+    with pytest.raises(ScenarioError, match="cannot divide a host"):
+        run('at = 1, cut = ["p0", "rest"]', hosts=3)
+
+
+@pytest.mark.parametrize(("side", "zone"), [('"rest"', ""), ('["b", "c"]', "b")])
+def test_a_joining_peer_does_not_bridge_a_partition(side, zone):
+    """It belongs to the rest, or to its zone."""
+    assert not run(f'at = 1, cut = ["a", {side}]', f'at = 2, join = 1, zone = "{zone}"').converged
+
+
+def test_a_percentile_is_exact_only_if_open_waits_cannot_change_it():
+    """A short open wait may yet become the longest."""
+    assert Durations.of([1, 2], [9]).p50 == Duration(2)
+    assert Durations.of([1, 2], [0.5]).p50 == Duration(1, censored=True)
+    assert Durations.of([1, 2], [0.5]).max == Duration(2, censored=True)

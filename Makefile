@@ -150,7 +150,7 @@ bench: $(VENV)/.installed
 	@$(BIN)/python benchmarks/budget.py $${AGAINST:+--against "$$AGAINST"} $${ONLY:+--only $$ONLY} \
 		$${TRIALS:+--trials "$$TRIALS"} $${ALL:+--all}
 
-# Nothing else may run on the machine meanwhile. It takes under eleven minutes.
+# Nothing else may run on the machine meanwhile. It takes about twelve minutes.
 reality: $(VENV)/.installed-test
 	@$(BIN)/python benchmarks/reality.py
 

@@ -45,6 +45,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "support"))
 from real.lab import Host, NetworkLab, open_network_lab
 from real.namespaces import unavailable
 from reality_calls import clean_up_at_sigterm, compare as compare_calls
+from reality_loss import main as compare_loss
 
 Figures = defaultdict[str, list[float]]
 CORES = len(os.sched_getaffinity(0))
@@ -250,7 +251,8 @@ def main() -> None:
                 predict(peers, costs, pool, simulated)
     sys.stdout.write(table(found))
     if unavailable() is None:
-        sys.stdout.write(f"\n{compare_calls()}")
+        sys.stdout.write(f"\n{compare_calls()}\n")
+        compare_loss()
 
 
 def log(text: str) -> None:

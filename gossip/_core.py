@@ -25,6 +25,7 @@ from .state import (
     Coordinate,
     Event,
     Member,
+    MemberFlags,
     OwnerState,
     PartingOrdered,
     Reason,
@@ -80,6 +81,7 @@ class Gossip:
         seal: Seal | None = None,
         earlier_mesh: EarlierMesh | None = None,
         version: str | None = None,
+        has_disk: bool = False,
     ) -> None:
         """Start a peer.
 
@@ -91,11 +93,14 @@ class Gossip:
         `earlier_mesh` describes the mesh to which this peer belonged before its restart; None if
         there was none.
         `version` is the program's version, which other members show.
+        `has_disk` is announced to them; an `earlier_mesh` implies it.
         """
         self.config = config
         me = Identity(config.name, epoch, nonce, advertise, config.zone)
         if second is not None or version is not None:
             me.say(second=second, version=version and version[:VERSION_LENGTH])
+        if has_disk or earlier_mesh is not None:
+            me.say(marks=MemberFlags.HAS_DISK)
         own_seal = ChecksumSeal(config.cluster) if seal is None else seal
         context = Context.create(config, me, own_seal, rng, now, wall_ms=wall_ms)
         earlier = earlier_mesh or EarlierMesh()

@@ -10,7 +10,7 @@ from ._components import Components
 from .admission import EarlierMesh, as_given
 from .context import Context
 from .join import TOGETHER, farewell
-from .state import MemberFlags, MemberForgotten, PartingOrdered
+from .state import MemberFlags, MemberForgotten, PartingOrdered, read_tail
 
 # Members of the old mesh that are informed directly; they pass on that this peer has left.
 _NOTIFIED = 8
@@ -23,7 +23,7 @@ def enter_new_mesh(before: Components, order: PartingOrdered, now: float) -> Com
     old, mesh_ids = before.context, before.mesh_ids
     me = old.me
     mesh_ids.part(order.mesh_id, order.parted)
-    me.say(born=me.born, marks=MemberFlags(0), rival=None)
+    me.say(born=me.born, marks=read_tail(me.tail).marks & MemberFlags.HAS_DISK, rival=None)
     me.epoch, me.incarnation, me.splits = me.epoch + 1, 0, me.splits + 1
     new = old.renewed(now)
     new.outbox.datagrams.extend(old.outbox.datagrams)

@@ -69,6 +69,8 @@ class MemberFlags(IntFlag):
     PATH_FAULT = 8
     """The member reports that datagrams do not pass between it and another living member, so that
     spreading by zones may miss members."""
+    HAS_DISK = 16
+    """The member has a data directory, so its records outlive a restart."""
 
 
 OWN_CAPABILITIES = ~Capability(0)

@@ -339,6 +339,7 @@ def _begin_life(
         seal=seal,
         earlier_mesh=earlier_mesh,
         version=__version__,
+        has_disk=storage is not None,
     )
     return gossip, f"{nonce & _LIFE:08x}"
 

@@ -161,6 +161,11 @@ class RestoredMesh:
         return self._gossip.address
 
     @property
+    def own_update(self) -> bytes:
+        """What this peer tells the others about itself."""
+        return self._gossip.own_update
+
+    @property
     def members(self) -> Mapping[str, Member]:
         """All other members, from the mesh or from disk."""
         known = self._gossip.members

@@ -1,13 +1,9 @@
 """Placement: which peer has which write in its part, so that no write depends on a single peer.
 
-It uses rendezvous hashing (Thaler and Ravishankar, 1998), but only when the writer is gone.
-
 A write stays in the part of the peer that made it, as long as that peer lives.
 When the peer has left, or has been dead for a minute, another one copies the record into its own
 part, with the same key and bytes.
-All peers order the living ones by a hash of their name and the write, and the first one takes it.
-Each further peer waits a little longer, and takes it only if the peers before it have not: they may
-run an earlier version, or be full.
+`Succession` says which one.
 If several living peers have a write, such as after a partition, all but the first withdraw it.
 A peer that has a write also has its chunks, even if other peers have the same chunks for an equal
 value. So if a peer confirmed a write as durable, its own disk has the whole value.
@@ -19,12 +15,17 @@ A peer with many deletions packs them into one record: see `_packed_tombstones.p
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache
-from hashlib import blake2b
 from math import inf
 
 from gossamer.gossip import Capacity, RecordTooLarge, Status
-from gossamer.peers.state.records import KEY_VALUES, Deadlines, MemberFromDisk, family_of, position
+from gossamer.peers.state.records import (
+    KEY_VALUES,
+    Deadlines,
+    MemberFromDisk,
+    Succession,
+    family_of,
+    rendezvous_weight,
+)
 
 from ._chunks import CHUNKS, chunk_key
 from ._disk_notices import DegradedKeyReasons
@@ -42,8 +43,6 @@ LEFT_FOR = 0.5
 RETURN_FOR = 5.0
 # In seconds: the extra delay of each further peer.
 STEP = 5.0
-# A younger peer may soon be gone again, so it takes a write only if there is no older one.
-SETTLED_MS = 600_000
 # In seconds, until the next attempt after there was no room.
 _FULL_FOR = 60.0
 # In seconds. After many changes of the part, the other peers need this time to fetch them; else
@@ -62,10 +61,9 @@ _OFFERED_FOR = 300.0
 class Placement:
     """Copies records of other peers into this peer's part, and withdraws its own spare copies."""
 
-    def __init__(self, mesh: Core, keyspace: Keyspace, now: float, most_bytes: int) -> None:
+    def __init__(self, mesh: Core, keyspace: Keyspace, most_bytes: int) -> None:
         """If the whole store has more than `most_bytes`, earlier values are dropped."""
         self._mesh = mesh
-        self._born_ms = mesh.clock.time(now)
         self._keyspace = keyspace
         self._most_bytes = most_bytes
         self.doubts = DegradedKeyReasons(mesh)
@@ -78,8 +76,7 @@ class Placement:
         self._now: dict[str, bool] = {}
         self._later: Deadlines[str] = Deadlines()
         self._since = inf
-        # By the bucket of a write: this peer's position among the living ones, from 0.
-        self._places: dict[str, int] = {}
+        self._succession = Succession(mesh)
         # Live records that are in no living peer's part, and for which this peer has no room.
         self._unplaced: dict[str, None] = {}
         self._reported = 0
@@ -178,7 +175,7 @@ class Placement:
 
     def review(self, member: str, now: float) -> None:
         """Check all records in a member's part, since it has come or gone."""
-        self._places.clear()
+        self._succession.members_changed()
         part = self._mesh.parts.get(member)
         if part is not None:
             for record in [key for key in part.records if family_of(key) in KEY_VALUES]:
@@ -272,7 +269,8 @@ class Placement:
     def _claim_of(self, name: str, record: str) -> tuple[bool, bytes]:
         """Return whether a peer has a write that needs a chunk, and its weight in the order."""
         users = self._keyspace.chunks.users(record.partition("\n")[2])
-        return any(self.has_holder(each, name) for each in users), _weight(_bucket(record), name)
+        is_needed = any(self.has_holder(write, name) for write in users)
+        return is_needed, rendezvous_weight(_bucket(record), name)
 
     def _chunks_of(self, record: str) -> list[str]:
         """Return the record keys of the chunks that a write needs, if it is one that is kept."""
@@ -384,19 +382,7 @@ class Placement:
 
     def place(self, record: str, now: float) -> int:
         """Return this peer's position among the living ones for a record, from 0."""
-        bucket = _bucket(record)
-        if bucket not in self._places:
-            time_ms, me = self._mesh.clock.time(now), self._mesh.name
-            mine = time_ms - self._born_ms >= SETTLED_MS, _weight(bucket, me)
-            members = self._mesh.members
-            are_ahead = (
-                member.status.living
-                and (time_ms - member.born >= SETTLED_MS, _weight(bucket, name)) > mine
-                and name != me
-                for name, member in members.items()
-            )
-            self._places[bucket] = position(are_ahead, len(members))
-        return self._places[bucket]
+        return self._succession.position(_bucket(record), now)
 
 
 # Writes share 256 buckets: with one hash for each write and member, the death of a peer in a mesh
@@ -404,8 +390,3 @@ class Placement:
 def _bucket(record: str) -> str:
     """Return the end of the digest in a record's key."""
     return record.split("\n", 2)[1][-2:]
-
-
-@lru_cache(maxsize=65_536)
-def _weight(bucket: str, name: str) -> bytes:
-    return blake2b(f"{bucket}\n{name}".encode(), digest_size=8).digest()

@@ -141,7 +141,7 @@ class KeyValueStore:
         self._ephemeral = EphemeralKeys()
         # The index starts at the time, so that an index of an earlier life is never valid.
         self._keyspace = Keyspace(int(wall() * 1000), self._ephemeral, quarantine)
-        self._placement = Placement(mesh, self._keyspace, now, self._config.kv_bytes)
+        self._placement = Placement(mesh, self._keyspace, self._config.kv_bytes)
         self._writer = Writer(
             mesh, self._keyspace, self._placement, self._ephemeral, self._config, self.apply
         )

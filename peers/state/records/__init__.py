@@ -8,7 +8,7 @@ _stamps          the timestamps by which the last writer wins
 _quota           how much of a peer's part each kind of record may use
 _noop_decisions  remembers decisions that changed nothing, until an earlier change arrives
 _downgrade       names the records that an earlier version would drop
-_positions       how many members come before this peer, when one of them has to take a record
+_succession      which peer takes over the records of one that is gone
 _deadlines       a queue of timers
 """
 
@@ -61,7 +61,6 @@ from ._noop_decisions import (
     NoopDecisions as NoopDecisions,
     NoopKind as NoopKind,
 )
-from ._positions import position as position
 from ._quota import (
     KINDS as KINDS,
     check_growth as check_growth,
@@ -116,3 +115,4 @@ from ._stamps import (
     tie_break_stamp as tie_break_stamp,
     written_at as written_at,
 )
+from ._succession import Succession as Succession, rendezvous_weight as rendezvous_weight

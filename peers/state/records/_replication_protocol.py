@@ -40,6 +40,11 @@ class Replication(Protocol):
         ...
 
     @property
+    def own_update(self) -> bytes:
+        """What this peer tells the others about itself."""
+        ...
+
+    @property
     def members(self) -> Mapping[str, Member]:
         """All other members, by name."""
         ...

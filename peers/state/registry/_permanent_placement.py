@@ -4,9 +4,8 @@ All copies of a registration have its stamp. So a removal or a later registratio
 them, and lookups show the same instance whichever copy they choose (`Rank`).
 The keeper is the owner that is here and has had its copy for the longest time. It runs the checks.
 
-- If there is no keeper, a peer copies the record into its own part. All peers order the living ones
-  by rendezvous hashing, and the later ones wait longer: those before them may run an earlier
-  version, be full, or be gone too. Lookups show the copy of the absent owner meanwhile.
+- If there is no keeper, the next peer in the `Succession` copies the record into its own part.
+  Lookups show the copy of the absent owner meanwhile.
 - If a part ends with the only copy, or only this peer's disk has one, the record stays in memory
   under the owner `NO_PEER`, until there is a keeper.
 - Other copies, as after a partition or a restart, take the keeper's results, and are withdrawn.
@@ -18,9 +17,7 @@ The keeper is the owner that is here and has had its copy for the longest time. 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from hashlib import blake2b
 from math import inf
-from zlib import crc32
 
 from gossamer.gossip import RecordTooLarge
 from gossamer.peers.model import Instance, RegistryConfig, Unavailable
@@ -36,12 +33,12 @@ from gossamer.peers.state.records import (
     RecordRefused,
     RecordUnknown,
     Replication,
+    Succession,
     decode_record,
     family_of,
     held_from,
     may_be_permanent,
     parse_key,
-    position,
     write_tail,
 )
 
@@ -54,10 +51,8 @@ from ._tombstones import InstanceTombstones
 from ._view import RegistryView
 from ._write_api import with_override, with_owner, with_report
 
-# In seconds. The first peer waits for `_FIRST`; the second, the next two, the next four and so on
-# each wait one `_STEP` longer.
+# In seconds: the wait of the first peer in the succession.
 _FIRST = 0.25
-_STEP = 2.0
 # In seconds. Other peers must have the keeper's copy before they lose this one.
 _SPARE_FOR = 10.0
 # In seconds, until the next attempt after there was no room, or while records were unread.
@@ -65,12 +60,8 @@ _FULL_FOR = 60.0
 _SOON = 0.1
 # In seconds after its start: how long a peer waits for its mesh before it trusts its disk alone.
 _ALONE_FOR = 60.0
-# A younger peer may soon be gone again, so the older ones come first.
-_SETTLED_MS = 600_000
 # Peers that start within this time of one another return together.
 _TOGETHER_MS = 3_600_000
-# Instances share this many orders of the peers, since each order costs a hash for each member.
-_ORDERS = 32
 # The number of instances in one turn, which takes 10 ms.
 _SLICE = 32
 
@@ -105,9 +96,7 @@ class PermanentInstances:
         self._began: float | None = None
         # Each change of the registry passes here, and most meshes have no permanent instance.
         self._has_seen_one = False
-        # This peer's position in each order, and until when they are valid.
-        self._places: dict[int, int] = {}
-        self._places_until = -inf
+        self._succession = Succession(mesh)
         self._news: dict[InstanceKey, None] = {}
         self._changed: Callable[[], object] | None = None
         self.taken_over = 0
@@ -241,8 +230,7 @@ class PermanentInstances:
         if best is None or self._is_keeper(best[0]):
             self._vacant.discard(subject)
         elif subject not in self._vacant:
-            steps = self._place(subject, now).bit_length()
-            self._vacant.set(subject, now + _FIRST + _STEP * steps)
+            self._vacant.set(subject, now + _FIRST + self._succession.delay(subject, now))
         if best is None or not self._is_spare(subject, best):
             self._spare.discard(subject)
         elif subject not in self._spare:
@@ -262,7 +250,7 @@ class PermanentInstances:
             return
         # An unread record may be the keeper's copy, or a removal.
         if not self._has_read_all(now):
-            self._vacant.set(subject, now + _SOON + _STEP * self._place(subject, now).bit_length())
+            self._vacant.set(subject, now + _SOON + self._succession.delay(subject, now))
             return
         self._vacant.set(
             subject, now + _FULL_FOR
@@ -341,27 +329,5 @@ class PermanentInstances:
         is_alone = self._began is not None and now >= self._began + _ALONE_FOR
         return (self._mesh.joined or is_alone) and not self._view.backlog
 
-    def _place(self, subject: InstanceKey, now: float) -> int:
-        """Return this peer's position among the living ones for an instance, from 0."""
-        if now >= self._places_until:
-            self._places, self._places_until = {}, now + _FIRST
-        order = crc32("\n".join(subject).encode()) % _ORDERS
-        if order not in self._places:
-            settled = self._mesh.clock.time(now) - _SETTLED_MS
-            mine = self._mesh.parts[self._me].epoch <= settled, _weight(order, self._me)
-            members = self._mesh.members
-            are_ahead = (
-                member.status.living
-                and (member.epoch <= settled, _weight(order, name)) > mine
-                and name != self._me
-                for name, member in members.items()
-            )
-            self._places[order] = position(are_ahead, len(members))
-        return self._places[order]
-
 
 _ANY_PEER = ANY_PEER.encode()
-
-
-def _weight(order: int, name: str) -> bytes:
-    return blake2b(f"{order}\n{name}".encode(), digest_size=8).digest()

@@ -30,6 +30,7 @@ from gossamer.peers.state.records import (
     RecordRefused,
     RecordUnknown,
     Replication,
+    Succession,
     corrected_moment,
     corrected_stamp,
     family_of,
@@ -54,9 +55,8 @@ from ._view import RegistryView
 
 # In seconds. A lost change waits less than this for anti-entropy.
 _SETTLE = 10.0
-# In seconds after a writer has gone. Each peer waits for a different time between these two, so
-# that usually only one of them copies its remote ops.
-_INHERIT_FROM, _INHERIT_UNTIL = 5.0, 30.0
+# In seconds after a writer has gone: when the first peer in the succession copies its remote ops.
+_INHERIT_AFTER = 5.0
 
 
 class RemoteOpQueue:
@@ -86,6 +86,9 @@ class RemoteOpQueue:
         self._resumed: dict[InstanceKey, int] = {}
         self._family = family_of(key_of(("", "")))
         self._gone_writers: Deadlines[str] = Deadlines()
+        # Those that left remote ops, until it is this peer's turn; only these cost a ranking.
+        self._turns: Deadlines[str] = Deadlines()
+        self._succession = Succession(mesh)
         self.dropped = 0
 
     def __len__(self) -> int:
@@ -94,7 +97,7 @@ class RemoteOpQueue:
     @property
     def deadline(self) -> float:
         """The time at which `expire` must be called next."""
-        return min(self._ends.next, self._gone_writers.next)
+        return min(self._ends.next, self._gone_writers.next, self._turns.next)
 
     def write(
         self,
@@ -152,9 +155,9 @@ class RemoteOpQueue:
             self._check_adoption(subject, now)
         if self._view.is_here(owner) or self._view.owner(owner) is None:
             self._gone_writers.discard(owner)
-        elif owner not in self._gone_writers:
-            wait = _place(self._mesh.name, owner) * (_INHERIT_UNTIL - _INHERIT_FROM)
-            self._gone_writers.set(owner, now + _INHERIT_FROM + wait)
+            self._turns.discard(owner)
+        elif owner not in self._gone_writers and owner not in self._turns:
+            self._gone_writers.set(owner, now + _INHERIT_AFTER)
 
     def instance_changed(self, subject: InstanceKey, now: float) -> None:
         """Check the remote op for an instance again, because the instance changed."""
@@ -171,6 +174,10 @@ class RemoteOpQueue:
         while self._ends.next <= now:
             self._end(self._ends.pop(), now)
         for writer in self._gone_writers.pop_due(now):
+            gone = self._view.owner(writer)
+            if gone is not None and self._family in map(family_of, gone.values):
+                self._turns.set(writer, now + self._succession.delay([writer], now))
+        for writer in self._turns.pop_due(now):
             self._inherit(writer, now)
 
     def _has_ended(self, subject: InstanceKey, status: RemoteOp, now: float) -> bool:

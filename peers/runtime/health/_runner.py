@@ -27,6 +27,7 @@ from gossamer.peers.model import (
 
 from ._base import CheckWarning, describe
 from ._kinds import TtlCheck
+from ._trial import CheckTrial
 
 # The time for which a flapping check must pass before it counts as passing.
 #
@@ -241,6 +242,8 @@ _BEGUN = 1000
 # then runs again, at most `_TRIES` times.
 _LATE = 0.1
 _TRIES = 3
+# In seconds: the longest pause while a trial withholds a failure, which may be real.
+_WITHHELD_PAUSE = 5.0
 
 
 class CheckResult(NamedTuple):
@@ -262,6 +265,7 @@ class CheckRunner:
         turns: trio.CapacityLimiter,
         rng: random.Random,
         note: Callable[[CheckResult], None] = lambda _: None,
+        trial: CheckTrial | None = None,
     ) -> None:
         """`turns` bounds the checks that run together; `note` is called with each result."""
         self.plan = plan
@@ -269,6 +273,8 @@ class CheckRunner:
         self._turns = turns
         self._rng = rng
         self._note = note
+        self._trial = trial
+        self._is_withheld = False
         self._verdict = CheckVerdict(
             rise=plan.rise,
             fall=plan.fall,
@@ -308,7 +314,7 @@ class CheckRunner:
         spread = self._rng.uniform(0.0, every)
         if isinstance(self.plan.check, TtlCheck):
             pause = spread = every
-        elif self._verdict.status == "starting":
+        elif self._verdict.status == "starting" or (self._trial and self._trial.is_open):
             pause = self._rng.uniform(0.0, min(every, crowd / _BEGUN))
         else:
             pause, spread = spread, every
@@ -325,6 +331,8 @@ class CheckRunner:
             pause = self._verdict.pause(every, is_awaited=status == "STARTING")
             if pause == every:
                 pause, spread = spread, every
+            if self._is_withheld:
+                pause = min(pause, _WITHHELD_PAUSE)
             if report is None and isinstance(self.plan.check, TtlCheck):
                 pause = max(pause, 1.0)  # a short TTL that has expired must not keep the peer busy
 
@@ -355,6 +363,11 @@ class CheckRunner:
         verdict, now, output = self._verdict, trio.current_time(), result.output
         self._last, self._ended_at = result, now
         verdict.apply_result(result.status, now)
+        if self._trial is not None:
+            self._is_withheld = self._trial.withholds(self.plan, result.status, verdict.status)
+            if self._is_withheld:
+                self._critical_since = None
+                return
         if verdict.status != "critical":
             self._critical_since, self._excused = None, 0.0
         elif self._critical_since is None:

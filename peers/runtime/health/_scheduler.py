@@ -42,6 +42,7 @@ from ._kinds import CommandCheck, TtlCheck
 from ._portable_check_rules import Resolve, is_written_as, read_portable, write_portable
 from ._runner import CheckResult, CheckRunner, CheckStates, gravest
 from ._stored_definitions import read_stored, write_stored
+from ._trial import CheckTrial, TrialOwner
 
 
 class KeptDefinitions(Protocol):
@@ -95,7 +96,7 @@ _LOGGED = 200
 _Subject = tuple[str, str]
 
 
-class CheckOwner(LocalRegistry, Protocol):
+class CheckOwner(LocalRegistry, TrialOwner, Protocol):
     """The peer that has registered the instances."""
 
     @property
@@ -198,6 +199,7 @@ class CheckScheduler:
         try:
             self.start_checks(instance, read_portable(text, resolve, lambda: self._owner.host))
         except BadInput as error:
+            self._owner.fail_trial(*subject, may_repeat=False)
             logger.warning(
                 "instance %s of %s keeps its status, since this peer cannot run its checks: %s",
                 *(instance.id, instance.service, error),
@@ -234,9 +236,9 @@ class CheckScheduler:
             self.end(*subject)  # another instance has the id
             ward = None
         if ward is None:
-            ward = _InstanceChecks(
-                CheckStates(_OwnInstance(self._owner, instance), instance.checks), {}, []
-            )
+            chart = CheckStates(_OwnInstance(self._owner, instance), instance.checks)
+            runners: dict[str, _Running] = {}
+            ward = _InstanceChecks(chart, runners, [], CheckTrial(self._owner, subject, runners))
             self._wards[subject] = ward
         ward.resumed.clear()
         before = dict(ward.running)
@@ -252,7 +254,12 @@ class CheckScheduler:
             if plan.name in before:
                 _hand_over(before[plan.name].course.plan.check, plan.check)
             course = CheckRunner(
-                plan, ward.chart, turns=self._turns, rng=self._rng, note=self._count
+                plan,
+                ward.chart,
+                turns=self._turns,
+                rng=self._rng,
+                note=self._count,
+                trial=ward.trial,
             )
             ward.running[plan.name] = running = _Running(course, trio.CancelScope())
             self._nursery.start_soon(self._follow, subject, running)
@@ -433,3 +440,4 @@ class _InstanceChecks(NamedTuple):
     chart: CheckStates
     running: dict[str, _Running]
     resumed: list[CheckDefinition]
+    trial: CheckTrial

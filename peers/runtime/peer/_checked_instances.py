@@ -2,11 +2,13 @@
 
 import json
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 
 from gossamer.gossip import Gossip
 from gossamer.peers.model import (
     CheckState,
     Effect,
+    GossamerError,
     Instance,
     KnownStatus,
     Lookup,
@@ -91,6 +93,22 @@ class CheckedInstances:
         """End an instance registered at this peer."""
         with self._life.acting() as now:
             self._registry.deregister(service, id, now, owner=self.name)
+
+    def is_on_trial(self, service: str, id: str) -> bool:
+        """As `PermanentInstances.is_on_trial`."""
+        return self._registry.permanents.is_on_trial((service, id))
+
+    def pass_trial(self, service: str, id: str) -> None:
+        """As `Trials.passed`."""
+        with suppress(GossamerError), self._life.acting() as now:
+            self._registry.permanents.trials.passed((service, id), now)
+
+    def fail_trial(self, service: str, id: str, *, may_repeat: bool) -> bool:
+        """As `Trials.failed`."""
+        trials = self._registry.permanents.trials
+        with suppress(GossamerError), self._life.acting() as now:
+            return trials.failed((service, id), now, may_repeat=may_repeat)
+        return True  # this peer is leaving, so another one takes over anyway
 
     def may_end(self, service: str, id: str) -> bool:
         """Whether checks may end an instance; not a permanent one while this peer may be cut off.

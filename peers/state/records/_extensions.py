@@ -24,6 +24,8 @@ This version knows these items, in this order:
                     for checks reads
     region_address  text: the HOST:PORT at which other regions call it; empty if it has none
     guest           true if it has failed over to its owner, whose maintenance then does not apply
+    trial           while the checks of a permanent instance have not passed at its new owner: the
+                    CRC-32 of the former owner's name, then of each peer at which they failed
 
 A missing item, or one of another type, reads as its default; one of another type is kept.
 A record whose items all have their defaults has no tail.
@@ -84,6 +86,7 @@ class RecordExtensions(NamedTuple):
     portable_checks: str = ""
     region_address: str = ""
     guest: bool = False
+    trial: tuple[int, ...] = ()
 
 
 _DEFAULT = RecordExtensions()
@@ -131,6 +134,8 @@ def _read(tail: bytes) -> RecordExtensions:
         known = known._replace(region_address=_region_address(items[13]))
     if len(items) > 14:
         known = known._replace(guest=items[14] is True)
+    if len(items) > 15 and type(items[15]) is list:
+        known = known._replace(trial=tuple(item for item in items[15] if type(item) is int))
     return known
 
 
@@ -152,6 +157,7 @@ def write_tail(
     portable_checks: str | None = None,
     region_address: str | None = None,
     guest: bool | None = None,
+    trial: Sequence[int] | None = None,
     large: bool = False,
 ) -> bytes:
     """Return a copy of a tail with new values for the given items.
@@ -167,6 +173,7 @@ def write_tail(
         *(source, report_stamp, output, renewed, lives_with),
         *(flat, scheme, foreign, results, ip, resolved_by, held_since, portable_checks),
         *(region_address, guest),
+        None if trial is None else list(trial),
     )
     for position, value in enumerate(given):
         if value is not None:

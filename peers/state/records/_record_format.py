@@ -264,6 +264,11 @@ class Record:
         return self.ttl_ms is None and read_tail(self.tail).held_since > 0
 
     @property
+    def trial(self) -> tuple[int, ...]:
+        """The peers that have tried to check a permanent instance since it changed its owner."""
+        return read_tail(self.tail).trial
+
+    @property
     def held_since(self) -> int:
         """Since when this life of its owner has a permanent instance, in Unix milliseconds."""
         return read_tail(self.tail).held_since

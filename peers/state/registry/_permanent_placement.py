@@ -6,6 +6,7 @@ The keeper is the owner that is here and has had its copy for the longest time. 
 
 - If there is no keeper, the next peer in the `Succession` copies the record into its own part.
   Lookups show the copy of the absent owner meanwhile.
+- A new keeper whose checks fail asks others to take over; see `_permanent_trial.py`.
 - If a part ends with the only copy, or only this peer's disk has one, the record stays in memory
   under the owner `NO_PEER`, until there is a keeper.
 - Other copies, as after a partition or a restart, take the keeper's results, and are withdrawn.
@@ -45,6 +46,7 @@ from gossamer.peers.state.records import (
 from ._conflict_resolution import rank
 from ._entry import Entry
 from ._own_records import OwnRecords
+from ._permanent_trial import Trials, is_asked, is_former_owner, on_trial
 from ._reconcile import Notify, Outdated
 from ._remote_op_format import decode_remote_op
 from ._tombstones import InstanceTombstones
@@ -53,6 +55,8 @@ from ._write_api import with_override, with_owner, with_report
 
 # In seconds: the wait of the first peer in the succession.
 _FIRST = 0.25
+# In seconds: the head start of the former owner in a trial.
+_HEAD_START = 0.5
 # In seconds. Other peers must have the keeper's copy before they lose this one.
 _SPARE_FOR = 10.0
 # In seconds, until the next attempt after there was no room, or while records were unread.
@@ -99,6 +103,7 @@ class PermanentInstances:
         self._succession = Succession(mesh)
         self._news: dict[InstanceKey, None] = {}
         self._changed: Callable[[], object] | None = None
+        self.trials = Trials(mesh, own)
         self.taken_over = 0
 
     @property
@@ -122,6 +127,11 @@ class PermanentInstances:
         """Call `changed` when `take_news` has instances; all kept ones are news at first."""
         self._changed = changed
         self._news.update(dict.fromkeys(self._kept))
+
+    def is_on_trial(self, subject: InstanceKey) -> bool:
+        """Whether this peer has taken an instance over, and its checks have yet to pass here."""
+        mine = self._own.get(subject) if subject in self._kept else None
+        return mine is not None and bool(mine.trial)
 
     def take_news(self) -> tuple[InstanceKey, Instance | None, str] | None:
         """Return an instance whose checks begin or end here, with their definitions.
@@ -218,6 +228,17 @@ class PermanentInstances:
         owner = self._view.owner(name)
         return owner is not None and owner.is_verified
 
+    def _needs_successor(self, owner: str, record: Record) -> bool:
+        return not self._is_keeper(owner) or is_asked(self._me, owner, record)
+
+    def _delay(self, subject: InstanceKey, owner: str, record: Record, now: float) -> float:
+        if not self._is_keeper(owner):
+            return self._succession.delay(subject, now)
+        if is_former_owner(self._me, record):
+            return 0.0
+        # Each handover has another ranking, so that later rounds reach other peers.
+        return _HEAD_START + self._succession.delay((*subject, str(record.held_since)), now)
+
     def _is_spare(self, subject: InstanceKey, best: tuple[str, Record]) -> bool:
         """Whether this peer has a copy that another keeper makes unnecessary."""
         mine = self._own.get(subject)
@@ -227,10 +248,10 @@ class PermanentInstances:
         return self._is_keeper(best[0]) and not is_promised
 
     def _plan(self, subject: InstanceKey, best: tuple[str, Record] | None, now: float) -> None:
-        if best is None or self._is_keeper(best[0]):
+        if best is None or not self._needs_successor(*best):
             self._vacant.discard(subject)
         elif subject not in self._vacant:
-            self._vacant.set(subject, now + _FIRST + self._succession.delay(subject, now))
+            self._vacant.set(subject, now + _FIRST + self._delay(subject, *best, now))
         if best is None or not self._is_spare(subject, best):
             self._spare.discard(subject)
         elif subject not in self._spare:
@@ -238,6 +259,8 @@ class PermanentInstances:
         before = self._kept.pop(subject, None)
         if best is not None and best[0] == self._me:
             self._kept[subject] = best[1].stamp
+        else:
+            self.trials.forget(subject)
         if before != self._kept.get(subject) and self._changed is not None:
             self._news[subject] = None
             self._changed()
@@ -246,21 +269,22 @@ class PermanentInstances:
         self, subject: InstanceKey, entry: Entry, best: tuple[str, Record], now: float
     ) -> None:
         (owner, theirs), mine = best, self._own.get(subject)
-        if self._is_keeper(owner):
+        if not self._needs_successor(owner, theirs):
             return
         # An unread record may be the keeper's copy, or a removal.
         if not self._has_read_all(now):
-            self._vacant.set(subject, now + _SOON + self._succession.delay(subject, now))
+            self._vacant.set(subject, now + _SOON + self._delay(subject, *best, now))
             return
-        self._vacant.set(
-            subject, now + _FULL_FOR
-        )  # `instance_changed` ends this, if the copy succeeds
+        # `instance_changed` cancels this retry if the copy succeeds.
+        self._vacant.set(subject, now + _FULL_FOR)
         if mine is not None and not mine.permanent:
             return  # another service has the id here
         record = with_override(theirs, entry.decision())
         with suppress(RecordTooLarge):  # else the report's writer keeps it
             record = with_report(record, entry.report(theirs.place, theirs) or theirs.report)
-        record = held_from(with_owner(record, owner, self._me), self._mesh.clock.time(now))
+        # The longest holder wins, so the successor of a living keeper must seem to be earlier.
+        since = theirs.held_since - 1 if self._is_keeper(owner) else self._mesh.clock.time(now)
+        record = on_trial(held_from(with_owner(record, owner, self._me), since), owner, theirs)
         try:
             self._own.check_capacity(subject)
             self._own.publish(subject, record, now)

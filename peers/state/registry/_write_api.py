@@ -45,6 +45,7 @@ from ._earlier_peers import shows_large
 from ._entry import NO_DECISION, Decision, Entry
 from ._leases import ForwardedHeartbeats
 from ._own_records import OwnRecords
+from ._permanent_trial import on_trial
 from ._record_builder import check_size, whole_tail, with_portable_checks
 from ._remote_op_format import RemoteOpKind, removal_tail, report_tail
 from ._remote_op_queue import RemoteOpQueue
@@ -173,6 +174,8 @@ class InstanceActions:
             or bool(record.portable_checks)
             or (theirs.has_same_values(record) and shown.own_status == record.status)
         )
+        if record.portable_checks and (shown.owner != self._me or theirs.trial):
+            record = on_trial(record, shown.owner, theirs)  # an edit takes the checks along
         return replace(
             record, tail=write_tail(record.tail, checks=theirs.checks if is_kept else ())
         )
@@ -228,6 +231,7 @@ class InstanceActions:
             if mine is None or mine.stamp != theirs.stamp:
                 copy = theirs if report == theirs.report else with_report(theirs, report)
                 copy = held_from(copy, max(self._clock.time(now), theirs.held_since + 1))
+                copy = on_trial(copy, shown.owner, theirs)
                 self._own.publish(subject, with_owner(copy, shown.owner, self._me), now)
         elif mine is None or not mine.has_same_values(record):
             reserve = replace(with_report(theirs, report), stamp=standby_stamp(theirs.stamp))
